@@ -20,7 +20,7 @@ SLOW := long or deepspeed or upstream
 THOROUGH ?= yes
 CHOSEN := $(if $(THOROUGH),, and not thorough)
 # For `make check`: the formulas, the layers and the public names. Each of these files takes seconds.
-CORE_TESTS := tests/trainer/algorithm tests/analysis/statistics tests/compatibility/test_surface.py tests/test_architecture.py
+CORE_TESTS := tests/trainer/algorithm tests/analysis/statistics tests/compatibility/test_names.py tests/test_architecture.py
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.

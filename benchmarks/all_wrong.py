@@ -240,7 +240,7 @@ def print_toy() -> None:
     print("Its share of the effect per response: {:.0%} ({:.0%} to {:.0%}).".format(*share(total - rest, total)))
     wrong = metrics[metrics["key"] == "group/all_wrong_frac"].groupby("variant")["value"].mean()
     print(f"All-wrong groups, by variant: {wrong.min():.0%} to {wrong.max():.0%}.")
-    print_equal_tokens(metrics, [*AVERAGES])
+    print_equal_tokens(metrics, list(AVERAGES))
 
 
 def print_smollm2() -> None:

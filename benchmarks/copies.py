@@ -47,7 +47,7 @@ def write_sweep(folder: Path, runs: int, steps: int) -> Path:
     variants = {"grpo": ["algorithm=grpo"]}
     for number in range(1, max(runs // SEEDS, 2)):
         variants[f"clip_{number}"] = ["algorithm=grpo", f"algorithm.clip_ratio_high={0.2 + number / 1000:g}"]
-    seeds = [*range(runs // len(variants))]
+    seeds = list(range(runs // len(variants)))
     file = folder / f"copies_{runs}_{steps}.yaml"
     overrides = [f"trainer.steps={steps}", f"evaluation.every={max(steps // EVALUATIONS, 1)}"]
     content = {"name": file.stem, "variants": variants, "seeds": seeds, "overrides": overrides}
@@ -66,7 +66,7 @@ def write_sweep(folder: Path, runs: int, steps: int) -> Path:
 def _write_trial(record: TrialRecord, trial: Trial, steps: int) -> None:
     noise = random.Random(trial.identity.trial_id)
     record.create(trial.config, trial.identity, {**ENVIRONMENT, "code_hash": code_hash(), HELDOUT: PROBLEMS})
-    lines = [*_lines(steps, noise)]
+    lines = list(_lines(steps, noise))
     record.replace_metrics(lines)
     for step in range(0, steps + 1, max(steps // EVALUATIONS, 1)):
         (record.path / "eval" / f"step_{step}.parquet").write_bytes(_solved(noise.randrange(SOLVED)))

@@ -128,7 +128,7 @@ def rate(row: str, data: str, seeds: int, studies: int, is_right: bool) -> float
     new, old = DATA[data]
     truth = truth_if_right if is_right else truth_if_wrong
     new_runs = 1 if is_single else seeds
-    rng = np.random.default_rng([[*ROWS].index(row), [*DATA].index(data), seeds])
+    rng = np.random.default_rng([list(ROWS).index(row), list(DATA).index(data), seeds])
     drawn = ((new(rng, new_runs) + truth, old(rng, seeds)) for _ in range(studies))
     return float(np.mean([event(compared(*samples, paired)) for samples in drawn]))
 

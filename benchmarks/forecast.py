@@ -100,7 +100,7 @@ def _of_sweep(source: str, runs: Runs) -> Iterator[Archived]:
     ):
         return
     study = minrl.open_study(source)
-    places: list[Any] = runs.runs[[*runs.axes]].drop_duplicates().to_dict("records") if runs.axes else [{}]
+    places: list[Any] = runs.runs[list(runs.axes)].drop_duplicates().to_dict("records") if runs.axes else [{}]
     for at in places:
         configs = {name: _config(plan, own, at) for name, own in plan["variants"].items()}
         for name in (name for name, config in configs.items() if _differs_in_update(config, configs["grpo"])):
@@ -136,7 +136,7 @@ def _differs_in_update(config: TrialConfig, baseline: TrialConfig) -> bool:
 
 def with_accuracy(lab: Laboratory, batch: Batch) -> BatchGradients:
     """Adds the gradient of held-out accuracy to the probes."""
-    config, heldout = batch.parts.config, [*batch.parts.task.heldout()]
+    config, heldout = batch.parts.config, list(batch.parts.task.heldout())
     problems = random.Random(config.seed).sample(heldout, min(len(heldout), config.rollout.prompts_per_step))
     groups = batch.draw(problems, HELD_OUT_RESPONSES, config.seed)
     slopes = score_function(groups, [float(it is Verdict.correct) for group in groups for it in group.verdicts])

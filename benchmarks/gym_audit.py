@@ -126,7 +126,7 @@ def _differ(some: Sequence[Tried]) -> list[bool]:
     except ConfigError:
         return _differ(some[:1]) + _differ(some[1:]) if len(some) > 1 else [True]
     return [
-        [(item.question, item.answer) for item in items if item.name == each.name] != [*map(tuple, each.questions)]
+        [(item.question, item.answer) for item in items if item.name == each.name] != list(map(tuple, each.questions))
         for each in some
     ]
 

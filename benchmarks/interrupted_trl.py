@@ -175,8 +175,8 @@ def check(trial: Path, rows: list[list[Cell]]) -> bool:
     state = status.state if status else None
     equal = sum(ours.get(point) == value for point, value in theirs.items())
     row = (trial.name, state and state.value, len(trained) - STEPS, f"{equal} of {len(theirs)}", scores, finals)
-    rows.append([*map(str, row)])
-    is_complete = state is State.done and {*trained} == {*range(1, STEPS + 1)}
+    rows.append(list(map(str, row)))
+    is_complete = state is State.done and set(trained) == set(range(1, STEPS + 1))
     return is_complete and ours == theirs and len(scores) == 1 and finals == scores
 
 

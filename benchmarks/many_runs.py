@@ -132,7 +132,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--runs", type=int, nargs="*", default=[20, 200, 2000])
     parser.add_argument("--steps", type=int, nargs="*", default=[100, 1000, 10_000])
-    parser.add_argument("--commands", nargs="+", choices=COMMANDS, default=[*COMMANDS])
+    parser.add_argument("--commands", nargs="+", choices=COMMANDS, default=list(COMMANDS))
     parser.add_argument("--limit", type=float, default=300, help="seconds for each command")
     parser.add_argument("--page", type=Path, default=ROOT / "benchmarks" / "studies" / "speed.md")
     given = parser.parse_args()
@@ -144,7 +144,7 @@ def main() -> None:
     if by_steps:
         parts.append(f"{RUNS} runs:\n\n{costs_table(by_steps, 'steps')}")
     text = "\n\n".join(parts)
-    if given.commands == [*COMMANDS]:
+    if given.commands == list(COMMANDS):
         replace_part(given.page, BEGIN, END, text)
     else:
         print(text)

@@ -120,7 +120,7 @@ def sweep(seeds: int = 6) -> str:
     with tempfile.TemporaryDirectory() as folder:
         for name, trials in (("first", 1), ("more", seeds)):
             Path(folder, "it.yaml").write_text(
-                f"name: {name}\nconcurrency: 1\nseeds: {[*range(len(rows) * 10, len(rows) * 10 + trials)]}\n"
+                f"name: {name}\nconcurrency: 1\nseeds: {list(range(len(rows) * 10, len(rows) * 10 + trials))}\n"
                 f"overrides: [{settings}]\nvariants: {{grpo: [algorithm=grpo]}}\n"
             )
             start = time.time()
@@ -137,8 +137,8 @@ def main() -> None:
     parts: dict[str, Callable[[], str]] = {"sending": sending, "logits": logits, "products": products, "sweep": sweep}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("parts", nargs="*", metavar="PART", help=", ".join(parts))
-    named = parser.parse_args().parts or [*parts]
-    if unknown := {*named} - parts.keys():
+    named = parser.parse_args().parts or list(parts)
+    if unknown := set(named) - parts.keys():
         parser.error(f"unknown part: {', '.join(sorted(unknown))}")
     torch.set_num_threads(int(os.environ.get("OMP_NUM_THREADS", 1)))
     for name in named:

@@ -146,7 +146,7 @@ def events(row: str, rng: np.random.Generator, seeds: int) -> list[bool]:
         for seed, curve in enumerate(curves)
     ]
     runs = Comparisons([as_study("simulated", cells, (), {}, {}).runs()], checks=False)
-    return [event(runs, [*study]) for study in studies]
+    return [event(runs, list(study)) for study in studies]
 
 
 def main() -> None:

@@ -42,7 +42,7 @@ def write_page(shown: Session, file: Path) -> None:
     """Writes the page, and creates the file's folder. Raises `ConfigError` if there is nothing to show."""
     shown.sent = True
     with progress_bar("reading runs"):
-        asked_for = [*_asked(shown)]
+        asked_for = list(_asked(shown))
     every = followed(asked_for, "writing the page")
     documents = {address(name, asked): _packed(shown, name, asked) for name, asked in every}
     file.parent.mkdir(parents=True, exist_ok=True)

@@ -222,7 +222,7 @@ def run(module: str, folder: Path) -> int:
 
 def forget() -> None:
     """Has the next import read the project's modules anew, but for those that none of `TESTS` is imported by."""
-    for name in [*sys.modules]:
+    for name in list(sys.modules):
         if name.partition(".")[0] in OURS and not name.startswith(KEPT):
             del sys.modules[name]
 
@@ -256,7 +256,7 @@ def main() -> None:
     asked = parser.parse_args()
     begun = time.monotonic()
     every = [mutant for module in TESTS for mutant in mutate(ast.parse(Path(module).read_text()), module)]
-    wanted = [m for m in every if not asked.modules or {m.module, f"{m.module}:{m.line}"} & {*asked.modules}]
+    wanted = [m for m in every if not asked.modules or {m.module, f"{m.module}:{m.line}"} & set(asked.modules)]
     chosen = sorted(random.Random(asked.seed).sample(wanted, min(asked.sample, len(wanted))), key=every.index)
     reasons = yaml.safe_load(EQUIVALENT.read_text())  # module: reason: changes
     known = {(module, text) for module, each in reasons.items() for texts in each.values() for text in texts}

@@ -289,7 +289,7 @@ def two_at_a_time(*calls: Callable[[], object]) -> None:
 
 
 def run(command: list[str | Path], code: int = 0, **options: object) -> str:
-    words = [*map(str, command)]
+    words = list(map(str, command))
     done = subprocess.run(words, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, encoding="utf-8", **options)
     expect(done.returncode == code, f"{' '.join(words)} ends with {done.returncode}:\n{done.stdout}")
     return done.stdout

@@ -29,6 +29,16 @@ def findings(tree: ast.AST) -> Iterator[tuple[int, str]]:
             yield node.lineno, "a starred tuple: write its items"
         if isinstance(node, ast.For | ast.comprehension) and _is_empty_on_a_condition(node.iter):
             yield node.iter.lineno, "a loop that stands for an if statement"
+        if _is_one_starred_item(node):
+            yield node.lineno, "brackets around one starred item: call list, set or tuple"
+        if isinstance(node, ast.Call) and isinstance(node.func, ast.IfExp):
+            yield node.lineno, "a call of a conditional expression: write an if statement"
+
+
+def _is_one_starred_item(node: ast.AST) -> bool:
+    if not isinstance(node, ast.List | ast.Set | ast.Tuple) or len(node.elts) != 1:
+        return False
+    return isinstance(node.elts[0], ast.Starred) and isinstance(node.elts[0].ctx, ast.Load)
 
 
 def _is_product_with_truth(node: ast.AST) -> bool:

@@ -26,7 +26,7 @@ COLOURS = 128  # of a picture: as many as its curves and bands need, and a quart
 def main() -> None:
     os.environ["PLOTLY_RENDERER"] = "png"
     with tempfile.TemporaryDirectory() as folder:  # one for all, so that the toy base model is trained once
-        for file in [*map(Path, sys.argv[1:])] or sorted(FOLDER.glob("*.ipynb")):
+        for file in list(map(Path, sys.argv[1:])) or sorted(FOLDER.glob("*.ipynb")):
             _refresh(file, folder)
 
 

@@ -86,7 +86,7 @@ class Effects:
         least = PATIENCE
         if is_over and self._has_first_step:  # a resumed trial does not know the effects in its earlier steps
             least = 2 if self.has_state else 1
-        lines, effective = [*self._faults], self._effective()
+        lines, effective = list(self._faults), self._effective()
         certain = self._certain.difference(*(sources - {action} for action, sources in self._sources.items()))
         for action, text in self._texts.items():
             is_certain = action in certain and (is_over or not self.has_state)
@@ -95,7 +95,7 @@ class Effects:
         return lines
 
     def _effective(self) -> set[Action]:
-        found, waiting = set(self._used), [*self._used]
+        found, waiting = set(self._used), list(self._used)
         while waiting:
             new = self._sources[waiting.pop()] - found
             found |= new

@@ -354,9 +354,9 @@ class _Trial:
             return
         environment = self._record.environment()
         written = self._watch.written_files()
-        others = {*environment.get(CODE_WARNINGS, ())} - {*self._without_effect}
+        others = set(environment.get(CODE_WARNINGS, ())) - set(self._without_effect)
         if (lines := self._watch.warnings(differs)) and (written or not others):
-            environment[CODE_WARNINGS] = [*dict.fromkeys([*environment.get(CODE_WARNINGS, ()), *lines])]
+            environment[CODE_WARNINGS] = list(dict.fromkeys([*environment.get(CODE_WARNINGS, ()), *lines]))
             environment[WRITTEN] = sorted({*environment.get(WRITTEN, ()), *written})
             self._record.write_environment(environment)
 
@@ -367,7 +367,7 @@ class _Trial:
         if lines != self._without_effect:
             environment = self._record.environment()
             others = [line for line in environment.get(CODE_WARNINGS, ()) if line not in self._without_effect]
-            self._record.write_environment({**environment, CODE_WARNINGS: [*dict.fromkeys(others + lines)]})
+            self._record.write_environment({**environment, CODE_WARNINGS: list(dict.fromkeys(others + lines))})
             self._without_effect = lines
 
     def _end_of(self, metrics: Mapping[str, float]) -> End | None:

@@ -69,7 +69,9 @@ def _with_trunks(config: TrialConfig, runs_dir: Path) -> TrialConfig:
 
     def config_of(name: str) -> TrialConfig:
         named = (runs_dir / SINGLE).glob(f"{glob.escape(name)}-seed{config.seed}-*") if "/" not in name else ()
-        records = [*filter(lambda each: each.exists, map(TrialRecord, (local_path(name, START_FROM), *sorted(named))))]
+        records = list(
+            filter(lambda each: each.exists, map(TrialRecord, (local_path(name, START_FROM), *sorted(named))))
+        )
         if not records:
             raise ConfigError(f"no trial {name!r} with seed {config.seed} in {runs_dir / SINGLE}: train it first")
         if len(records) > 1:

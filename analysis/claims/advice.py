@@ -104,7 +104,9 @@ class Advice:
             )
         if self.is_unfinished(verdict):
             if declared := declared_in(source.plan):
-                return Commands([Command(self._confirm(source, [*map(int, declared)], (source.plan or {})["seeds"]))])
+                return Commands(
+                    [Command(self._confirm(source, list(map(int, declared)), (source.plan or {})["seeds"]))]
+                )
             return Commands([Command(f"minrl sweep {_file(source)}")])
         if not verdict.has_few_units or declared_in(source.plan):
             return None
@@ -155,7 +157,7 @@ class Advice:
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
         trials = source.cached((Advice, completeness), lambda: completeness(source))  # it reads all metrics
-        return bool({*trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]} & self._labels(verdict.claim))
+        return bool(set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]) & self._labels(verdict.claim))
 
     def source(self, verdict: ClaimVerdict) -> Runs | None:
         """The sweep that can add units to a claim.

@@ -41,7 +41,7 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
     findings = [finding for each in rows for finding in each.findings]
     counts = sorted({count for each in findings for count in each.pairs.counts})
     is_seeds = all(
-        not each.is_welch and len({*each.pairs.counts}) == 1 and len(each.pairs.by_base) in (1, each.n)
+        not each.is_welch and len(set(each.pairs.counts)) == 1 and len(each.pairs.by_base) in (1, each.n)
         for each in findings
     )
     runs = plural(counts[-1], "seed" if is_seeds else "run")
@@ -106,7 +106,7 @@ def caveats(verdicts: Sequence[ClaimVerdict]) -> list[str]:
         for text in dict.fromkeys(_caveats(verdict)):
             ids_by_text.setdefault(text, []).append(verdict.claim.id)
     lines = [f"{claims(ids).capitalize()}: {text}" for text, ids in ids_by_text.items()]
-    return [*filter(None, (confirming(verdicts), *lines, *_without_runs(verdicts)))]
+    return list(filter(None, (confirming(verdicts), *lines, *_without_runs(verdicts))))
 
 
 def _caveats(verdict: ClaimVerdict) -> Iterator[str]:
@@ -128,7 +128,7 @@ def _caveats(verdict: ClaimVerdict) -> Iterator[str]:
             budgets.setdefault(word(other), []).append(budget.label)
     yield from (f'at equal {listed(labels, "or")}, the verdict is "{name}".' for name, labels in budgets.items())
     for axis, statuses in verdict.by_value.items():
-        if len({*statuses.values()}) > 1:
+        if len(set(statuses.values())) > 1:
             yield f"the verdict depends on {axis}; the claim holds at {holds_at(statuses)} values."
 
 

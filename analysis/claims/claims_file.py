@@ -54,7 +54,7 @@ def find_claims(name: str | Path | None, sweeps: Sequence[str] = ()) -> Path:
     if path.is_file():
         return path
     if str(name) not in built_in:
-        raise ConfigError(f"no claims file {name}{nearest(str(name), [*built_in])}; built-in: {', '.join(built_in)}")
+        raise ConfigError(f"no claims file {name}{nearest(str(name), list(built_in))}; built-in: {', '.join(built_in)}")
     return built_in[str(name)]
 
 

@@ -38,7 +38,7 @@ def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> lis
     tables = []
     for axis in dict.fromkeys(axis for verdict in verdicts for axis in verdict.by_value):
         shown = [
-            (each.claim, each.by_value[axis]) for each in verdicts if len({*each.by_value.get(axis, {}).values()}) > 1
+            (each.claim, each.by_value[axis]) for each in verdicts if len(set(each.by_value.get(axis, {}).values())) > 1
         ]
         if not shown:
             continue

@@ -67,7 +67,7 @@ def ended_early(verdict: ClaimVerdict) -> str:
 
 def holds_at(statuses: Mapping[str, ClaimStatus]) -> str:
     """``2 of 3``: at how many values of an axis a claim is supported."""
-    return f"{[*statuses.values()].count(ClaimStatus.supported)} of {len(statuses)}"
+    return f"{list(statuses.values()).count(ClaimStatus.supported)} of {len(statuses)}"
 
 
 def subject(finding: Finding) -> str:

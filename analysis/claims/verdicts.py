@@ -319,7 +319,7 @@ def _evidence(finding: Finding) -> PValues:
 def counted(verdicts: Sequence[ClaimVerdict]) -> list[tuple[ClaimStatus, str]]:
     """``4 supported`` for each label that occurs, with its status, in the order of `ClaimStatus`."""
     counts = Counter((verdict.status, verdict.label) for verdict in verdicts)
-    order = sorted(counts, key=lambda each: ([*ClaimStatus].index(each[0]), -counts[each], each[1]))
+    order = sorted(counts, key=lambda each: (list(ClaimStatus).index(each[0]), -counts[each], each[1]))
     return [(status, f"{counts[status, name]} {name}") for status, name in order]
 
 

@@ -237,5 +237,5 @@ def _as_one(group: Sequence[Note], where: str) -> Note:
 
 def listed(items: Iterable[object], last: str = "and") -> str:
     """``a, b and c``."""
-    words = [*map(str, items)]
+    words = list(map(str, items))
     return f" {last} ".join([", ".join(words[:-1]), words[-1]] if len(words) > 1 else words)

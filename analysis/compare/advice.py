@@ -102,7 +102,7 @@ def most_useful(comparisons: Comparisons, ranked: Sequence[Ranked]) -> NextStep 
         difference = each.difference
         if step := next_step(each, comparisons.seconds(*difference.sides[0], *difference.sides[1])):
             gain = np.nan_to_num(difference.effect) * (difference.direction or 1)
-            steps.append((([*Action].index(step.action), -gain), step))
+            steps.append(((list(Action).index(step.action), -gain), step))
     return min(steps, key=lambda each: each[0])[1] if steps else None
 
 

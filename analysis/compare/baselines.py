@@ -48,7 +48,7 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
         raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
     runs = comparisons.runs.select([variant])
     _check_runs(runs, run_statuses(comparisons.histories), variant)
-    main = [*map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))])]
+    main = list(map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))]))
     for name in main:
         comparisons.measured(name)  # raises for an unknown metric
     shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
@@ -104,9 +104,11 @@ def _run_record(row: Mapping[Any, Any], runs: Runs, saved_keys: Sequence[str]) -
         by_name: dict[str, list[int]] = {}
         for step, name in problem_sets(runs, key).get(row["run_id"], {}).items():
             by_name.setdefault(name, []).append(step)
-        curve |= {"problems": by_name} if by_name else {}
+        if by_name:
+            curve |= {"problems": by_name}
     base: dict[str, Any] = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
-    base |= {"status": reported} if (reported := provenance(runs)[row["run_id"]].reported) else {}
+    if reported := provenance(runs)[row["run_id"]].reported:
+        base |= {"status": reported}
     return {"seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]), **base, "metrics": curves}
 
 
@@ -115,11 +117,9 @@ def _margin_lines(comparisons: Comparisons, variant: str, endpoint: str, runs: i
     mean, spread = (number(each, scale, 3) for each in (comparisons.level(variant, endpoint), sd))
     lines = [f"{comparisons.measured(endpoint).words}: mean {mean}, standard deviation {spread}."]
     table = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
-    if fallen := [
-        str(seed)
-        for run, seed in zip(table["run_id"], table["seed"], strict=True)
-        if run in comparisons.collapses.by_run
-    ]:
+    seeds = dict(zip(table["run_id"], table["seed"], strict=True))
+    fallen = [str(seed) for run, seed in seeds.items() if run in comparisons.collapses.by_run]
+    if fallen:
         lines.append(f"warning: seed {', '.join(fallen)} collapsed. This widens the spread, so losses go unnoticed.")
     if not sd > 0:
         return [*lines, "warning: the runs do not differ, so they can raise no alarm. Check that the seed is used."]

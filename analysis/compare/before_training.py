@@ -94,7 +94,7 @@ def _scores(runs: Compared) -> dict[str, float] | None:
         return None
     by_run = dict(zip(runs.histories.run_ids, np.mean([it.values[:, 0] for it in parts], axis=0).tolist(), strict=True))
     scores = {run: by_run[run] for side in runs.sides for run in side}
-    return None if np.isnan([*scores.values()]).any() else scores
+    return None if np.isnan(list(scores.values())).any() else scores
 
 
 def _other_model(runs: Compared) -> str | None:

@@ -80,7 +80,7 @@ def beside(
     """
     if not endpoints and drafts.questions(comparisons.sources):
         comparisons = comparisons.with_options(names_metric=False)
-    first = {*map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))}
+    first = set(map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs)))
     names = dict.fromkeys(map(comparisons.endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget)))
     main = {} if endpoints else main_rankings(comparisons, against, of)
     columns = []
@@ -181,7 +181,7 @@ def not_shown(comparisons: Comparisons, endpoints: Sequence[str], hint: str = "c
     if len(hidden) > _MOST_LISTED:
         sections = Counter(key.partition("/")[0] for key in hidden if "/" in key)
         hidden = [f"{part}/*" if sections[part := key.partition("/")[0]] > 1 else key for key in hidden]
-    return f"Not shown ({hint}): {', '.join(sorted({*hidden}))}." if hidden else None
+    return f"Not shown ({hint}): {', '.join(sorted(set(hidden)))}." if hidden else None
 
 
 def everyone(sources: Sequence[Runs], against: str) -> list[str]:
@@ -243,7 +243,7 @@ def marks(columns: Sequence[Column], stated: Mapping[str, Collection[str]] | Non
         for variant, mark in in_column.items():
             by_variant.setdefault(variant, {}).setdefault(mark, []).append(_heading(column, unit=False))
     texts = {}
-    for variant, (first, *others) in ((variant, [*each.items()]) for variant, each in by_variant.items()):
+    for variant, (first, *others) in ((variant, list(each.items())) for variant, each in by_variant.items()):
         further = [f"{accounts.listed(headings)}: {mark}" for mark, headings in others if mark]
         texts[variant] = "; ".join(filter(None, [first[0], *further]))
     return {variant: mark for variant, mark in texts.items() if mark}

@@ -64,14 +64,14 @@ def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool =
     names = {variant: variant for variant in comparisons.variants}
     is_plain = all(len(side) == 1 for each in ranked for side in each.difference.sides)
     at_tokens = caveat(comparisons, ranked[0].difference.against, names) if is_plain else None
-    caveats = [*_caveats(main, stated)]
+    caveats = list(_caveats(main, stated))
     caveats += [line for column in named for line in _own_caveats(column, stated, caveats)]
     remarks = [*caveats, at_tokens, _other_metrics([it for it in columns if it not in shown])]
     if any(column.definition.key == AVERAGED for column in shown):
         remarks.append(AFTER_TRAINING)
     step = most_useful(comparisons, ranked)
     table = [line for column in shown for line in ("", *_table(column))][1:]
-    return Brief(answer, table, [*dict.fromkeys(filter(None, remarks))], step.text if step else None)
+    return Brief(answer, table, list(dict.fromkeys(filter(None, remarks))), step.text if step else None)
 
 
 def _draft(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
@@ -171,7 +171,7 @@ def _unit(difference: PairedDifference) -> str:
 def _runs(differences: Sequence[PairedDifference]) -> str:
     """``10 seeds``, or ``3 to 5 runs`` without pairs, with the number of collapses if there are any."""
     counts = sorted({count for each in differences for count in each.counts})
-    are_pairs = all(each.method is not Method.welch and len({*each.counts}) == 1 for each in differences)
+    are_pairs = all(each.method is not Method.welch and len(set(each.counts)) == 1 for each in differences)
     span = f"{counts[0]} to {counts[-1]}" if len(counts) > 1 else str(counts[0])
     text = f"{span} seeds" if are_pairs else f"{span} runs"
     collapsed = len({run.run_id for each in differences for run in each.accounts if run.collapse})
@@ -270,20 +270,22 @@ def _remark(ranked: Ranked, column: Column) -> str:
 def _caveats(main: Sequence[Column], stated: str | None) -> Iterator[str]:
     """stated: the reason against a test that the answer already gives."""
     differences = [each.difference for column in main for each in column.ranked]
-    for each in (each for each in differences if each.untested not in (None, stated)):
-        yield f"{_name(each, 0)} is not compared, because {each.untested}."
+    for each in differences:
+        if each.untested not in (None, stated):
+            yield f"{_name(each, 0)} is not compared, because {each.untested}."
     for each in (each.difference for each in main[0].ranked if each.difference.without_collapsed is not None):
         yield _collapses(each)
     rows_by_note: dict[Note, dict[str, None]] = {}
-    for each in (each for each in differences if each.n):
-        for note in other_than(each.notes, NoteKind.not_tested):
-            rows_by_note.setdefault(note, {})[each.of] = None
+    for each in differences:
+        if each.n:
+            for note in other_than(each.notes, NoteKind.not_tested):
+                rows_by_note.setdefault(note, {})[each.of] = None
     for note, rows in rows_by_note.items():
         names_its_variants = note.kind in ABOUT_RUNS or not note.label
         if names_its_variants or len(rows) == len({each.of for each in differences}):
             yield f"{note.capitalized}."
         else:
-            yield f"{few([*rows], _NAMED)}: {note}."
+            yield f"{few(list(rows), _NAMED)}: {note}."
     if any(map(_has_spare_runs, differences)):
         yield "--unpaired also uses the runs without a partner."
 

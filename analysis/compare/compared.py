@@ -112,7 +112,7 @@ class Compared:
 
     def both(self, of: Iterable[object], against: Iterable[object]) -> str:
         """The values of both sides as text: ``new: 30; old: 200``."""
-        values = (few([*map(str, dict.fromkeys(each))], 3) for each in (of, against))
+        values = (few(list(map(str, dict.fromkeys(each))), 3) for each in (of, against))
         return "; ".join(f"{name}: {text}" for name, text in zip(self.names, values, strict=True))
 
     def differing(self, is_chosen: Callable[[str], bool]) -> str | None:
@@ -124,7 +124,7 @@ class Compared:
             # A value that differs for every run, such as the path of its checkpoint, is a name and not a setting.
             is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
             is_name |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in it for it in (*of, *against))
-            if of and against and not is_name and {*map(_normalised, of)} != {*map(_normalised, against)}:
+            if of and against and not is_name and set(map(_normalised, of)) != set(map(_normalised, against)):
                 return f"{name} ({self.both(of, against)})"
         return None
 
@@ -141,10 +141,11 @@ class Compared:
 
     def differing_numbers(self, names: Iterable[str]) -> str | None:
         """Like `differing`, for settings that were imported as metrics because their columns hold numbers."""
-        for name in (name for name in names if name not in self.metrics):
-            last = {run: f"{values[-1]:g}" for run, values in self.curves(name).items()}
-            if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
-                return f"{name} ({self.both(*([last[run] for run in side if run in last] for side in self.sides))})"
+        for name in names:
+            if name not in self.metrics:
+                last = {run: f"{values[-1]:g}" for run, values in self.curves(name).items()}
+                if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
+                    return f"{name} ({self.both(*([last[run] for run in side if run in last] for side in self.sides))})"
         return None
 
     @cached_property

@@ -177,7 +177,7 @@ class Comparisons:
         if definition.is_share or definition.unit == LOG_RATIO:
             return 1.0
         is_benchmark = endpoint in (MEAN, *self.benchmarks.values())
-        alike = [*map(self.measured, self.benchmarks.values())] if is_benchmark else [definition]
+        alike = list(map(self.measured, self.benchmarks.values())) if is_benchmark else [definition]
         values = [value for each in alike for value in self.histories.values(each).tolist()]
         scale = scale_of(values, is_benchmark or is_accuracy(meaning(definition.key)))
         return 1.0 if definition.unit and scale >= TINY else scale
@@ -318,7 +318,7 @@ class Comparisons:
             difference.counts != (1, 1)
             or difference.failure is not None
             or trained > 2
-            or {*runs} != {difference.of, difference.against}
+            or set(runs) != {difference.of, difference.against}
             or self.budget is not XAxis.step
         ):
             return difference
@@ -336,7 +336,7 @@ class Comparisons:
 
     def seconds(self, *variants: str) -> float | None:
         """The time of one more seed of these variants together; None if it is not known for all of them."""
-        for name in {*variants} - {*self._seconds}:
+        for name in set(variants) - set(self._seconds):
             sources = [each for each in self.sources if (each.runs["variant"] == name).any()]
             among = self.runs.runs["run_id"][self.runs.runs["variant"] == name].tolist()
             self._seconds[name] = training_seconds(sources[0], [name], among) if sources else 0.0

@@ -77,7 +77,7 @@ def no_draft(runs: Compared, names_metric: bool) -> list[Condition]:
 
 def same_steps(runs: Compared) -> Condition:
     """The values are from the same steps, unless a sweep file has planned different lengths."""
-    if runs.are_planned and not runs.histories.is_custom.any() and len({*runs.histories.length}) > 1:
+    if runs.are_planned and not runs.histories.is_custom.any() and len(set(runs.histories.length)) > 1:
         return Condition(STEPS)
     steps = {run: each.steps for run, each in runs.measurements.items() if not run.endswith(MARK)}
     for group in runs.groups:
@@ -107,19 +107,20 @@ def too_sparse(reason: str, remedy: str) -> Condition:
 def one_value_each(runs: Compared) -> Condition:
     """No value is a mean of several results of one run, and no run counts twice."""
     pool = runs.histories.runs
-    for axis in (axis for axis in guessed_axes(pool) if axis in pool.axes):
-        table = pool.runs[pool.runs["run_id"].isin([*runs.sides[0], *runs.sides[1]])]
-        if values := [*map(as_written, averaged_axes(replace(pool, runs=table)).get(axis, ()))]:
-            reason = f"each seed has several values, for {axis} = {few(values, 4)}"
-            remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
-            return Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
+    for axis in guessed_axes(pool):
+        if axis in pool.axes:
+            table = pool.runs[pool.runs["run_id"].isin([*runs.sides[0], *runs.sides[1]])]
+            if values := list(map(as_written, averaged_axes(replace(pool, runs=table)).get(axis, ()))):
+                reason = f"each seed has several values, for {axis} = {few(values, 4)}"
+                remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
+                return Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
     for side, name in enumerate(runs.names):
         if runs.is_held_out and any(each.is_averaged for each in runs.provenances(side)):
             reason = f"runs of {name} have several different results at one step"
             return mismatch(ONE_VALUE, reason, "keep one row for each", "several values")
         curves = {} if runs.are_planned else runs.curves(runs.metrics[0])
-        varied = [tuple(curves[run]) for run in runs.sides[side] if len({*curves.get(run, ())}) >= _VARIED]
-        if len({*varied}) < len(varied):
+        varied = [tuple(curves[run]) for run in runs.sides[side] if len(set(curves.get(run, ()))) >= _VARIED]
+        if len(set(varied)) < len(varied):
             reason = f"runs of {name} have identical curves, so they may be copies of one run"
             return mismatch(ONE_VALUE, reason, "check that the seed is used", "copies")
     if one_model := _one_model_twice(runs):
@@ -135,7 +136,7 @@ def _one_model_twice(runs: Compared) -> str | None:
     if not runs.are_evaluations:
         return None
     of, against = ([_checkpoint(each) for each in runs.provenances(side)] for side in (0, 1))
-    if not {*of}.isdisjoint(against):
+    if not set(of).isdisjoint(against):
         return None
     seeds = dict(zip(runs.histories.runs.runs["run_id"], runs.histories.runs.runs["seed"], strict=True))
     for name, side in zip(runs.names, runs.sides, strict=True):
@@ -172,7 +173,7 @@ def _plausible_values(runs: Compared) -> Condition:
     ):
         reason = "a run has the value -1, which may stand for a missing result"
         return mismatch(ONE_VALUE, reason, "leave its cell empty", "a value of -1")
-    if all(len(side) >= LEAST and len({*side}) == 1 for side in sides):
+    if all(len(side) >= LEAST and len(set(side)) == 1 for side in sides):
         reason = "all runs of each side have the same value, so they may be copies, or the evaluation may be broken"
         return mismatch(ONE_VALUE, reason, "check that the seed is used", "copies")
     return Condition(ONE_VALUE)

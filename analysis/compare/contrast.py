@@ -88,7 +88,7 @@ def has_endpoints(runs: Runs) -> bool:
 def run_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
     """Lines that name every run which is not used, is not complete or has collapsed."""
     notes = {endpoint_words(each): each.notes for each in by_endpoint.values()}
-    return [*accounts.merged(notes), *collapse_lines([*by_endpoint.values()][:1])]
+    return [*accounts.merged(notes), *collapse_lines(list(by_endpoint.values())[:1])]
 
 
 def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDifference]], list[str]]:

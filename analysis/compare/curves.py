@@ -41,7 +41,7 @@ def pairs_of_runs(runs: Runs, reference: str, unpaired: bool = False) -> pd.Data
 
 
 def _pairs(runs: Runs, reference: str, unpaired: bool) -> pd.DataFrame:
-    logged, rows = {*runs.metrics["run_id"].unique()}, []
+    logged, rows = set(runs.metrics["run_id"].unique()), []
     for variant in (name for name in dict.fromkeys(runs.runs["variant"]) if name != reference):
         # Curves are also drawn while they grow, so every run with a value counts as ended.
         chosen = [
@@ -84,7 +84,7 @@ def single_differences(
     tables, unpaired = [], without_pairs(pairs)
     parts = {str(point): part for point, part in pairs.groupby("point", sort=False)}
     others = {
-        point: [*(part["against"].iloc[0] if point in unpaired else part["against"])] for point, part in parts.items()
+        point: list(part["against"].iloc[0] if point in unpaired else part["against"]) for point, part in parts.items()
     }
     groups = ({*part["run_id"], *others[point]} for point, part in parts.items())
     base_of = dict(zip(runs.runs["run_id"], map(str, bases_of_runs(runs)), strict=True)) if unpaired else {}
@@ -115,7 +115,7 @@ def _mean_by_row(values: Array, bases: Sequence[str], about: About) -> Array:
     """Mean, standard error and degrees of freedom [3, x] of values [x, runs]. Too few runs have no error."""
     estimates = np.full((3, len(values)), np.nan)
     for rows, pattern in _patterns(values):
-        each = estimate(values[np.ix_(rows, pattern)], [*np.array(bases)[pattern]], about)
+        each = estimate(values[np.ix_(rows, pattern)], list(np.array(bases)[pattern]), about)
         estimates[0, rows] = each.mean
         if each.is_shown:
             estimates[1, rows], estimates[2, rows] = each.se, each.df
@@ -132,7 +132,7 @@ def mean_differences(single: pd.DataFrame, looks: tuple[int, ...] = ()) -> pd.Da
     if not parts:
         return pd.DataFrame(columns=COLUMNS)
     sizes = [len(each["x"]) for each in parts.values()]
-    points, keys = (pd.array([*map(str, names)], dtype="str").repeat(sizes) for names in zip(*parts, strict=True))
+    points, keys = (pd.array(list(map(str, names)), dtype="str").repeat(sizes) for names in zip(*parts, strict=True))
     columns = {name: np.concatenate([each[name] for each in parts.values()]) for name in COLUMNS[2:]}
     return pd.DataFrame({"point": points, "key": keys, **columns}, copy=False)
 
@@ -154,6 +154,6 @@ def _means(part: pd.DataFrame, looks: Looks) -> dict[str, Any]:
         intervals[:] = mean, mean - half, mean + half
     else:
         for rows, pattern in _patterns(values):
-            intervals[:, rows] = paired_intervals(values[np.ix_(rows, pattern)], [*bases[pattern]], looks=looks)
+            intervals[:, rows] = paired_intervals(values[np.ix_(rows, pattern)], list(bases[pattern]), looks=looks)
     mean, low, high = intervals
     return {"x": x, "mean": mean, "low": low, "high": high, "seeds": (~np.isnan(values)).sum(axis=1)}

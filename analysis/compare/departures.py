@@ -27,7 +27,7 @@ _VARIED = 5  # different values
 def departures(runs: Compared, budget: XAxis) -> Iterator[Note]:
     """The notes for both sides. Extra data favours a variant at equal steps, so they then suggest equal tokens."""
     for name, variants, side in zip(runs.names, runs.variants, runs.sides, strict=True):
-        if changes := [*_changes(runs, side)]:
+        if changes := list(_changes(runs, side)):
             advice = "; also compare at equal tokens, with --budget generated_tokens" if budget is XAxis.step else ""
             yield Note(NoteKind.other_data, variants, f"{name} {' and '.join(changes)}{advice}")
         if starts := _starts(runs, side):
@@ -52,16 +52,17 @@ def _are_identical(runs: Compared) -> bool:
             return False
         # All variants sample the same responses in their first step, and short curves of accuracy agree by chance.
         enough = 2 if key == keys.ROLLOUT_ENTROPY else _VARIED
-        has_evidence |= any(len({*curve}) >= enough for curve in of)
+        has_evidence |= any(len(set(curve)) >= enough for curve in of)
     return has_evidence
 
 
 def _changes(runs: Compared, side: Sequence[str]) -> Iterator[str]:
-    for key in (key for key in _CHANGES if key in runs.histories.runs.logged):
-        curves = runs.curves(key)
-        values = [*chain.from_iterable(curves.get(run, ()) for run in side)]
-        if values and (mean := fmean(values)):
-            yield _CHANGES[key].format(size=abs(mean), more="more" if mean > 0 else "fewer")
+    for key in _CHANGES:
+        if key in runs.histories.runs.logged:
+            curves = runs.curves(key)
+            values = list(chain.from_iterable(curves.get(run, ()) for run in side))
+            if values and (mean := fmean(values)):
+                yield _CHANGES[key].format(size=abs(mean), more="more" if mean > 0 else "fewer")
 
 
 def _starts(runs: Compared, side: Sequence[str]) -> list[str]:

@@ -252,7 +252,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
             text += f" (95% {interval_text(self)}), p = {self.p:.2g}{doubt}"
         elif self.untested is None:
             text += f" ({spread(self, 4) or f'fewer than {LEAST} pairs have no interval'})"
-        is_paired = self.method is not Method.welch and len({*self.counts}) == 1
+        is_paired = self.method is not Method.welch and len(set(self.counts)) == 1
         if is_paired:
             n = str(self.n)
         else:

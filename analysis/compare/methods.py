@@ -34,7 +34,7 @@ def condition_lines(differences: Iterable[PairedDifference]) -> list[str]:
 
 
 def _members(members: Sequence[PairedDifference], every: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
-    variants, endpoints = ([*dict.fromkeys(getattr(it, name) for it in members)] for name in ("of", "endpoint"))
+    variants, endpoints = (list(dict.fromkeys(getattr(it, name) for it in members)) for name in ("of", "endpoint"))
     named = few([names.get(name, name) for name in variants], 4)
     if sum(each.of in variants for each in every) == len(members):
         return named
@@ -71,7 +71,7 @@ def _method(method: Method, differences: Sequence[PairedDifference], names: Mapp
 
 
 def _span(numbers: Iterable[int]) -> str:
-    low, *others = sorted({*numbers})
+    low, *others = sorted(set(numbers))
     return f"{low} to {others[-1]}" if others else str(low)
 
 

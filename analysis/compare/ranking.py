@@ -85,7 +85,9 @@ def rankings(
 
 def main_rankings(comparisons: Comparisons, against: Side, of: Side | None = None) -> dict[str, list[Ranked]]:
     """The `rankings` at the endpoints of the main result (`leading`)."""
-    return rankings(comparisons, against, [*dict.fromkeys(map(comparisons.endpoint, leading(comparisons.runs)))], of=of)
+    return rankings(
+        comparisons, against, list(dict.fromkeys(map(comparisons.endpoint, leading(comparisons.runs)))), of=of
+    )
 
 
 def corrected(differences: Sequence[PairedDifference]) -> list[Ranked]:

@@ -70,11 +70,11 @@ def _document(
         "against": against,
         "budget": str(comparisons.budget),
         "next_step": _step(step),
-        "warnings": [*dict.fromkeys(warnings)],
+        "warnings": list(dict.fromkeys(warnings)),
         "comparisons": list(entries),
         "draft": drafts.questions([comparisons.runs]),
         "choices": drafts.choices(comparisons.sources),
-        "study_files": [*imported_plan(comparisons.runs).get("study_files", ())],
+        "study_files": list(imported_plan(comparisons.runs).get("study_files", ())),
     }
 
 
@@ -141,13 +141,13 @@ def _difference(comparisons: Comparisons, difference: PairedDifference) -> Recor
         "left_out": [run for run in runs if not run["used"]],
         "runs": [run for run in runs if run["used"]],
         "notes": [str(note) for note in difference.notes],
-        "note_kinds": [{"kind": str(note.kind), "variants": [*note.variants]} for note in difference.notes],
+        "note_kinds": [{"kind": str(note.kind), "variants": list(note.variants)} for note in difference.notes],
         "conditions": [
             {"name": condition.name, "state": str(condition.state), "reason": str(condition) or None}
             for condition in difference.conditions
         ],
         "direction": {1: "higher is better", -1: "lower is better"}.get(difference.direction),
-        "ratio": ratio and {"value": ratio.value, "interval": [*ratio[1:]] if difference.is_tested else None},
+        "ratio": ratio and {"value": ratio.value, "interval": list(ratio[1:]) if difference.is_tested else None},
     }
 
 

@@ -302,10 +302,15 @@ def decided(requirement: Requirement, difference: PairedDifference, several: int
 
 def _tests(requirement: Requirement, several: int) -> dict[Answer, Callable[[Estimate], Array]]:
     """The p-value of each answer. One failed requirement is enough to fail, so each opposite gets its share of 5%."""
-    at_least, margin = requirement.at_least, requirement.margin
+    margin = requirement.margin
+    if requirement.at_least:
+        return {
+            Answer.shown: lambda estimate: estimate.above(margin),
+            Answer.opposite: lambda estimate: several * estimate.below(margin),
+        }
     return {
-        Answer.shown: lambda estimate: (estimate.above if at_least else estimate.below)(margin),
-        Answer.opposite: lambda estimate: several * (estimate.below if at_least else estimate.above)(margin),
+        Answer.shown: lambda estimate: estimate.below(margin),
+        Answer.opposite: lambda estimate: several * estimate.above(margin),
     }
 
 
@@ -383,7 +388,7 @@ def _answer(tested: RequirementResult) -> str:
 
 def warnings(tested: RequirementResult) -> list[str]:
     """Whether the margin is too small for the spread of the baseline, and whether a run may be missing."""
-    difference, fit, texts = tested.difference, tested.fit, [*tested.cautions]
+    difference, fit, texts = tested.difference, tested.fit, list(tested.cautions)
     of, against = difference.of, difference.against
     if fit is not None and fit.is_too_small:
         sd, margin, noticed = (written(difference, value, 3, "") for value in (fit.sd, fit.margin, fit.noticed))

@@ -42,7 +42,7 @@ def same_measure(runs: Compared) -> Condition:
         return _same_correctness(runs) if direction(runs.endpoint) else Condition(MEASURE)
     sides = runs.provenances(0), runs.provenances(1)
     of, against = ([it.logged_as.get(key, key) for it in side for key in runs.metrics] for side in sides)
-    if of and against and {*of} != {*against}:
+    if of and against and set(of) != set(against):
         return Condition(MEASURE, State.unknown, f"the metric was logged under other names ({runs.both(of, against)})")
     return Condition(MEASURE, State.unknown, "the files do not define the metric", is_unrecorded=True)
 
@@ -123,7 +123,7 @@ def _same_correctness(runs: Compared) -> Condition:
         remedy = f"train all with the same {_CORRECT_BY}=FUNCTION and {_CORRECT_FROM}"
         return mismatch(MEASURE, reason, remedy, DIFFERENTLY)
     unsure = [start for by in of for start in _perhaps_defining(by)]
-    if setting := runs.differing(lambda name: name != _REWARD_WEIGHTS and name.startswith((*unsure,))):
+    if setting := runs.differing(lambda name: name != _REWARD_WEIGHTS and name.startswith(tuple(unsure))):
         return Condition(MEASURE, State.unknown, f"{setting} may change {of[0]}, which decides what is correct")
     return Condition(MEASURE)
 
@@ -160,7 +160,7 @@ def _mixed_units(runs: Compared, key: str) -> str | None:
     if not low or not high or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}:
         return None
     factor = np.median([tops[run] for run in high]) / np.median([tops[run] for run in low])
-    are_sides = all({*low}.isdisjoint(side) or {*high}.isdisjoint(side) for side in runs.sides)
+    are_sides = all(set(low).isdisjoint(side) or set(high).isdisjoint(side) for side in runs.sides)
     if factor < (1 if are_sides and (runs.endpoint.is_share or is_accuracy(meaning(key))) else 20):
         return None
     ranges = ([f"{tops[run]:.3g}" for run in side if run in tops] for side in runs.sides)

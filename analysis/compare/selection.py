@@ -162,14 +162,20 @@ def _select(
     for key, value in reference.items():
         if key in pool.runs and key not in fixed:
             matching = {row: run for row, run in chosen.items() if _having(pool, key, value)[row]}
-            if len({frozenset(run.variant for run in it.values() if run.has_ended) for it in (matching, chosen)}) == 1:
-                chosen, fixed[key] = matching, value
+            if _with_results(matching.values()) == _with_results(chosen.values()):
+                chosen = matching
+                fixed[key] = value
     planned = tuple(
         Account(None, variant, planned_point(pool, variant, trial["axes"]), None, trial["seed"], Status.missing)
         for trial in pool.missing
         if (variant := trial["variant"]) in (*of, *against) and would_be_at(trial, fixed, pool.runs)
     )
     return Selection(of, against, tuple(chosen.values()), planned)
+
+
+def _with_results(runs: Iterable[Run]) -> set[str]:
+    """The variants with a run that has ended."""
+    return {run.variant for run in runs if run.has_ended}
 
 
 def _axes(pool: Runs) -> list[str]:

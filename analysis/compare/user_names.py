@@ -37,7 +37,7 @@ def find_side(sources: Sequence[Runs], names: str | Sequence[str]) -> Side:
     for name in [names] if isinstance(names, str) else names:
         is_one = find_variant(sources, name) in existing or "," not in name
         variants += [find_variant(sources, part) for part in ([name] if is_one else map(str.strip, name.split(",")))]
-    if not variants or len({*variants}) < len(variants):
+    if not variants or len(set(variants)) < len(variants):
         raise ConfigError(f"a side of a comparison must name each variant once, not {names!r}")
     return variants[0] if len(variants) == 1 else tuple(variants)
 

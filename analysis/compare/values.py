@@ -120,7 +120,7 @@ class Values:
     @cached_property
     def by_base(self) -> dict[str, float]:
         """The mean difference on each base model."""
-        return {base: float(self.values[np.array(self.bases) == base].mean()) for base in sorted({*self.bases})}
+        return {base: float(self.values[np.array(self.bases) == base].mean()) for base in sorted(set(self.bases))}
 
     def estimate(self, looks: Looks, about: About | None = None) -> Estimate:
         """The mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
@@ -157,7 +157,7 @@ def _values_of(pool: Runs, selection: Selection, request: Request, options: Opti
     histories = Histories(pool, options.after_stop).among(selection.run_ids)
     runs = _Subtraction(histories, selection, request, options)
     if absent := selection.absent:
-        begun = sorted({*absent} & {run.variant for run in selection.runs})
+        begun = sorted(set(absent) & {run.variant for run in selection.runs})
         missing = no_run_of(absent, place(request.at)) + (f"; {', '.join(begun)} not finished" if begun else "")
         return Values(np.empty(0), (), (), runs.accounts(set()), absent=absent, missing=missing)
     if not request.has_value:
@@ -222,13 +222,13 @@ class _Subtraction:
         levels = [_means(side, self._numbers(measured)) for side in sides]
         if self.at_steps and not self.is_log and are_equal_fractions(*(_by_unit(each).values for each in levels)):
             by_unit = replace(by_unit, values=np.full(len(by_unit.values), by_unit.values.mean()))
-        artefact, sparse = self._interpolation_error(*([*side.values()] for side in sides))
+        artefact, sparse = self._interpolation_error(*(list(side.values()) for side in sides))
         alternatives = [*self._failed_pairs(differences), *self._unpartnered(by_unit, used)]
         if artefact:
             alternatives.append(Alternative(Doubt.interpolation, by_unit.values - artefact, by_unit.bases))
         values = Values(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
         values = replace(values, weights=_weights(pairs, first))
-        return self._with_conditions(values, sides, [*pairs.values()], measured, sparse)
+        return self._with_conditions(values, sides, list(pairs.values()), measured, sparse)
 
     def _as_samples(self) -> Values | None:
         """None if a side has no measured run, or if the runs cannot be compared without pairs."""
@@ -237,7 +237,7 @@ class _Subtraction:
         sides: list[Rows] = [self.selection.rows(side) for side in (self.selection.of, self.selection.against)]
         measured = self._measure([_ids(*sides)])
         numbers = self._numbers(measured)
-        sides = _on_common_axes([{at: row for at, row in side.items() if {*row} <= numbers.keys()} for side in sides])
+        sides = _on_common_axes([{at: row for at, row in side.items() if set(row) <= numbers.keys()} for side in sides])
         if not all(sides):
             return None
         levels = [_means(side, numbers) for side in sides]
@@ -249,7 +249,7 @@ class _Subtraction:
         if artefact:
             shifted = replace(samples, of=replace(samples.of, values=samples.of.values - artefact))
             alternatives.append(shifted.alternative(Doubt.interpolation))
-        accounts = tuple(each for each in self.accounts({*_ids(*sides)}) if each.condition is not Status.not_run)
+        accounts = tuple(each for each in self.accounts(set(_ids(*sides))) if each.condition is not Status.not_run)
         values = Values(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
         by_axes = [
             _ids(*({at: row for at, row in side.items() if at.axes == axes} for side in sides))
@@ -279,7 +279,7 @@ class _Subtraction:
         if isinstance(endpoint, PairEndpoint):
             values = endpoint.measure(self.histories, *([row[side] for row in pairs.values()] for side in (0, 1)))
             return {at: float(value) for at, value in zip(pairs, values, strict=True) if not np.isnan(value)}
-        rows = {at: [numbers[run] for run in row] for at, row in pairs.items() if {*row} <= numbers.keys()}
+        rows = {at: [numbers[run] for run in row] for at, row in pairs.items() if set(row) <= numbers.keys()}
         return {at: _mean(row[:first]) - _mean(row[first:]) for at, row in rows.items()}
 
     def _has_doubtful_copies(self, measured: Mapping[str, Measurement]) -> bool:
@@ -353,7 +353,7 @@ class _Subtraction:
                 lows, highs = ([row[name].run_id if name in row else "" for name in side] for side in (low, high))
                 changes = {run: self._late_ends.get(run, lowest) for run in self._failed.intersection(lows)}
                 if not more_is_better(self.endpoint):
-                    changes |= dict.fromkeys(self._failed & {*highs}, highest)
+                    changes |= dict.fromkeys(self._failed & set(highs), highest)
                 if changes:
                     first = [changes.get(run, by_run.get(run, np.nan)) for run in lows]
                     second = [changes.get(run, by_run.get(run, np.nan)) for run in highs]
@@ -408,7 +408,7 @@ class _Subtraction:
         thin = histories.thin(self.endpoint) if self.at_steps else frozenset()
         collapses = Collapses(histories).including(self.endpoint)
         complete = {run for run, each in ends.items() if each.status is Status.complete}
-        paired = {run for row in selection.pairs.values() if {*row} <= complete for run in row}
+        paired = {run for row in selection.pairs.values() if set(row) <= complete for run in row}
         lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))
         is_other = histories.is_custom.to_numpy() | histories.is_imported.to_numpy()
         others = {run for run, flag in zip(histories.run_ids, is_other, strict=True) if flag}
@@ -474,7 +474,7 @@ class _Subtraction:
         full_length = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
         trained = [each for each in values.accounts if each.used and not each.is_untrained]
         until = self._until(trained)
-        alternatives = [*values.alternatives]
+        alternatives = list(values.alternatives)
         if runs.is_held_out and self.at_steps and self.endpoint.measure is late:
             alternatives += self._at_last_step(values, sides, measured)
         if start.scores is not None and not self.options.accept and isinstance(self.request.measured, Endpoint):
@@ -527,11 +527,11 @@ class _Subtraction:
             name: sorted({it.length for it in trained if it.variant == name}) for name in self.selection.variants
         }
         lengths = {name: each for name, each in lengths.items() if each}
-        if len({*map(tuple, lengths.values())}) > 1:
+        if len(set(map(tuple, lengths.values()))) > 1:
             both = ", ".join(f"{variant} {' or '.join(map(str, each))}" for variant, each in lengths.items())
             return remark("compared after different numbers of steps", both)
         denser = {it.variant for it in trained if it.run_id in measured and measured[str(it.run_id)].omitted}
-        if denser and denser < {*lengths}:
+        if denser and denser < set(lengths):
             return remark(
                 "compared at the steps that both have", f"{' and '.join(sorted(denser))} was evaluated more often"
             )

@@ -127,7 +127,7 @@ def suits(name: str, runs: Runs) -> bool:
         return True
     if has_single_runs(runs) and name not in ("overlay", "ablation", "group_composition"):
         return False
-    if name in ("overlay", "ablation", "seed_curves") and not {*_TRAINING[:2], kl_panel(runs).key} <= {*runs.logged}:
+    if name in ("overlay", "ablation", "seed_curves") and not {*_TRAINING[:2], kl_panel(runs).key} <= set(runs.logged):
         return False
     return (FIGURES[name] if name in FIGURES else SUMMARIES[name]).missing(runs) is None
 

@@ -135,7 +135,7 @@ def sheet(
             "caption": caption,
             "entries": list(entries),
             "lines": title_lines,
-            "titles": [*titles],
+            "titles": list(titles),
             "columns": columns,
         },
     )
@@ -264,7 +264,7 @@ def finish_x(figure: Grid, data: pd.DataFrame, title: str, panels: int | None = 
     meta = figure.layout["meta"]
     figure.update_layout(hovermode="x unified")
     figure.update_xaxes(range=[0, 1.01 * data["x"].max()])
-    for row, column in [*figure.cells][: panels or len(meta["titles"])][-meta["columns"] :]:
+    for row, column in list(figure.cells)[: panels or len(meta["titles"])][-meta["columns"] :]:
         figure.update_xaxes(title_text=title, showticklabels=True, row=row, col=column)
 
 
@@ -289,7 +289,7 @@ def broken(name: str) -> list[str]:
     settings = re.findall(r"\S+ = \S+", name)
     for setting in (each for each in settings if len(each) <= _NAME_LETTERS):
         name = name.replace(setting, setting.replace(" ", "\N{NO-BREAK SPACE}"))
-    return [*map(as_plotly_text, textwrap.wrap(name, _NAME_LETTERS, break_on_hyphens=False))]
+    return list(map(as_plotly_text, textwrap.wrap(name, _NAME_LETTERS, break_on_hyphens=False)))
 
 
 def point_trace(look: Look, point: str | None, **properties: Any) -> Spec:

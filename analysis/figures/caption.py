@@ -94,7 +94,7 @@ def _unfinished(runs: Runs) -> list[str]:
     mark_by_point = marks(runs)
     if not mark_by_point:
         return []
-    names = looks([*dict.fromkeys([*runs.points, *mark_by_point])])
+    names = looks(list(dict.fromkeys([*runs.points, *mark_by_point])))
     listing = "; ".join(f"{names[point].name}: {mark}" for point, mark in mark_by_point.items())
     text = f"Runs that are not complete: {listing}"
     if not has_single_runs(runs):

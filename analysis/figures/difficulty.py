@@ -63,8 +63,8 @@ def difficulty(runs: Runs, against: str | None = None, others: Mapping[str, Runs
     drawn = {name: look for name, look in looks(variants).items() if name != against}
     baseline, axes = variant_names(variants)[against], difficulty_axes(runs)
     endpoints = _endpoints(runs)
-    panel_marks = _marks(runs, against, [*drawn], _places(runs, axes), endpoints)
-    studies = [_marks(it, against, [*drawn], {name: {}}, endpoints) for name, it in others.items()]
+    panel_marks = _marks(runs, against, list(drawn), _places(runs, axes), endpoints)
+    studies = [_marks(it, against, list(drawn), {name: {}}, endpoints) for name, it in others.items()]
     added = [[mark for study in studies for mark in study[panel]] for panel in range(len(endpoints))]
     tables = [_table([*first, *second], against) for first, second in zip(panel_marks, added, strict=True)]
     notes = [*_notes(runs, axes, panel_marks[0], baseline), *_other_studies(others, added[0])]
@@ -76,7 +76,7 @@ def difficulty(runs: Runs, against: str | None = None, others: Mapping[str, Runs
     entries = [look.name for look in drawn.values()]
     figure = sheet(titles, len(panel_marks), 380, entries, text, heading, shared_x=False, horizontal_spacing=0.1)
     for column, (table, marks) in enumerate(zip(tables, panel_marks, strict=True), start=1):
-        _add_panel(figure, table.dropna(subset=["all_wrong", "mean"]), drawn, [*others], column)
+        _add_panel(figure, table.dropna(subset=["all_wrong", "mean"]), drawn, list(others), column)
         unit = f"Minus {baseline}, {marks[0].ranked.difference.unit}"
         figure.update_yaxes(title_text=unit, zeroline=True, zerolinecolor=INK, zerolinewidth=1.5, row=1, col=column)
     figure.update_xaxes(title_text=f"All-wrong groups of {baseline}, late", range=[-0.04, 1.04], tickformat=".0%")
@@ -115,7 +115,7 @@ def _endpoints(runs: Runs) -> list[str]:
 
 def _places(runs: Runs, axes: Sequence[str]) -> dict[str, dict[str, Any]]:
     """Each combination of the axes' values, by its name."""
-    rows = runs.runs[[*axes]][~runs.runs[[*axes]].map(as_written).duplicated()].to_dict("records")
+    rows = runs.runs[list(axes)][~runs.runs[list(axes)].map(as_written).duplicated()].to_dict("records")
     combinations = [{str(axis): value for axis, value in row.items()} for row in rows]
     return {", ".join(f"{axis} = {as_written(value)}" for axis, value in at.items()): at for at in combinations}
 
@@ -128,9 +128,9 @@ def _marks(
     comparisons = Comparisons([runs], checks=False)
     cells = [(place, of) for place in places for of in variants if of in comparisons.variants]
     late = late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy()
-    table = runs.runs[[*runs.axes]].map(as_written).assign(share=late)[runs.runs["variant"] == against]
+    table = runs.runs[list(runs.axes)].map(as_written).assign(share=late)[runs.runs["variant"] == against]
     shares = {
-        place: float(table.loc[(table[[*at]] == [*map(as_written, at.values())]).all(axis=1), "share"].mean())
+        place: float(table.loc[(table[list(at)] == list(map(as_written, at.values()))).all(axis=1), "share"].mean())
         for place, at in places.items()
     }
     marks = []
@@ -199,7 +199,7 @@ def _notes(runs: Runs, axes: Sequence[str], marks: Sequence[_Mark], baseline: st
             "Vertical lines are 95% intervals, not corrected, and slightly shifted sideways. Filled: significant after "
             "Holm's correction for all points of a study in the panel"
         )
-    if unmeasured := [*dict.fromkeys(mark.place for mark in marks if isnan(mark.share))]:
+    if unmeasured := list(dict.fromkeys(mark.place for mark in marks if isnan(mark.share))):
         notes.append(f"Not drawn, because no run of {baseline} has its share there: {few(unmeasured, _MOST_NAMES)}")
     unpaired = [mark for mark in marks if not isnan(mark.share) and not mark.ranked.difference.n]
     if lacking := [f"{mark.ranked.difference.of} at {mark.place}" for mark in unpaired]:

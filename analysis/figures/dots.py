@@ -34,7 +34,7 @@ def add_dots(
     upper, lower = reaches(data["value"], data["low"], data["high"], bounds)
     interval = f"%{{customdata[0]:.{digits}f}} to %{{customdata[1]:.{digits}f}}, "
     # Error bars of a trace share one colour, and its dots share one hover text.
-    alike = pd.DataFrame({"colour": [*colours], "without": data["low"].isna().to_numpy()})
+    alike = pd.DataFrame({"colour": list(colours), "without": data["low"].isna().to_numpy()})
     groups: Mapping[Any, Any] = alike.groupby(["colour", "without"], sort=False).indices
     for (colour, without), places in groups.items():
         labels = data["label"].iloc[places]
@@ -44,7 +44,7 @@ def add_dots(
             y=labels,
             error_x={"array": upper.iloc[places], "arrayminus": lower.iloc[places], **bar},
             marker={"size": 9, "color": colour, "symbol": symbol, "line": {"width": 1, "color": "white"}},
-            customdata=data[["low", "high", "n"]].iloc[places].assign(label=[*map(_hovered, labels)]),
+            customdata=data[["low", "high", "n"]].iloc[places].assign(label=list(map(_hovered, labels))),
             hovertemplate=f"%{{x:.{digits}f}}  ({'' if without else interval}"
             "n = %{customdata[2]})%{customdata[3]}<extra></extra>",
             **_MARKERS,

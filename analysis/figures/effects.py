@@ -168,7 +168,7 @@ def effects(runs: Runs) -> Drawing:
         "responses, before any filter",
     ]
     differences = [each for row in measured for each in row.differences.values()]
-    if any(each.method is Method.welch or len({*each.counts}) > 1 for each in differences):
+    if any(each.method is Method.welch or len(set(each.counts)) > 1 for each in differences):
         notes.append("Without enough pairs: each run minus the mean of the other variant, with Welch's interval")
     if any(switch.startswith("Factorial") for switch in table["switch"]):
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
@@ -244,7 +244,7 @@ def measure_effects(runs: Runs) -> list[_Row]:
     """The effects that these runs can show, at each place on the axes."""
     comparisons, rows = Comparisons([runs], checks=False), []
     endpoints = {each.key: STEADY if each.markers else _ENDPOINTS.get(each.key, each.key) for each in _outcomes(runs)}
-    of_point = runs.runs.drop_duplicates("point").set_index("point")[[*runs.axes]]
+    of_point = runs.runs.drop_duplicates("point").set_index("point")[list(runs.axes)]
     for effect, place, points in _possible(runs):
         of, against = (tuple(name for name, weight in effect.weights.items() if weight * sign > 0) for sign in (1, -1))
         point = points[effect.treated]

@@ -52,7 +52,7 @@ def write_drawings(
     written = []
     # The browser works meanwhile. If it fails to start, the other files are still written.
     with ThreadPoolExecutor(1) as thread:
-        rendered = thread.submit(render, [*images.values()])
+        rendered = thread.submit(render, list(images.values()))
         write_atomically(folder / PLOTLY, get_plotlyjs().encode())
         for drawing in followed(drawings, "writing figures"):
             texts = {"html": figure_page(drawing.grid.spec, drawing.heading)}

@@ -62,7 +62,7 @@ def finding_of(comparisons: Comparisons, reference: str, shown: Collection[str] 
     rankings = [main[name] for name in map(comparisons.endpoint, headlines(runs))]
     tested = [each.difference for ranked in rankings for each in ranked if each.difference.is_tested]
     shown_rankings = [[each for each in ranked if shown is None or each.difference.of in shown] for ranked in rankings]
-    statements = sentences([*filter(None, shown_rankings)], variant_names(comparisons.variants), intervals=True)
+    statements = sentences(list(filter(None, shown_rankings)), variant_names(comparisons.variants), intervals=True)
     if not statements and has_single_runs(runs) and len(comparisons.variants) > 1:
         statements = [SINGLE]
     text = " ".join(statements).removesuffix(".")

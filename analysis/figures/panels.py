@@ -172,7 +172,7 @@ def compared(runs: Runs) -> list[Panel]:
         panels = [panel for panel in studied_panels(runs) if panel.key not in benchmark_keys]
         keys_of, variants = runs.metrics["key"], runs.metrics["variant"]
         shared = (panel for panel in panels if variants[keys_of == panel.key].nunique() > 1)
-        return [*islice(shared, MOST_COMPARED)] or panels[:MOST_COMPARED]
+        return list(islice(shared, MOST_COMPARED)) or panels[:MOST_COMPARED]
     return _standard_panels(runs)
 
 

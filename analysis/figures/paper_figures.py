@@ -230,7 +230,7 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
         titles += [f"Paper, {SHORT[LLAMA]}: {name}" for name in ("reward", "KL loss", "entropy")]
     heading = Heading("Reinforce with one change each (the paper's figure 4)", levels(runs, LEVELS))
     entries = [look.name for look in drawn.values()]
-    text = curves_caption(runs, [*of_runs.values()], *notes)
+    text = curves_caption(runs, list(of_runs.values()), *notes)
     figure = sheet(titles, 3, 250, entries, text, heading, row_gap=TITLED_GAP)
     tables = []
     for column, (metric, panel) in enumerate(panels.items(), start=1):

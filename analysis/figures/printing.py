@@ -109,7 +109,7 @@ class _PrintLayout:
         self.has_names = any(panel.name for panel in panels)
         self.titles = [panel.title for panel in panels[: self.columns]]
         groups = groupby(panels, self._group_key)
-        self.rows = [row for _, group in groups for row in self._panel_rows([*group])]
+        self.rows = [row for _, group in groups for row in self._panel_rows(list(group))]
         self.fits = all(row.width >= _NARROWEST for row in self.rows)
         self.entries = [trace for trace in grid.data if _is_entry(trace)]
         name_width = medium.width - _LEGEND_MARK - 2 * _GAP
@@ -128,7 +128,7 @@ class _PrintLayout:
 
     def parts(self) -> list[Spec]:
         height = self.medium.height - self.legend - 2 * _EDGE
-        return [*map(self._part, paged(self.rows, lambda rows: sum(map(sum, self._heights(rows))) <= height))]
+        return list(map(self._part, paged(self.rows, lambda rows: sum(map(sum, self._heights(rows))) <= height)))
 
     def _panel_rows(self, panels: Sequence[_Panel]) -> list[_PanelRow]:
         """As many panels in a row as the screen has, or as fit. Rows with names cannot be broken."""
@@ -213,7 +213,7 @@ class _PrintLayout:
             trace | {"xaxis": first.x, "yaxis": first.y, "name": name}
             for trace, name in zip(self.entries, self.entry_names, strict=True)
         ]
-        return {"data": [*map(_thinner, data)], "layout": layout}
+        return {"data": list(map(_thinner, data)), "layout": layout}
 
     def _place(self, layout: Spec, row: _PanelRow, domain: list[float], is_first: bool, is_last: bool) -> None:
         """Adds the axes and texts of a row to `layout`."""
@@ -244,7 +244,7 @@ class _PrintLayout:
 
 def _panels(grid: Grid) -> list[_Panel]:
     """The panels, row by row, without the empty places of the last row."""
-    layout, cells, panels = grid.layout, [*grid.cells.values()], []
+    layout, cells, panels = grid.layout, list(grid.cells.values()), []
     names = {note["yref"]: note["text"] for note in layout["annotations"]}
     for cell, title in zip(cells, layout["meta"]["titles"], strict=False):
         below = (_title(layout[axis_key(it.x)]) for it in cells if it.col == cell.col and it.row >= cell.row)

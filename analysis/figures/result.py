@@ -79,7 +79,7 @@ def result_figures(content: Result, medium: Medium) -> list[Spec]:
     across = math.ceil(len(others) / math.ceil(len(others) / most)) if others else 1
     groups = [_PanelGroup([main], 1, is_main=True)]
     groups += [_PanelGroup(others[at : at + across], across) for at in range(0, len(others), across)]
-    return [*map(layout.figure, paged(groups, lambda page: sum(map(layout.height, page)) <= medium.height))]
+    return list(map(layout.figure, paged(groups, lambda page: sum(map(layout.height, page)) <= medium.height)))
 
 
 @dataclass(frozen=True)
@@ -207,7 +207,7 @@ class _ResultLayout:
             cells = [[_starred(row, row.interval)] for row in panel.rows]
         else:
             cells = [
-                [_starred(row, row.margin)] if row.margin else [*filter(None, (_starred(row), row.interval))]
+                [_starred(row, row.margin)] if row.margin else list(filter(None, (_starred(row), row.interval)))
                 for row in panel.rows
             ]
         width = max((15 if self.is_wide else 8) * self.font, _Column([], cells, True).width(self.font))
@@ -224,7 +224,7 @@ class _ResultLayout:
 
     def _head_height(self, group: _PanelGroup) -> float:
         texts = [self._title(group, panel) for panel in group.panels]
-        texts += [[*column.heading] for column in self._columns(group, group.panels[0])]
+        texts += [list(column.heading) for column in self._columns(group, group.panels[0])]
         return (LINE * max(map(len, texts)) + 0.5) * self.font
 
     def _labels(self, group: _PanelGroup) -> list[str]:
@@ -325,7 +325,7 @@ def _numbers(column: _Column, rows: Sequence[VariantRow], at: float, middles: Se
         "x": [at] * len(rows),
         "y": middles,
         "textposition": "middle right",
-        "text": [*map(_joined, column.cells)],
+        "text": list(map(_joined, column.cells)),
         "textfont": {"color": [COLOURS[row.side] if row.side and column.is_difference else INK for row in rows]},
     }
 

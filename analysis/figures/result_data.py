@@ -127,7 +127,7 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
     names = variant_names(comparisons.variants)
     is_compared = len(names) > 1 and not is_tuning(runs)
     by_endpoint = _rankings(comparisons, against, is_compared)
-    main = {*map(comparisons.endpoint, headlines(runs))}
+    main = set(map(comparisons.endpoint, headlines(runs)))
     panels = []
     for endpoint, ranked in by_endpoint.items():
         measured = comparisons.measured(endpoint)
@@ -188,7 +188,7 @@ def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict
     if not main:
         return {name: ranking(comparisons, against, name) for name in map(comparisons.endpoint, columns(runs))}
     if runs.main_metrics:  # the study's own main result stays, next to the metric that the user has named
-        own = [*dict.fromkeys(map(comparisons.endpoint, leading(replace(runs, main_metrics=()))))]
+        own = list(dict.fromkeys(map(comparisons.endpoint, leading(replace(runs, main_metrics=())))))
         main = main | rankings(comparisons, against, own) | main
     return main if MEAN in main else main | rankings(comparisons, against, sets) | main
 
@@ -215,7 +215,7 @@ def _ranked_rows(
 def _point_rows(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
     """A row for each point, highest mean first."""
     runs, scale = comparisons.runs, comparisons.scale(endpoint)
-    dots = [*chain.from_iterable(_dots(comparisons, endpoint).values())]
+    dots = list(chain.from_iterable(_dots(comparisons, endpoint).values()))
     condition = statuses(comparisons.histories, comparisons.measured(endpoint))
     rows = []
     for point, look in looks(runs.drawn).items():

@@ -34,7 +34,7 @@ def no_scores(runs: Runs) -> str | None:
 def scores(runs: Runs, against: str | None = None) -> Drawing:
     """One panel per benchmark or metric, with a bar for each variant and a line at the baseline."""
     comparisons, against = Comparisons([runs], checks=False), reference(runs, against)
-    endpoints = [*dict.fromkeys(map(comparisons.endpoint, leading(runs) if benchmarks(runs) else columns(runs)))]
+    endpoints = list(dict.fromkeys(map(comparisons.endpoint, leading(runs) if benchmarks(runs) else columns(runs))))
     drawn = dict(sorted(looks(comparisons.variants).items(), key=lambda each: each[0] != base_variant(runs)))
     labels = [look.name for look in drawn.values()]
     text = caption(runs, f"Dashed line: {drawn[against].name}", band=False)

@@ -40,7 +40,7 @@ def sensitivity(runs: Runs) -> Drawing:
     title = "Held-out accuracy" if evaluated else "Training accuracy"
     figure = sheet([title] * len(axes), columns, 300, entries, text, heading, shared_x=False, row_gap=TITLED_GAP)
     for (axis, values), (row, column) in zip(axes.items(), figure.cells, strict=False):
-        names = [*map(as_written, values)]
+        names = list(map(as_written, values))
         apart = min(_APART * len(names), _WIDEST / len(drawn)) if has_intervals else 0
         for number, (variant, look) in enumerate(drawn.items()):
             part = table[(table["axis"] == axis) & (table["variant"] == variant)]
@@ -48,7 +48,7 @@ def sensitivity(runs: Runs) -> Drawing:
             figure.add_trace(
                 _line(variant, part, [names.index(value) + shift for value in part["value"]], look), row, column
             )
-        figure.update_xaxes(title_text=axis, tickvals=[*range(len(names))], ticktext=names, row=row, col=column)
+        figure.update_xaxes(title_text=axis, tickvals=list(range(len(names))), ticktext=names, row=row, col=column)
         figure.update_yaxes(title_text=SHARE if column == 1 else None, row=row, col=column)
     add_legend(figure, drawn)
     return Drawing("sensitivity", figure, table)

@@ -130,7 +130,7 @@ def _looks(points: Sequence[str]) -> Mapping[str, Look]:
     else:
         first = {variant_of(point): point for point in reversed(ordered)}
         labels = {point: variant if first[variant := variant_of(point)] == point else point for point in ordered}
-        label_looks = _variant_looks([*labels.values()])
+        label_looks = _variant_looks(list(labels.values()))
         point_looks = {point: label_looks[label] for point, label in labels.items()}
     names = {point: (base[variant_of(point)].name, spaced(place_of(point))) for point in ordered}
     return {point: replace(look, name=", ".join(filter(None, names[point]))) for point, look in point_looks.items()}
@@ -170,7 +170,7 @@ def _free_colour(taken: Collection[Look], preset: Look | None) -> str:
     colours = Counter(look.colour for look in taken)
     alike = {colour: _dashes_like(colour, taken) for colour in _COLOURS}
     own = None if preset is None else preset.colour
-    return min(_COLOURS, key=lambda it: ({*DASHES} <= {*alike[it]}, colours[it], it != own, len(alike[it])))
+    return min(_COLOURS, key=lambda it: (set(DASHES) <= set(alike[it]), colours[it], it != own, len(alike[it])))
 
 
 def _free_dash(colour: str, taken: Collection[Look]) -> str:

@@ -57,14 +57,14 @@ def updates_drawing(explanation: Explanation) -> Drawing:
         "batches. A run moves less, so compare the rows."
     )
     if hidden := {name: variant["not_shown"] for name, variant in variants.items() if variant["not_shown"]}:
-        caption += f" *Not shown: {few([*dict.fromkeys(chain.from_iterable(hidden.values()))], 5)}."
+        caption += f" *Not shown: {few(list(dict.fromkeys(chain.from_iterable(hidden.values()))), 5)}."
     titles = [title for title, _ in _PANELS.values()]
     entries = [look.name for look in (*kinds.values(), _TOTAL)]
     heading = Heading("Which responses do the work?", explanation.sentence)
     height = max(120, _ROW * len(variants))
     grid: Spec = {"left": NAMES, "shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.03}
     figure = sheet(titles, len(_PANELS), height, entries, caption, heading, **grid)
-    data = explanation.table[explanation.table["quantity"].isin([*_PANELS])]
+    data = explanation.table[explanation.table["quantity"].isin(list(_PANELS))]
     for column, (quantity, (_, unit)) in enumerate(_PANELS.items(), start=1):
         for kind, rows in data[data["quantity"] == quantity].groupby("kind", sort=False):
             if kind != ALL:
@@ -72,14 +72,16 @@ def updates_drawing(explanation: Explanation) -> Drawing:
         figure.add_trace(_marks(data[(data["quantity"] == quantity) & (data["kind"] == ALL)]), 1, column)
         figure.update_xaxes(title_text=unit, zeroline=True, zerolinecolor=INK, row=1, col=column)
     figure.update_layout(barmode="relative", bargap=0.3)
-    variant_looks = looks([*variants])
+    variant_looks = looks(list(variants))
     names = []
     for name in variants:
         label = variant_looks[name].name
         if name in hidden:
             label += "*"
         names.append("<br>".join(wrap(label, _LETTERS)))
-    figure.update_yaxes(tickvals=[*range(len(names))], ticktext=names, range=[len(names) - 0.5, -0.5], showgrid=False)
+    figure.update_yaxes(
+        tickvals=list(range(len(names))), ticktext=names, range=[len(names) - 0.5, -0.5], showgrid=False
+    )
     add_legend(figure, kinds | {ALL: _TOTAL}, areas=True)
     return Drawing("updates", figure, data.reset_index(drop=True))
 
@@ -88,7 +90,7 @@ def _places(rows: pd.DataFrame) -> Spec:
     """Each quantity and kind has one row for each variant, in their order."""
     return {
         "x": 100 * rows["value"],
-        "y": [*range(len(rows))],
+        "y": list(range(len(rows))),
         "customdata": 100 * rows["half_width"],
         "showlegend": False,
         "hovertemplate": "%{x:.2f} ± %{customdata:.2f}",

@@ -58,7 +58,7 @@ def read_baseline(path: Path) -> Runs:
 def _problem_sets(stored: Mapping[str, Any]) -> dict[str, dict[str, list[int]]]:
     """The steps of each set of problems, by metric. Files of earlier releases have none."""
     curves = {key: curve["problems"] for key, curve in stored["metrics"].items() if "problems" in curve}
-    return {key: {str(name): [*map(int, steps)] for name, steps in sets.items()} for key, sets in curves.items()}
+    return {key: {str(name): list(map(int, steps)) for name, steps in sets.items()} for key, sets in curves.items()}
 
 
 def _cell(path: Path, number: int, stored: Mapping[str, Any], has_bases: bool) -> StudyCell:

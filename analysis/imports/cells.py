@@ -27,7 +27,7 @@ def spellings(runs: RunNames) -> tuple[dict[str, str], list[str]]:
     ]
     respelled = [(merged.get(name, name), -1 - at if seed is None else seed) for at, (name, seed) in enumerate(runs)]
     return merged, warnings + [
-        f"{few([*map(repr, names)], 4)} count as different variants: use one spelling if they are the same"
+        f"{few(list(map(repr, names)), 4)} count as different variants: use one spelling if they are the same"
         for names in _similar_names(respelled, lambda name: name_key(name).rstrip(".,;"))
     ]
 
@@ -39,7 +39,7 @@ def core_words(name: str) -> tuple[str, ...]:
 
 def shared_words(names: Iterable[str]) -> frozenset[str]:
     """The words that all of several names have, such as the model."""
-    words = [{*core_words(name)} for name in {*names}]
+    words = [set(core_words(name)) for name in set(names)]
     return frozenset(set.intersection(*words)) if len(words) > 1 else frozenset()
 
 

@@ -171,7 +171,7 @@ def _check_settings(cells: Sequence[StudyCell]) -> tuple[list[str], list[str]]:
             variant_settings.append(name)
             by_variant = {variant: value for variant, value in zip(variants, values, strict=True) if value}
             is_short = max(map(len, values)) <= _LONGEST_VALUE
-            if is_short and len({*by_variant.values()}) > 1 and not _names_variants(by_variant):
+            if is_short and len(set(by_variant.values())) > 1 and not _names_variants(by_variant):
                 listed = few([f"{variant} {value}" for variant, value in by_variant.items()], _MOST_VALUES)
                 between_variants.append(f"{name} ({listed})")
         elif len(set(values)) < len(values) and not _is_another_seed(values, seeds):
@@ -204,13 +204,13 @@ def _chosen_settings(cells: Sequence[StudyCell]) -> Iterable[tuple[str, list[str
 
 def _depend_on(values: Sequence[object], keys: Sequence[object]) -> bool:
     """Whether equal keys always have equal values."""
-    return len({*zip(keys, values, strict=True)}) == len({*keys})
+    return len(set(zip(keys, values, strict=True))) == len(set(keys))
 
 
 def _names_variants(by_variant: Mapping[str, str]) -> bool:
     """Whether the setting is the variant itself, or gives it its name."""
-    words = [({*words_of(value)}, {*words_of(variant)}) for variant, value in by_variant.items()]
-    are_distinct = len({*by_variant.values()}) == len(by_variant)
+    words = [(set(words_of(value)), set(words_of(variant))) for variant, value in by_variant.items()]
+    are_distinct = len(set(by_variant.values())) == len(by_variant)
     return all(value and (value <= variant or (are_distinct and variant <= value)) for value, variant in words)
 
 
@@ -219,7 +219,7 @@ def _data_order(cells: Sequence[StudyCell]) -> Iterable[str]:
     names = dict.fromkeys(key for cell in cells for key in cell.run.settings if _DATA_SEED.search(key))
     for name in names:
         values = [cell.run.settings.get(name) for cell in cells]
-        if len({*values}) > 1:
+        if len(set(values)) > 1:
             if not _depend_on(values, [cell.seed for cell in cells]):
                 yield f"runs of one seed have different {name}: their data order differs, so pairing helps less"
             else:
@@ -230,6 +230,6 @@ def run_list(cells: Sequence[StudyCell]) -> str:
     """``grpo seeds 0-2, raft seed 1``"""
     by_variant = lists_by_key((cell.variant, cell.seed) for cell in cells)
     if all(cell.is_alone for cell in cells):
-        return few([*by_variant], MOST_NAMED)
+        return few(list(by_variant), MOST_NAMED)
     parts = [f"{name} seed{'s' if len(seeds) > 1 else ''} {seed_range(seeds)}" for name, seeds in by_variant.items()]
     return few(parts, MOST_NAMED)

@@ -82,13 +82,14 @@ def evidence_of(
 def _reported_failures(cells: Sequence[StudyCell], is_cut: bool) -> dict[str, str]:
     """By run_id, the status of runs that look complete, but are marked as failed or ended before `max_steps`."""
     by_run = {}
-    for cell in (cell for cell in cells if cell.state == "done"):
-        planned = cell.run.settings.get("max_steps", "")
-        is_short = cell.run.has_curves and planned.isdecimal() and cell.run.last_step < NEARLY * int(planned)
-        if word := reported_state(cell):
-            by_run[cell.run_id] = word
-        elif is_short and not is_cut:
-            by_run[cell.run_id] = "unfinished"
+    for cell in cells:
+        if cell.state == "done":
+            planned = cell.run.settings.get("max_steps", "")
+            is_short = cell.run.has_curves and planned.isdecimal() and cell.run.last_step < NEARLY * int(planned)
+            if word := reported_state(cell):
+                by_run[cell.run_id] = word
+            elif is_short and not is_cut:
+                by_run[cell.run_id] = "unfinished"
     return by_run
 
 
@@ -141,7 +142,7 @@ def _repeat_at_all_steps(reference: Joined, others: Sequence[LoggedRun], longest
         metrics[key] = steps.astype(np.int64), np.full(len(steps), value)
     reference.run = replace(reference.run, metrics=metrics)
     scores = {key: by_step for key, by_step in reference.scores.items() if by_step}
-    reference.scores = {key: {None: by_step.get(None) or [*by_step.values()][-1]} for key, by_step in scores.items()}
+    reference.scores = {key: {None: by_step.get(None) or list(by_step.values())[-1]} for key, by_step in scores.items()}
 
 
 def _with_final(curve: Series | None, value: float, last: int, notes: list[Note]) -> Series:
@@ -211,7 +212,7 @@ def _with_summaries(
     has both. If several columns fit, they must have the same values.
     """
     extended = [dict(run) for run in scores]
-    columns = [*dict.fromkeys(key for run in scores for key in run)]
+    columns = list(dict.fromkeys(key for run in scores for key in run))
     for key in dict.fromkeys(key for run in metrics for key in run if columns and is_result(key)):
         logged = [values_by_step(run[key]) if key in run else {} for run in metrics]
         candidates = ((name, unit) for name in columns for unit in (1, 100) if name != key)
@@ -231,7 +232,7 @@ def _scores_of_summary(
     added = {}
     for step in logged.keys() - run.get(key, {}).keys():
         columns = [run[name][step].with_mean(logged[step], unit) for name, unit in fitting if step in run.get(name, {})]
-        candidates = [*filter(None, columns)]
+        candidates = list(filter(None, columns))
         if candidates and all(np.array_equal(column.values, candidates[0].values) for column in candidates):
             added[step] = candidates[0]
     return added

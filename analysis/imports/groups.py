@@ -32,7 +32,7 @@ def sets_by_key(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, set[Valu
 
 def shared_length(sequences: Iterable[Sequence[object]]) -> int:
     """The number of first items that all sequences have in common: 2 for ``abc`` and ``abd``."""
-    return sum(1 for _ in takewhile(lambda items: len({*items}) == 1, zip(*sequences, strict=False)))
+    return sum(1 for _ in takewhile(lambda items: len(set(items)) == 1, zip(*sequences, strict=False)))
 
 
 class TextColumn(NamedTuple):
@@ -45,7 +45,7 @@ class TextColumn(NamedTuple):
     def of(codes: Ints, texts: Sequence[str | None]) -> TextColumn:
         """From codes into `texts`, which may have duplicates, and None for empty cells."""
         merged, different = pd.factorize(np.array(texts, object))
-        return TextColumn(np.append(merged, -1)[codes], [*map(str, different)])
+        return TextColumn(np.append(merged, -1)[codes], list(map(str, different)))
 
     def at(self, row: int) -> str | None:
         return self.texts[self.codes[row]] if self.codes[row] >= 0 else None
@@ -75,7 +75,7 @@ def positions_in_group(groups: Ints) -> Ints:
 def spans(*sorted_by: Ints) -> list[tuple[int, int]]:
     """The start and end of each stretch of rows that agree in all of these columns."""
     changes = np.flatnonzero(np.any([np.diff(column) != 0 for column in sorted_by], axis=0)) + 1
-    return [*pairwise([0, *changes.tolist(), len(sorted_by[0])])] if len(sorted_by[0]) else []
+    return list(pairwise([0, *changes.tolist(), len(sorted_by[0])])) if len(sorted_by[0]) else []
 
 
 def rows_by(groups: Ints) -> list[Ints]:

@@ -224,7 +224,9 @@ def _shares_and_rewards(runs: Sequence[LoggedRun], logged: Collection[str]) -> t
     results = {key for key in logged if any(form.fullmatch(key) for form in (*_HELD_OUT, _TRAINING))}
     shares = {key for key in results if _is_share(runs, key)}
     rewards = {key for key in results if _is_mean_reward(runs, key)}
-    return shares - rewards if rewards and any(map(_has_partial_rewards, runs)) else shares, rewards
+    if rewards and any(map(_has_partial_rewards, runs)):
+        shares -= rewards
+    return shares, rewards
 
 
 def _translations(

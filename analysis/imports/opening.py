@@ -100,7 +100,7 @@ def find_sources(
     for sources that form no study, and for reading options without a source to which they apply.
     """
     options = options or ReadOptions()
-    baseline_files = [*filter(is_baseline_file, sources)]
+    baseline_files = list(filter(is_baseline_file, sources))
     sorter = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
     names = [(source, sorter.own_name(source)) for source in sources if source not in baseline_files]
     sweeps = tuple(name for _, name in names if name is not None)
@@ -150,7 +150,7 @@ def stated_baseline(sources: Sequence[str]) -> str | None:
     paths = (local_path(source, "SOURCE") for source in sources if source and not _is_address(source))
     return (
         load_description(files, ReadOptions()).baseline
-        if (files := [*filter(None, map(study_file_of, paths))])
+        if (files := list(filter(None, map(study_file_of, paths))))
         else None
     )
 
@@ -328,4 +328,4 @@ def _studies_in(folder: Path) -> list[str]:
     """
     names = _stored_names(folder)
     has_sweep = any(_is_sweep(folder / name) for name in names)
-    return names if has_sweep or {*_names_in(folder)} <= {*names, IMPORTED, "compare", "claims", "reports"} else []
+    return names if has_sweep or set(_names_in(folder)) <= {*names, IMPORTED, "compare", "claims", "reports"} else []

@@ -183,7 +183,7 @@ class Family:
 
     @property
     def variants(self) -> list[str]:
-        return [*dict.fromkeys(entry.variant for entry in self.placed)]
+        return list(dict.fromkeys(entry.variant for entry in self.placed))
 
     @property
     def metrics(self) -> frozenset[str]:

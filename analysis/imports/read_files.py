@@ -36,7 +36,7 @@ def read(sources: Sequence[str], options: ReadOptions, name: str, command: str, 
                 f"{public(other)} is not part of {described[0]}: add it there under sources, or leave it out"
             )
         return read_described(load_description(described, options), name, progress)
-    unused = [*dict.fromkeys(filter(None, map(_unused_study_file, sources)))]
+    unused = list(dict.fromkeys(filter(None, map(_unused_study_file, sources))))
     detected = read_study(sources, options, name, command, progress)
     detected = replace(detected, warnings=[*unused, *detected.warnings])
     if not detected.doubts or options.accept_draft:
@@ -112,7 +112,7 @@ def _main_curves(study: Imported, main: Sequence[str]) -> dict[str, list[list[fl
 
 def _agree(first: Mapping[str, list[list[float]]], second: Mapping[str, list[list[float]]]) -> bool:
     return first.keys() == second.keys() and all(
-        [*map(len, first[name])] == [*map(len, second[name])]
+        list(map(len, first[name])) == list(map(len, second[name]))
         and np.allclose(np.concatenate(first[name]), np.concatenate(second[name]))
         for name in first
     )

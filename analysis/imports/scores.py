@@ -65,7 +65,7 @@ def of_shards(shards: Sequence[Scores]) -> Scores:
     """The scores of all shards. If each shard numbers its problems from the start, only their positions are left."""
     ids = np.concatenate([shard.ids for shard in shards])
     values = np.concatenate([shard.values for shard in shards])
-    if matched_by(ids) == "position" or (len({*ids}) < len(ids) and all(map(str.isdigit, ids))):
+    if matched_by(ids) == "position" or (len(set(ids)) < len(ids) and all(map(str.isdigit, ids))):
         return Scores(np.array(position_ids(len(ids)), object), values)
     places, problems = pd.factorize(ids)
     return Scores(problems, np.bincount(places, values) / np.bincount(places))
@@ -77,12 +77,13 @@ def matching_scores(metrics: Mapping[str, Series], scores: Mapping[str, ByStep])
     Scores without a step belong to the metric's last step.
     """
     matching: dict[str, dict[int, Scores]] = defaultdict(dict)
-    for key in (key for key in scores if key in metrics):
-        logged = values_by_step(metrics[key])
-        for step, result in sorted(scores[key].items(), key=lambda pair: pair[0] is not None):
-            at = max(logged, default=0) if step is None else step
-            if at in logged and (fitting := result.with_mean(logged[at])):
-                matching[key][at] = fitting
+    for key in scores:
+        if key in metrics:
+            logged = values_by_step(metrics[key])
+            for step, result in sorted(scores[key].items(), key=lambda pair: pair[0] is not None):
+                at = max(logged, default=0) if step is None else step
+                if at in logged and (fitting := result.with_mean(logged[at])):
+                    matching[key][at] = fitting
     return dict(matching)
 
 

@@ -47,7 +47,7 @@ def metric_lines(study: Imported) -> Iterator[str]:
 
 def reading_lines(study: Imported, details: Iterable[str]) -> list[str]:
     """The lines on how a study was read: a summary, and indented below it the variants and these details."""
-    variants = f"variants: {few([*dict.fromkeys(cell.variant for cell in study.cells)], MOST_NAMES)}"
+    variants = f"variants: {few(list(dict.fromkeys(cell.variant for cell in study.cells)), MOST_NAMES)}"
     return [escape_all(_summary(study)), *(f"  {escape_all(line)}" for line in (variants, *details))]
 
 

@@ -112,7 +112,7 @@ def rank(name: str) -> Meaning:
 
 def are_splits(values: Iterable[str]) -> bool:
     """Whether these values of a column name training and evaluation."""
-    kinds = [{*words_of(value)} for value in values]
+    kinds = [set(words_of(value)) for value in values]
     return any(words & HELD_OUT for words in kinds) and any(not words & HELD_OUT or len(words) == 1 for words in kinds)
 
 

@@ -71,7 +71,7 @@ def filtered_metrics(runs: Runs) -> frozenset[str]:
 
 def with_mean(runs: Runs) -> Runs:
     """Adds the metric `MEAN` at each step at which a run has all benchmarks. Each benchmark has the same weight."""
-    if MEAN in runs.logged or not (parts := {*benchmarks(runs).values()}):
+    if MEAN in runs.logged or not (parts := set(benchmarks(runs).values())):
         return runs
     metrics = runs.metrics
     chosen = metrics[metrics["key"].isin(parts)]

@@ -59,7 +59,7 @@ class Budget:
         if self._spent.empty:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
         self._stopped, self._ended_early = (
-            {*compress(histories.run_ids, flags)} for flags in (histories.stopped, histories.ended_early)
+            set(compress(histories.run_ids, flags)) for flags in (histories.stopped, histories.ended_early)
         )
 
     def levels(self, endpoint: Endpoint, runs: Sequence[str]) -> dict[str, float]:

@@ -127,7 +127,7 @@ class Collapses:
             [histories.logged(it.each_part[0].key, whole=True).ends for it in during] or [-np.ones(1)], axis=0
         )
         # These runs continue training after their last score, which therefore cannot show a late collapse.
-        unseen = {*compress(histories.run_ids, ends < histories.last.to_numpy())}
+        unseen = set(compress(histories.run_ids, ends < histories.last.to_numpy()))
         if self._runs.has_one_step or not (unseen or len(falls) < len(histories.run_ids)):
             return falls
         names = self._runs.cached(columns, lambda: columns(self._runs))
@@ -196,7 +196,7 @@ class Collapses:
                 if responses := self._responses(endpoint, scale):
                     shares = values[rows] / scale.top
                     responses *= self._late_evaluations(endpoint, rows[at])
-                    if not is_above_noise(np.delete(shares, [*low]), shares[[at]], responses):
+                    if not is_above_noise(np.delete(shares, list(low)), shares[[at]], responses):
                         continue
                 yield str(run_ids[rows[at]]), Collapse(_name(endpoint), usual, float(values[rows[at]]), None, size)
 

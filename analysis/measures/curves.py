@@ -54,7 +54,7 @@ def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.D
     if not of_points:
         return pd.DataFrame(columns=COLUMNS)
     columns = {name: np.concatenate([each[name] for each in of_points.values()]) for name in COLUMNS[2:]}
-    points = pd.array([*of_points], dtype="str").repeat([len(each["x"]) for each in of_points.values()])
+    points = pd.array(list(of_points), dtype="str").repeat([len(each["x"]) for each in of_points.values()])
     names = pd.array([key], dtype="str").repeat(len(points))
     return pd.DataFrame({"point": points, "key": names, **columns}, copy=False)
 
@@ -180,7 +180,7 @@ def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> _Table:
     end = min(x[-1] for x, _ in by_run.values() if len(x) == longest)
     grid = np.linspace(start, end, longest)
     columns = [np.interp(grid, *curve, left=np.nan, right=np.nan) for curve in by_run.values()]
-    return _Table(grid, np.array([*by_run], dtype=object), np.array(columns).T)
+    return _Table(grid, np.array(list(by_run), dtype=object), np.array(columns).T)
 
 
 def _summary(table: _Table) -> dict[str, Array]:

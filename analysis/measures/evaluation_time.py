@@ -82,7 +82,7 @@ def _evaluations(runs: Runs) -> pd.DataFrame:
 
 def _responses_during(runs: Runs) -> float:
     """Responses in one evaluation during training."""
-    if not {"evaluation.k", "heldout"} <= {*runs.runs}:
+    if not {"evaluation.k", "heldout"} <= set(runs.runs):
         return float("nan")
     return float((runs.runs["evaluation.k"] * runs.runs["heldout"]).median())
 

@@ -271,7 +271,7 @@ def leading(runs: Runs) -> list[str]:
         if is_logged(END, [main]):
             return [main_end(runs.logged)]
         return [METRIC + main if main in ENDPOINTS else main]
-    if (is_imported(runs) or not {*ENDS} & {*_built_in_columns(runs)}) and (sets := benchmarks(runs)):
+    if (is_imported(runs) or not set(ENDS) & set(_built_in_columns(runs))) and (sets := benchmarks(runs)):
         return [MEAN, *sets.values()]
     minor = minor_metrics(runs)
     possible = [name for name in _possible(runs) if not any(is_logged(name, [key]) for key in minor)] or _possible(runs)
@@ -304,7 +304,7 @@ def is_accuracy(kind: Meaning) -> bool:
 def columns(runs: Runs) -> list[str]:
     """The endpoints of a table of all variants, with those of `leading` first."""
     if runs.main_metrics:
-        return [*dict.fromkeys([*runs.main_metrics, *columns(replace(runs, main_metrics=()))])]
+        return list(dict.fromkeys([*runs.main_metrics, *columns(replace(runs, main_metrics=()))]))
     built_in = _built_in_columns(runs)
     if built_in and not (is_imported(runs) or is_custom(runs)):
         return built_in
@@ -326,7 +326,7 @@ def _is_copy(runs: Runs, name: str, first: Sequence[str]) -> bool:
 
     def points(endpoint: str) -> set[tuple[object, ...]]:
         rows = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_logged(endpoint, [key])])]
-        return {*zip(rows["run_id"], rows["step"], rows["value"], strict=True)}
+        return set(zip(rows["run_id"], rows["step"], rows["value"], strict=True))
 
     metric_points = points(name)
     return bool(metric_points) and any(metric_points <= points(each) for each in first)

@@ -68,7 +68,7 @@ class Histories:
     def _shared(self) -> dict[str, Any]:
         """Sets and returns the attributes that depend only on the runs."""
         index, all_facts = self.runs.cached(_facts, lambda: _facts(self.runs))
-        self._rows = np.arange(len(index)) if self._only is None else np.sort([*map(index.get_loc, self._only)])
+        self._rows = np.arange(len(index)) if self._only is None else np.sort(list(map(index.get_loc, self._only)))
         self._rows = self._rows.astype(np.intp)
         facts = {name: column[self._rows] for name, column in all_facts.items()}
         self._index = index[self._rows]

@@ -107,7 +107,7 @@ def held_out_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     for key in runs.logged:
         if (match := _AVERAGE.fullmatch(key)) and int(match["k"]) > by_set.get(match["set"], ("", 0))[1]:
             by_set[match["set"]] = (key, int(match["k"]))
-    distinct = {name: each for name, each in by_set.items() if not is_all(runs, name, {*by_set})}
+    distinct = {name: each for name, each in by_set.items() if not is_all(runs, name, set(by_set))}
     return dict(sorted(distinct.items(), key=lambda item: (item[0] != keys.VAL_ALL, _is_level(item[0]), item[0])))
 
 

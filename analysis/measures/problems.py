@@ -56,7 +56,7 @@ class ProblemResults:
         by_step = self._checked(source, run_id, key) or self._checked(source, original, key, only=0)
         logged = self._logged(source, key)
         steps = logged.loc[logged["run_id"] == run_id, "step"].tolist() or logged["step"].tolist()
-        return dict.fromkeys(sorted({*steps}), by_step[min(by_step)]) if by_step else {}
+        return dict.fromkeys(sorted(set(steps)), by_step[min(by_step)]) if by_step else {}
 
     def matched_by(self, run_id: str, key: str) -> MatchedBy | None:
         """What identifies the problems in `of`: "id", "text" or "position". None if nothing is recorded.

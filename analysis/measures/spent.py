@@ -43,7 +43,7 @@ def _samples(runs: Runs) -> pd.DataFrame:
     """The number of sampled responses, with those of dynamic sampling and step functions. Other trainers lack it."""
     table = runs.runs.set_index("run_id")
     steps = by_step(runs, keys.PERF_GENERATED_TOKENS)
-    if not {*_SETTINGS} <= {*table}:
+    if not set(_SETTINGS) <= set(table):
         return steps.iloc[:0, :0]
     prompts, responses = (table[name].reindex(steps.columns).to_numpy(dtype=float) for name in _SETTINGS)
     regular = prompts * responses * steps.index.to_numpy(dtype=float)[:, None]

@@ -67,7 +67,7 @@ def run_statuses(histories: Histories) -> dict[str, Status]:
         Status.no_value: np.isnan(last),
         Status.ended_early: (state != "done") | (last < histories.horizon.to_numpy()),
     }
-    by_row = np.select([np.asarray(rule, dtype=bool) for rule in rules.values()], [*rules], Status.complete)
+    by_row = np.select([np.asarray(rule, dtype=bool) for rule in rules.values()], list(rules), Status.complete)
     return dict(zip(histories.run_ids, map(Status, by_row), strict=True))
 
 
@@ -83,7 +83,7 @@ def endings(histories: Histories, endpoint: Endpoint, everywhere: bool = False) 
 
 
 def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict[str, Ending]:
-    status = np.array([*run_statuses(histories).values()], dtype=object)
+    status = np.array(list(run_statuses(histories).values()), dtype=object)
     metric = histories.logged(endpoint.key)
     horizon = histories.horizon_of(endpoint.key)
     steps = metric.steps.astype(float)
@@ -95,7 +95,7 @@ def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict
     is_minrl = ~(histories.is_custom.to_numpy() | is_imported)
     # minrl's trainer reports its own failures, and leaves out metrics that a step cannot measure.
     is_cut = (lacking & (steps > last[:, None])).any(axis=1) & (endpoint.is_share | ~is_minrl)
-    if is_imported.any() and len({*histories.length}) > 1:
+    if is_imported.any() and len(set(histories.length)) > 1:
         # The horizon is the end of one run. Others may evaluate at other steps, or count from another one.
         is_cut &= histories.logged(endpoint.key, whole=True).ends < NEARLY * horizon
     is_optional = is_minrl & endpoint.key.startswith(keys.AFTER_TRAINING) & np.isnan(metric.not_finite)

@@ -60,6 +60,6 @@ BUDGETS: Mapping[str, XAxis] = {
 
 def budget_named(name: str, place: str = "budget") -> XAxis:
     """The budget with this name of `BUDGETS` or `XAxis`. Raises `ConfigError`, which begins with `place`."""
-    if name in BUDGETS or name in [*XAxis]:
+    if name in BUDGETS or name in list(XAxis):
         return BUDGETS.get(name) or XAxis(name)
     raise ConfigError(f"{place} {name!r} must be one of {', '.join(BUDGETS)}")

@@ -85,9 +85,9 @@ def folders_of(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list
 def write(drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int | str | None) -> dict[str, Any]:
     """Writes figures, tables and their index page, and pictures if there is a browser. Returns names and paths."""
     runs, drawings = drawn.runs, drawn.drawings
-    if isinstance(width, str) and {*formats} <= {"png"}:
+    if isinstance(width, str) and set(formats) <= {"png"}:
         formats = [*formats, "pdf"]
-    pictures = [*dict.fromkeys(formats)] if formats and browser() is not None else []
+    pictures = list(dict.fromkeys(formats)) if formats and browser() is not None else []
     suffix = "" if drawn.x is XAxis.step else f"_by_{drawn.x}"
     unfit: dict[str, list[str]] = {}
     files = write_drawings(
@@ -107,7 +107,7 @@ def write(drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int 
         write_atomically(folder / name, content.encode())
     return {
         "sweep": runs.sweep,
-        "page": str(write_index(folder, runs.sweep, [*all_figures()])),
+        "page": str(write_index(folder, runs.sweep, list(all_figures()))),
         "figures": [drawing.name for drawing in drawings],
         "findings": {drawing.name: drawing.heading.finding for drawing in drawings},
         "pictures": pictures,

@@ -52,7 +52,7 @@ def _markdown_cell(cell: TableCell) -> tuple[str | Styled, ...]:
 def as_latex(table: PaperTable, label: str) -> str:
     """A float with the label ``tab:LABEL``. It shrinks only if it is wider than the text."""
     kind = "table" if len(table.headings) <= _NARROW else "table*"
-    parts = [*_parts(table)]
+    parts = list(_parts(table))
     size = "footnotesize" if len(table.rows) * len(parts) <= _TALL else "scriptsize"
     footnotes = [f"{_superscript(letter)}{for_latex(text)}" for letter, text in table.footnotes.items()]
     lines = [
@@ -122,7 +122,7 @@ def _wrapped(text: str, width: int) -> list[str]:
 
 
 def _heading(text: str) -> str:
-    lines = [*map(for_latex, _wrapped(text, _HEADING))]
+    lines = list(map(for_latex, _wrapped(text, _HEADING)))
     stacked = r" \\ ".join(lines)
     return rf"\begin{{tabular}}[b]{{@{{}}r@{{}}}}{stacked}\end{{tabular}}" if len(lines) > 1 else stacked
 

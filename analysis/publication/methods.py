@@ -66,13 +66,13 @@ def _trained_by_minrl(results: Results) -> pd.DataFrame:
 
 
 def _named(results: Results, variants: Iterable[object]) -> str:
-    wanted = {*variants}
+    wanted = set(variants)
     return listed(name for variant, name in results.names.items() if variant in wanted)
 
 
 def _subject(results: Results, table: pd.DataFrame) -> str:
     """``Each run``, or ``Each run of A and B`` if the table has only some of the variants."""
-    is_all = {*table["variant"]} == {*_trained(results)["variant"]}
+    is_all = set(table["variant"]) == set(_trained(results)["variant"])
     return "Each run" if is_all else f"Each run of {_named(results, table['variant'])}"
 
 
@@ -95,7 +95,7 @@ def _design(results: Results) -> Iterator[str]:
     yield f"We compared {_named(results, others)} with the baseline {names[results.against]}."
     if results.untrained is not None:
         yield f"The variant {names[results.untrained]} is the untrained model."
-    if further := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - {*names}:
+    if further := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - set(names):
         yield f"This comparison leaves out {plural(len(further), 'other variant')} of the study."
     used = [f"the {name} {text}" for name in ("model", "task") if (text := _described(native, name))]
     if used:
@@ -109,7 +109,7 @@ def _design(results: Results) -> Iterator[str]:
 
 
 def _described(table: pd.DataFrame, name: str) -> str:
-    return listed(sorted({*table[name].dropna()}), "or") if name in table else ""
+    return listed(sorted(set(table[name].dropna())), "or") if name in table else ""
 
 
 def _seeds(results: Results) -> Iterator[str]:
@@ -118,13 +118,13 @@ def _seeds(results: Results) -> Iterator[str]:
     seedless = without_seed(runs)
     groups = dict[str, list[str]]()
     if seedless and table["variant"].is_unique:  # single runs have been given one seed, so that they form pairs
-        seedless = {*table.index}
+        seedless = set(table.index)
     for variant, rows in table.groupby("variant", sort=False):
-        seeds = {*map(int, rows["seed"])}
+        seeds = set(map(int, rows["seed"]))
         noun = "seeds" if len(seeds) > 1 else "seed"
-        named = "" if seedless & {*rows.index} else f" ({noun} {seed_range(seeds)})"
+        named = "" if seedless & set(rows.index) else f" ({noun} {seed_range(seeds)})"
         groups.setdefault(plural(len(rows), "run") + named, []).append(str(variant))
-    if len(groups) == 1 and len(next(iter(groups.values()))) == len({*results.names} - {results.untrained}):
+    if len(groups) == 1 and len(next(iter(groups.values()))) == len(set(results.names) - {results.untrained}):
         yield f"{_each_variant(results).capitalize()} has {next(iter(groups))}."
     else:
         counts = []
@@ -270,7 +270,7 @@ def _tuning(results: Results) -> Iterator[str]:
     for record, rows in _tuned(results):
         over = record["over"]
         seeds = record.get("seeds")
-        is_all = {*rows["variant"]} == {*_trained(results)["variant"]}
+        is_all = set(rows["variant"]) == set(_trained(results)["variant"])
         grid = " and ".join(f"{key} over {listed(map(as_written, values))}" for key, values in over.items())
         on = ""
         if seeds:
@@ -278,13 +278,16 @@ def _tuning(results: Results) -> Iterator[str]:
             on = f", on separate runs with {noun} {seed_range(seeds)}"
         variants = _each_variant(results) if is_all else _named(results, rows["variant"])
         yield f"For {variants}, we tuned {grid}{on}."
-        for key in (key for key in over if key in rows):
-            by_value: dict[str, list[str]] = {}
-            for variant, part in rows.groupby("variant", sort=False):
-                by_value.setdefault(listed(dict.fromkeys(map(as_written, part[key])), "or"), []).append(str(variant))
-            chosen = [f"{value} for {_named(results, of)}" for value, of in by_value.items()]
-            text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
-            yield f"The chosen {key} is {text}."
+        for key in over:
+            if key in rows:
+                by_value: dict[str, list[str]] = {}
+                for variant, part in rows.groupby("variant", sort=False):
+                    by_value.setdefault(listed(dict.fromkeys(map(as_written, part[key])), "or"), []).append(
+                        str(variant)
+                    )
+                chosen = [f"{value} for {_named(results, of)}" for value, of in by_value.items()]
+                text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
+                yield f"The chosen {key} is {text}."
 
 
 def _failures(results: Results) -> Iterator[str]:
@@ -365,6 +368,6 @@ def _not_recorded(results: Results) -> Iterator[str]:
         whose = f" for {_named(results, others['variant'])}" if len(others) and len(native) else ""
         yield f"Not recorded by minrl{whose}: {listed(missing)}."
     tuned = {variant for _, part in _tuned(results) for variant in part["variant"]}
-    if untuned := {*table["variant"]} - tuned:
+    if untuned := set(table["variant"]) - tuned:
         whose = f" for {_named(results, untuned)}" if tuned else ""
         yield f"No tuning of hyperparameters is recorded{whose}."

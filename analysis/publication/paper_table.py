@@ -180,7 +180,7 @@ def _definition(column: Column) -> Endpoint:
 
 
 def _has_benchmarks(results: Results) -> bool:
-    return bool(results.benchmark_names) and {*results.benchmark_names} <= {it.endpoint for it in results.columns}
+    return bool(results.benchmark_names) and set(results.benchmark_names) <= {it.endpoint for it in results.columns}
 
 
 def _heading(results: Results, column: Column, digits: _Digits) -> str:

@@ -66,7 +66,7 @@ class Publication:
             write_file(kind, path, texts[kind])
             if path.suffix.lower() == ".tex" and UNICODE in texts[kind]:
                 log.warning("%s has letters that pdflatex prints as code points: %s", path, _OTHER_ENGINES)
-        return [*files.values()]
+        return list(files.values())
 
     def _text(self, kind: str, path: Path) -> str:
         ending = path.suffix.lower().removeprefix(".")

@@ -49,7 +49,7 @@ class Results:
         printed = {column.endpoint: column for column in self.printed}
         if self.metrics or not comparisons.benchmarks:
             return self.printed
-        if {*names} <= {*printed}:
+        if set(names) <= set(printed):
             return [printed[name] for name in names]
         if comparisons.budget is not XAxis.step:
             return self.printed
@@ -80,10 +80,10 @@ class Results:
     def names(self) -> dict[str, str]:
         """The name that figures give each variant. The untrained model is first, then the baseline, then the best."""
         ranked = [each.difference.of for each in self.printed[0].ranked]
-        variants = [*dict.fromkeys(name for name in (self.untrained, self.against, *ranked) if name is not None)]
+        variants = list(dict.fromkeys(name for name in (self.untrained, self.against, *ranked) if name is not None))
         variant_looks = looks(variants)
         names = {variant: variant_looks[variant].name for variant in variants}
-        return names if len({*names.values()}) == len(names) else dict(zip(variants, variants, strict=True))
+        return names if len(set(names.values())) == len(names) else dict(zip(variants, variants, strict=True))
 
     @cached_property
     def benchmark_names(self) -> dict[str, str]:

@@ -63,7 +63,7 @@ def gate_summary(gate: Gate) -> str:
     """The verdict, a row for each requirement, the reasons, and the next step."""
     record = gate.record
     first = gate.differences[0]
-    pairs = [*zip(record["comparisons"], gate.differences, strict=True)]
+    pairs = list(zip(record["comparisons"], gate.differences, strict=True))
     head = ["Requirement", "Result", f"{first.of} minus {first.against}", "95% interval", "Runs"]
     compared = [difference for entry, difference in pairs if not entry["incomplete"]]
     notes = [

@@ -103,7 +103,9 @@ class Runs:
         self.check(variants)
         chosen = list(variants)
         runs, metrics = (
-            (table if {*chosen} >= {*self.variants} else table[table["variant"].isin(chosen)]).reset_index(drop=True)
+            (table if set(chosen) >= set(self.variants) else table[table["variant"].isin(chosen)]).reset_index(
+                drop=True
+            )
             for table in (self.runs, self.metrics)
         )
         return replace(

@@ -143,9 +143,9 @@ def _as_written(column: pd.Series[Any]) -> npt.NDArray[Any]:
     """Converts each distinct value only once, because thousands of runs share most of them."""
     to_text = _model_name if column.name == _MODEL else as_written
     if column.dtype == object:  # here True equals 1, although they are written differently
-        return np.array([*map(to_text, column)], dtype=object)
+        return np.array(list(map(to_text, column)), dtype=object)
     codes, distinct = pd.factorize(column, use_na_sentinel=False)
-    return np.array([*map(to_text, distinct)], dtype=object)[codes]
+    return np.array(list(map(to_text, distinct)), dtype=object)[codes]
 
 
 def studied(sources: Sequence[Runs]) -> tuple[str, ...]:

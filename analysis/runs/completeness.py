@@ -93,7 +93,7 @@ def _run_rows(runs: Runs) -> list[dict[str, Any]]:
     logged = runs.metrics.groupby("run_id", observed=True).agg(step=("step", "max"), last_point=("timestamp", "max"))
     # Only these, because the table has hundreds of columns.
     columns = ["run_id", "trial_id", "variant", "point", "seed", "state", *runs.axes]
-    table = runs.runs[[*dict.fromkeys(columns)]].assign(reason=runs.runs["finish_reason"]).set_index("run_id")
+    table = runs.runs[list(dict.fromkeys(columns))].assign(reason=runs.runs["finish_reason"]).set_index("run_id")
     table["step"] = logged["step"].reindex(table.index).fillna(0)
     table["last_point"] = logged["last_point"].reindex(table.index)
     return [{str(name): value for name, value in row.items()} for row in table.to_dict("records")]

@@ -29,7 +29,7 @@ def _doubts(sources: Sequence[Runs], variants: Collection[str] | None = None) ->
     doubts = [each for draft in _drafts(sources) for each in draft["doubts"]]
     if variants is None:
         return doubts
-    return [doubt for doubt in doubts if not doubt["variants"] or {*variants} & {*doubt["variants"]}]
+    return [doubt for doubt in doubts if not doubt["variants"] or set(variants) & set(doubt["variants"])]
 
 
 def questions(sources: Sequence[Runs], names_metric: bool = False, of_axes: bool = True) -> list[str]:
@@ -46,7 +46,7 @@ def questions(sources: Sequence[Runs], names_metric: bool = False, of_axes: bool
             is_open = not (names_metric and doubt.get("is_of_headline"))
         if is_open:
             unanswered.append(doubt["question"])
-    return [*dict.fromkeys(unanswered)]
+    return list(dict.fromkeys(unanswered))
 
 
 def choices(sources: Sequence[Runs]) -> list[dict[str, Any]]:
@@ -75,8 +75,8 @@ def _prevents(doubt: Mapping[str, Any], metrics: Collection[str]) -> bool:
     """Whether no result on these metrics can rest on the reading. Without any, it is about the headline."""
     if not doubt.get("is_of_headline"):
         return not doubt.get("axis")
-    ambiguous = {*doubt["ambiguous"]}
-    return bool(ambiguous & {*metrics} if metrics else ambiguous)
+    ambiguous = set(doubt["ambiguous"])
+    return bool(ambiguous & set(metrics) if metrics else ambiguous)
 
 
 def settled(

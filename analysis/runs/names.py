@@ -46,14 +46,14 @@ def describe(runs: Runs) -> str:
 def kinds_of(runs: Runs, variants: Collection[str] | None = None) -> list[Names]:
     """`kinds` of these variants, by default all, with the sizes of their final evaluations."""
     cache_key = kinds_of, None if variants is None else frozenset(variants)
-    return [*runs.cached(cache_key, lambda: _kinds_of(runs, variants))]
+    return list(runs.cached(cache_key, lambda: _kinds_of(runs, variants)))
 
 
 def _kinds_of(runs: Runs, variants: Collection[str] | None) -> list[Names]:
     table = runs.runs.filter(["run_id", "variant", "state", *NAMES])
     table = table if variants is None else table[table["variant"].isin(variants)]
     final = runs.final_problems.reindex(table["run_id"]).dropna().unique()
-    return [replace(names, final=_number(count)) for names in kinds(table) for count in [*final] or [None]]
+    return [replace(names, final=_number(count)) for names in kinds(table) for count in list(final) or [None]]
 
 
 def model_and_task(row: pd.Series[Any]) -> str:
@@ -65,8 +65,8 @@ def kinds(table: pd.DataFrame) -> list[Names]:
     """The distinct descriptions of a table's runs, with held-out problems only if all ended runs have their number."""
     if any(name not in table for name in NAMES):
         return []
-    models, tasks = ([*map(_text, table[name].tolist())] for name in ("model", "task"))
-    sizes = [*map(_number, table["heldout"].tolist())]
+    models, tasks = (list(map(_text, table[name].tolist())) for name in ("model", "task"))
+    sizes = list(map(_number, table["heldout"].tolist()))
     has_sizes = not table["heldout"].isna().to_numpy()[table["state"].isin(keys.ENDED).to_numpy(dtype=bool)].any()
     rows = dict.fromkeys(zip(models, tasks, sizes, strict=True))
     return [Names(model, task, size if has_sizes else None) for model, task, size in rows]

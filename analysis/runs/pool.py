@@ -101,7 +101,7 @@ def with_one_seed(runs: Runs) -> Runs:
     if not is_imported(runs) or seeds.nunique() < 2 or runs.runs.groupby("variant")["seed"].nunique().max() > 1:
         return runs
     table, plan = runs.runs, dict(runs.plan or {})
-    changed = without_seed(runs) | {*table.loc[seeds != seeds.min(), "run_id"]}
+    changed = without_seed(runs) | set(table.loc[seeds != seeds.min(), "run_id"])
     plan[IMPORTED] = {**imported_plan(runs), WITHOUT_SEED: sorted(changed)}
     return replace(runs, runs=table.assign(seed=seeds.min()), metrics=runs.metrics.assign(seed=seeds.min()), plan=plan)
 
@@ -232,7 +232,7 @@ def _first_of_each_trial(sources: Sequence[Runs]) -> list[npt.NDArray[np.bool_]]
     trials = pd.concat(tables, ignore_index=True)
     ended_first = trials.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
     is_first = ended_first["trial"].isna() | ~ended_first.duplicated(["trial", "base"])
-    return np.split(is_first.sort_index().to_numpy(dtype=bool), np.cumsum([*map(len, tables)])[:-1])
+    return np.split(is_first.sort_index().to_numpy(dtype=bool), np.cumsum(list(map(len, tables)))[:-1])
 
 
 def _concatenate(tables: Sequence[pd.DataFrame]) -> pd.DataFrame:

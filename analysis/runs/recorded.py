@@ -53,7 +53,7 @@ def read_recorded(
         with readable(runs.source):
             for row, readers in _recorded(folder, runs, seeds):
                 recorded |= readers.keys()
-                read += [(_with_step(readers[each](), each), row) for each in _selected_steps([*readers], step)]
+                read += [(_with_step(readers[each](), each), row) for each in _selected_steps(list(readers), step)]
         if read:
             tables.append(_joined(read, runs.axes))
     if tables:

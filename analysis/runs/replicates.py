@@ -89,7 +89,7 @@ def _has_one_base_per_seed(table: pd.DataFrame) -> bool:
     if recorded["weights"].isna().all() and recorded["processor"].nunique() < 2:  # such as all pretrained models
         return True
     seeds = [seed for seed, _ in _distinct_bases(table, _trained_bases([table])[0])]
-    return len(seeds) == len({*seeds})
+    return len(seeds) == len(set(seeds))
 
 
 @cache

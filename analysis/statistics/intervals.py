@@ -32,7 +32,9 @@ def t_interval(values: Sequence[float], bases: Sequence[object] = ()) -> Interva
     has_value = [not math.isnan(value) for value in values]
     if not any(has_value):
         return Interval(math.nan, math.nan, math.nan, 0)
-    mean, low, high = map(as_float, paired_intervals([*compress(values, has_value)], [*compress(bases, has_value)]))
+    mean, low, high = map(
+        as_float, paired_intervals(list(compress(values, has_value)), list(compress(bases, has_value)))
+    )
     return Interval(mean, low, high, sum(has_value))
 
 

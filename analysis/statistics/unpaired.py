@@ -18,7 +18,7 @@ def subject_of_both(of: Sequence[str], against: Sequence[str]) -> About:
 
 def are_confounded(of: Sequence[str], against: Sequence[str]) -> bool:
     """Whether the runs of each side repeat one base model, and these differ. Seeds cannot tell it from the variant."""
-    return len({*of}) == len({*against}) == 1 and of[0] != against[0] and max(len(of), len(against)) > 1
+    return len(set(of)) == len(set(against)) == 1 and of[0] != against[0] and max(len(of), len(against)) > 1
 
 
 def pooled_error(errors: Sequence[Array], dfs: Sequence[float | Array]) -> tuple[Array, Array]:

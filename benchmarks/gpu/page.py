@@ -50,7 +50,7 @@ def text(folder: Path, on_card: bool) -> str:
 
 def section(title: str, kept: Path, outcome: dict[str, str]) -> str:
     rows = json.loads(kept.read_text()) if kept.is_file() else []
-    table = TextTable(["what", "value", "unit"], [[*map(_plain, row)] for row in rows]).markdown() if rows else ""
+    table = TextTable(["what", "value", "unit"], [list(map(_plain, row)) for row in rows]).markdown() if rows else ""
     told = "" if outcome["state"] == "ended" else f"{outcome['state'].capitalize()}: {outcome['said'] or 'no words'}."
     return "\n\n".join(each for each in (f"## {title}", told, table) if each)
 

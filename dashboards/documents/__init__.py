@@ -53,12 +53,12 @@ DOCUMENTS: Mapping[str, Callable[..., Document]] = {
 def answer(shown: Session, name: str, asked: Mapping[str, str]) -> Document:
     """The document `name` with these text parameters. Raises `ConfigError` for unknown names and parameters."""
     if name not in DOCUMENTS:
-        raise ConfigError(f"there is no document {name!r}{nearest(name, [*DOCUMENTS])}")
+        raise ConfigError(f"there is no document {name!r}{nearest(name, list(DOCUMENTS))}")
     document = DOCUMENTS[name]
     known = {key: each.default for key, each in inspect.signature(document).parameters.items() if key != "shown"}
     for key in asked:
         if key not in known:
-            raise ConfigError(f"the document {name} has no parameter {key!r}{nearest(key, [*known])}")
+            raise ConfigError(f"the document {name} has no parameter {key!r}{nearest(key, list(known))}")
     for key, default in known.items():
         if default is inspect.Parameter.empty and key not in asked:
             raise ConfigError(f"the document {name} needs {key}")

@@ -67,7 +67,7 @@ def _cell(row: TrialRow, shown: Session, said: Sequence[str]) -> Cell:
         "seconds_left": row.seconds_left if running else None,
         "doing": row.doing,
         "reason": reason,
-        "alarms": [*said],
+        "alarms": list(said),
     }
 
 

@@ -42,11 +42,11 @@ def claims(shown: Session, file: str | None = None) -> dict[str, Any]:
     those of the sweep, or of arXiv 2504.11343.
     """
     if file is not None and file not in of_sweeps():
-        raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, [*of_sweeps()])}")
+        raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, list(of_sweeps()))}")
     seen = shown.seen()
     rows = judged(seen, file)
     rows = [row | {name: _for_reader(row[name], shown, seen) for name in ("sentence", "next_step")} for row in rows]
-    return {"rows": rows, "heading": heading_for(kinds(seen.runs.runs)), "files": [*of_sweeps()]}
+    return {"rows": rows, "heading": heading_for(kinds(seen.runs.runs)), "files": list(of_sweeps())}
 
 
 def _for_reader(text: str, shown: Session, seen: Snapshot) -> str:

@@ -33,7 +33,7 @@ def contrast(shown: Session, of: str, against: str | None = None, budget: str = 
     by_endpoint = contrasted(comparisons, of, chosen)
     settings = differing(seen.settings, of, chosen)
     headline = next(iter(by_endpoint.values()))
-    notes = [*run_notes_of([*by_endpoint.values()]), *collapses_in_points([headline])]
+    notes = [*run_notes_of(list(by_endpoint.values())), *collapses_in_points([headline])]
     return {
         "of": of,
         "against": chosen,

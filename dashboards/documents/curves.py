@@ -68,7 +68,7 @@ def differences(
 def _asked(runs: Runs, metric: str, x: str) -> XAxis:
     if metric not in runs.logged:
         raise ConfigError(f"no run has logged {metric!r}{nearest(metric, runs.logged, most=3)}")
-    if x not in [*XAxis]:
+    if x not in list(XAxis):
         raise ConfigError(f"x={x!r} is none of {', '.join(XAxis)}")
     return XAxis(x)
 

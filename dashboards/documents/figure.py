@@ -46,7 +46,7 @@ def figure(shown: Session, name: str | None = None) -> dict[str, Any]:
             ]
         }
     if name not in OFFERED:
-        raise ConfigError(f"there is no figure {name!r} here{nearest(name, [*OFFERED])}")
+        raise ConfigError(f"there is no figure {name!r} here{nearest(name, list(OFFERED))}")
     drawn = FIGURES[name](runs, XAxis.step) if name in FIGURES else SUMMARIES[name](runs)
     if drawn is None:
         raise ConfigError(f"no {name}: {known[name].missing(runs)}")

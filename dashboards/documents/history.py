@@ -30,7 +30,7 @@ def _told(past: Past, here: bool) -> dict[str, Any]:
         "name": past.name,
         "submitted": past.date,
         "about": past.about,
-        "notes": [*past.notes],
+        "notes": list(past.notes),
         "states": dict(Counter(str(row.standing) for row in past.rows)),
         "accuracy": [min(means), max(means)] if means else None,
         "shown": here,

@@ -104,7 +104,7 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     if column and any(entry.difference.is_tested for entry in ranked):
         notes.insert(0, NOTE.format("all variants and columns" if column.family > 1 else "the number of variants"))
     texts = {"title": title, "note": " ".join(notes), "method": method}
-    return {**texts, "variants": [*variants], "head": head, "rows": lines}
+    return {**texts, "variants": list(variants), "head": head, "rows": lines}
 
 
 def _starred_sizes(ranked: Sequence[Ranked], notation: Notation) -> dict[str, str]:

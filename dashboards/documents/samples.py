@@ -69,7 +69,7 @@ def _problems(seen: Snapshot, seed: int, step: int, first: int) -> list[dict[str
         groups = problems.setdefault(name, asked)["groups"]
         empty: dict[str, Any] = {"point": point, "before": before.get((name, point)), "responses": []}
         groups.setdefault(point, empty)["responses"].append(_response(row))
-    return [{**each, "groups": [*each["groups"].values()]} for each in problems.values()]
+    return [{**each, "groups": list(each["groups"].values())} for each in problems.values()]
 
 
 @lru_cache(maxsize=1)
@@ -98,7 +98,7 @@ def _solved(table: pd.DataFrame) -> Counts:
 def _rounded(table: pd.DataFrame) -> pd.DataFrame:
     """The responses with `numbers` instead of floats. One call for each column is much faster than one for each row."""
     columns: dict[str, Sequence[Any]] = {name: numbers(table[name]) for name in ("reward", "advantage")}
-    for name in {*LISTS} & {*table}:
+    for name in set(LISTS) & set(table):
         lists = [np.asarray(_listed(each), dtype=float) for each in table[name]]
         ends = np.cumsum([0, *map(len, lists)]).tolist()
         every = numbers(np.concatenate([np.empty(0), *lists]))
@@ -120,7 +120,7 @@ def _prompt(row: Mapping[Any, Any]) -> str:
 def _response(row: Mapping[Any, Any]) -> dict[str, Any]:
     """row: from `_rounded`."""
     pieces = _listed(row.get("pieces"))
-    told = [*map(str, pieces)] if len(pieces) == len(row["logprobs"]) else []
+    told = list(map(str, pieces)) if len(pieces) == len(row["logprobs"]) else []
     return {
         "text": row["response"],
         "verdict": row["verdict"],

@@ -143,7 +143,7 @@ class Session:
         try:
             self.seen()
         except ConfigError:
-            if not {*self.stored} or not {*self.stored} <= {*sweep_names(self.runs_dir)}:
+            if not set(self.stored) or not set(self.stored) <= set(sweep_names(self.runs_dir)):
                 raise
 
     def beside(self, name: str) -> Session:

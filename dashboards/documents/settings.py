@@ -28,8 +28,8 @@ def settings(shown: Session) -> dict[str, Any]:
     told = runs.runs[["git_commit", "git_dirty", "hardware"]].fillna("not recorded")
     made = told.value_counts(sort=False).reset_index().to_dict("records")
     return {
-        "variants": [*map(str, table.columns)],
-        "rows": [{"key": str(key), "values": [*map(str, row)]} for key, row in table[differ].iterrows()],
+        "variants": list(map(str, table.columns)),
+        "rows": [{"key": str(key), "values": list(map(str, row))} for key, row in table[differ].iterrows()],
         "shared": [{"key": str(key), "value": str(row.iloc[0])} for key, row in table[~differ].iterrows()],
         "code": [
             {
@@ -39,7 +39,7 @@ def settings(shown: Session) -> dict[str, Any]:
             }
             for each in made
         ],
-        "packages": [*packages(runs.environments)],
+        "packages": list(packages(runs.environments)),
         "files": [
             {"sweep": source.sweep, "content": _sweep_file(source.plan)}
             for source in seen.sources

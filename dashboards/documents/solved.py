@@ -41,7 +41,7 @@ def changes(shown: Session, point: str, beside: str | None = None) -> dict[str, 
         found = in_training(_recorded(seen, point))
     else:
         found = between_variants(_last(seen, point), _last(seen, beside))
-    return {"better": [*found.better], "worse": [*found.worse], "note": found.note}
+    return {"better": list(found.better), "worse": list(found.worse), "note": found.note}
 
 
 @lru_cache(maxsize=9)  # a file has the changes for all pairs of up to eight points

@@ -63,7 +63,7 @@ def summary(shown: Session) -> dict[str, Any]:
 
 @lru_cache(maxsize=1)  # the first view of finished sweeps, and the slowest document
 def _of(seen: Snapshot) -> dict[str, Any]:
-    mind = [*_warnings(seen)]
+    mind = list(_warnings(seen))
     try:
         tested = [claim for claim in judged(seen) if claim["verdict"] in TESTED]
     except ConfigError as error:
@@ -85,7 +85,7 @@ def _of(seen: Snapshot) -> dict[str, Any]:
     return {
         "result": asdict(result),
         "answer": answer,
-        "findings": [*_findings(columns, names, tested)],
+        "findings": list(_findings(columns, names, tested)),
         "mind": mind,
         "beside": _beside(seen, names, pictured, answer["method"]),
         "not_shown": not_shown(seen.comparisons, [column.endpoint for column in columns], hint) if columns else None,
@@ -228,7 +228,7 @@ def _results(seen: Snapshot, columns: Sequence[Column], pictured: Collection[str
     with_difference = MEAN not in pictured or bool(runs.axes)
     text = as_text(table, runs, found, with_difference=with_difference)
     if found and with_difference:
-        points = [*table.drop_duplicates(["method", "point"])["point"].astype(str)]
+        points = list(table.drop_duplicates(["method", "point"])["point"].astype(str))
         text = _with_points(text, points, found)
     return {
         "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy at the end, by set",

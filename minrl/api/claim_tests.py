@@ -118,9 +118,9 @@ def claims(
 
     all_verdicts = _test(study, claims, budget=budget).verdicts
     known = {verdict.claim.id for verdict in all_verdicts}
-    if ids is not None and known & {*ids} and (lacking := {*ids} - known):
+    if ids is not None and known & set(ids) and (lacking := set(ids) - known):
         study._notes.warn(f"the claims file has no claim {seed_range(sorted(lacking))}, so the page shows the others")
-        ids = known & {*ids}
+        ids = known & set(ids)
     return Html(fragment(_with_ids(all_verdicts, ids)))
 
 

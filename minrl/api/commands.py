@@ -302,7 +302,7 @@ class FiguresRequest:
 
 def run_figures(request: FiguresRequest, notes: Notes) -> list[dict[str, Any]]:
     """Writes the figures, and returns what `Study.save_figures` returns."""
-    variants = None if request.variants is None else [*filter(None, map(str.strip, request.variants.split(",")))]
+    variants = None if request.variants is None else list(filter(None, map(str.strip, request.variants.split(","))))
     if variants == []:
         raise ConfigError(f"--variants {request.variants!r} names none: write it like --variants raftpp,grpo")
     check_width(request.size)

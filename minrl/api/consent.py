@@ -48,7 +48,7 @@ def allow_recorded(allowed: Sequence[str], records: Iterable[TrialRecord], runs_
         folder = record.path / str(record.environment().get(FOLDER, "."))
         if is_found_in(Path.cwd(), module) or not is_found_in(folder, module):
             continue
-        if {module, module.removesuffix(".py"), module.partition(".")[0]} & {*allowed} or _agreed(
+        if {module, module.removesuffix(".py"), module.partition(".")[0]} & set(allowed) or _agreed(
             (file_in(folder, module) or folder / module).resolve()
         ):
             look_beside(folder)

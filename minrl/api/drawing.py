@@ -147,7 +147,7 @@ def save_figures(
         settled(study._sources, "a figure for a paper")
     if unknown := [each for each in formats if each not in FORMATS]:
         raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(FORMATS)}")
-    sweeps = [pool_runs(study._sources, accept_differences)] if pool else [*map(with_one_seed, study._sources)]
+    sweeps = [pool_runs(study._sources, accept_differences)] if pool else list(map(with_one_seed, study._sources))
     # All are drawn before the first file is written, so that an unknown variant or metric leaves no files.
     drawn = [
         draw(it, chosen, against, x_axis_named(x), at or {}, several(metrics), accept_differences) for it in sweeps

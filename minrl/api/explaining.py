@@ -44,7 +44,7 @@ def explain(
         seed,
         responses,
         None if out is None else output_path(os.fspath(out)),
-        [allow_code] if isinstance(allow_code, str) else [*allow_code],
+        [allow_code] if isinstance(allow_code, str) else list(allow_code),
     )
     return explanation
 

@@ -222,9 +222,9 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     _print_lines(f"\n{sentence(by_endpoint)}", markdown, "bold")
     for line in filter(None, (changes(comparisons, against), *run_notes(by_endpoint))):
         _print_lines(line, markdown)
-    _print_next_step(comparisons, corrected([*by_endpoint.values()][:1]), markdown)
-    _print_lines(f"\n{note([*by_endpoint.values()])}", markdown, "dim")
-    _print_not_shown(comparisons, [*by_endpoint], markdown)
+    _print_next_step(comparisons, corrected(list(by_endpoint.values())[:1]), markdown)
+    _print_lines(f"\n{note(list(by_endpoint.values()))}", markdown, "dim")
+    _print_not_shown(comparisons, list(by_endpoint), markdown)
     console.print()
     _by_value(comparisons, against, next(iter(by_endpoint)), markdown)
     _print_noise(comparisons, [of] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
@@ -249,7 +249,7 @@ def _by_value(comparisons: Comparisons, against: str, endpoint: str, markdown: b
 def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
     from minrl.analysis.compare.beside import not_shown
 
-    if (line := not_shown(comparisons, [*map(comparisons.endpoint, endpoints)])) is not None:
+    if (line := not_shown(comparisons, list(map(comparisons.endpoint, endpoints)))) is not None:
         _print_lines(line, markdown, "dim")
 
 

@@ -188,7 +188,10 @@ def atomic_path(path: Path, replace: bool = True) -> Iterator[Path]:
         yield temporary
         with open(temporary, "r+b") as file:  # Windows syncs only files that are open for writing
             os.fsync(file.fileno())
-        (os.replace if replace else _create)(temporary, path)
+        if replace:
+            os.replace(temporary, path)
+        else:
+            _create(temporary, path)
     finally:
         temporary.unlink(missing_ok=True)
 

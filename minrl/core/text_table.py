@@ -62,7 +62,7 @@ class TextTable:
             pad_edge=self.framed,
             show_header=any(self.head),
         )
-        head, *rows = ([*map(_for_terminal, line)] for line in self._lines())
+        head, *rows = (list(map(_for_terminal, line)) for line in self._lines())
         for heading, is_right in zip(head, self._right(), strict=True):
             table.add_column(heading, justify="right" if is_right else "left", overflow="fold")
         for row in rows:
@@ -74,9 +74,9 @@ class TextTable:
 
     def markdown(self, padded: bool = False) -> str:
         """GitHub-flavoured Markdown, without a final newline. padded: columns also line up in the source."""
-        lines = [[*map(_for_markdown, line)] for line in self._lines()]
+        lines = [list(map(_for_markdown, line)) for line in self._lines()]
         widths = [max(map(len, column)) if padded else 0 for column in zip(*lines, strict=True)]
-        columns = [*zip(widths, self._right(), strict=True)]
+        columns = list(zip(widths, self._right(), strict=True))
         rule = "|".join(_markdown_rule(width, is_right, padded) for width, is_right in columns)
         head, *rows = (
             " | ".join(
@@ -106,7 +106,7 @@ def aligned(rows: Sequence[Sequence[str]], align: str) -> list[str]:
     """Rows as lines of plain text, without the columns that are empty. align: "l" or "r" for each column."""
     from rich.cells import cell_len
 
-    cells = [[*map(escape_all, row)] for row in rows]
+    cells = [list(map(escape_all, row)) for row in rows]
     widths = [max(map(cell_len, column)) for column in zip(*cells, strict=True)]
 
     def padded(cell: str, width: int, side: str) -> str:
@@ -128,7 +128,7 @@ def _cells(column: pd.Series[Any]) -> list[object]:
     values = list(column.array) if str(column.dtype).lower() in ("float16", "float32") else column.tolist()
     for place in column.isna().to_numpy().nonzero()[0]:
         values[place] = ""
-    return values if column.dtype.kind in "biuf" else [*map(_for_csv, values)]
+    return values if column.dtype.kind in "biuf" else list(map(_for_csv, values))
 
 
 def _csv(lines: Iterable[Iterable[object]]) -> str:

@@ -74,7 +74,8 @@ class NumberSetting(str):
 def setting(name: str, value: object) -> str:
     """``name=value``, with the value as it is written."""
     is_number = isinstance(value, Unquoted) and written(value) != value and only_spelling(value)
-    return (NumberSetting if is_number else str)(f"{name}={value if isinstance(value, str) else written(value)}")
+    setting = f"{name}={value if isinstance(value, str) else written(value)}"
+    return NumberSetting(setting) if is_number else setting
 
 
 def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramConfig:
@@ -125,7 +126,7 @@ def _typed(given: Any) -> Any:
     if isinstance(given, dict):
         return {str(key): _typed(value) for key, value in given.items()}
     if isinstance(given, list):
-        return [*map(_typed, given)]
+        return list(map(_typed, given))
     return scalar(given) if isinstance(given, Unquoted) else given
 
 

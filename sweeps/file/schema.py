@@ -22,5 +22,5 @@ def schema() -> dict[str, Any]:
     }
     return {
         **{"$schema": "http://json-schema.org/draft-07/schema#", "title": "A sweep file of minrl", "type": "object"},
-        **{"properties": keys, "required": [*REQUIRED], "additionalProperties": False},
+        **{"properties": keys, "required": list(REQUIRED), "additionalProperties": False},
     }

@@ -150,7 +150,7 @@ class SweepSpec:
 
     def with_named(self, labels: Iterable[str]) -> set[str]:
         """These variants, and those that their settings name, as in ``trainer.start_from=grpo@20``."""
-        found = {*labels}
+        found = set(labels)
         own = (each for label in found for each in self.variants.get(label, ()))
         values = [*(each.partition("=")[2] for each in own), *itertools.chain.from_iterable(self.axes.values())]
         named = {at[0] for value in values if (at := at_step(value)) and at[0] in self.variants}

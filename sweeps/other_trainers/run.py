@@ -195,7 +195,7 @@ class _Attempt:
             return End(State.diverged, self._logs.not_finite)
         self._check("the command", ended)
         rules = {*self._config.trainer.stop_at, *self._config.trainer.stop_below}
-        if unknown := rules - {*self._logs.with_own_names(self._recording.newest)}:
+        if unknown := rules - set(self._logs.with_own_names(self._recording.newest)):
             log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
         return End(State.done, "")
 

@@ -70,7 +70,7 @@ def text_of(command: str | None, config: TrialConfig, variant: str, path: Path, 
 def training_values(program: ProgramConfig) -> dict[str, str]:
     """The values without those that only `evaluate` uses."""
     used = {*fields_of(program.command or ""), *fields_of(program.resume or "")}
-    unused = {*fields_of(program.evaluate or "")} - used
+    unused = set(fields_of(program.evaluate or "")) - used
     return {name: value for name, value in program.values.items() if name not in unused}
 
 

@@ -20,7 +20,7 @@ def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
     settings = [{name: written(value) for name, value in flatten(trial.config).items()} for trial in own]
     for quantity in QUANTITIES:
         values = [sampling_of(each)[quantity] for each in settings]
-        if len({*values}) > 1:
+        if len(set(values)) > 1:
             yield (
                 f"the evaluations would differ in their {quantity.words} ({_listed(_by_variant(variants, values))}), "
                 f"so a trial could win without learning: add {quantity.remedy(values)} for all variants"
@@ -29,7 +29,7 @@ def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
     for name in dict.fromkeys(name for each in settings for name in each):
         if role_of(name) in (Role.grading, Role.problems) or name in _OF_SCORE:
             by_variant = _by_variant(variants, [each.get(name, NOT_SET) for each in settings])
-            if len({*by_variant.values()}) > 1:
+            if len(set(by_variant.values())) > 1:
                 differing.append(name)
     if differing:
         yield (

@@ -33,7 +33,7 @@ def named_files(config: TrialConfig, variant: str) -> dict[str, str]:
 
     words = read_words(_PLACEHOLDER.sub(value_of, config.program.command or ""))
     names = {part.lstrip("@") for word in words for part in (word, *re.split(r"[=,\[\]'\"\s]", word))}
-    places = {name: Path(config.program.folder, name) for name in sorted(names - {*scripts(config.program)})}
+    places = {name: Path(config.program.folder, name) for name in sorted(names - set(scripts(config.program)))}
     return hashes({name: place for name, place in places.items() if _is_input(name, place)})
 
 

@@ -187,7 +187,7 @@ def _with_trunks(spec: SweepSpec, points: list[_Point]) -> list[_Point]:
     def complete(point: _Point, seed: int, waiting: tuple[str, ...] = ()) -> TrialConfig:
         def config_of(label: str) -> TrialConfig:
             if label not in spec.variants:
-                raise ConfigError(f"there is no variant {label!r}{nearest(label, [*spec.variants])} to start from")
+                raise ConfigError(f"there is no variant {label!r}{nearest(label, list(spec.variants))} to start from")
             if label in (*waiting, point.variant):
                 raise ConfigError(f"{label} would need itself: name a variant that does not depend on it")
             return complete(by_place[place_of(label, point)], seed, (*waiting, point.variant))
@@ -207,7 +207,7 @@ def _with_trunks(spec: SweepSpec, points: list[_Point]) -> list[_Point]:
         own = tuple(sorted(steps.get((point.variant, repr(point.axes)), ())))
         return replace(point, forks=Forks(own, tuple(by_label.items())))
 
-    return [*map(with_forks, [*map(completed, points)])]
+    return list(map(with_forks, list(map(completed, points))))
 
 
 def inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list[str]:

@@ -29,7 +29,7 @@ def _warnings(runs: Runs) -> dict[str, list[str]]:
         for step, key, value in sorted(logged.to_numpy(dtype=object).tolist()):
             steps.setdefault(step, {})[key] = value
         settings = _known(suspected[run_id])
-        if warnings := no_signal([*steps.values()], settings, settings.get("state") in keys.ENDED):
+        if warnings := no_signal(list(steps.values()), settings, settings.get("state") in keys.ENDED):
             found[str(run_id)] = warnings
     return found
 

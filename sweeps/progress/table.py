@@ -80,7 +80,7 @@ def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> TextTabl
         if outcome is None:
             values = [metric(mean(of_trials)) for of_trials in trial_levels.get(label, [[]] * len(SHOWN))]
         else:
-            values = [*map(metric, outcome.levels.get(label, [None] * len(SHOWN)))]
+            values = list(map(metric, outcome.levels.get(label, [None] * len(SHOWN))))
         mark = [marks.get(label, "")] if marks else []
         lines.append([label, str(len(ended)), metric(mean(map(_before, ended))), *values, *mark])
     head = ["\nvariant", *numbers]

@@ -200,7 +200,9 @@ class PlainView:
 
 def view(console: Console, following: SweepProgress, doing: str = "") -> LiveView | PlainView:
     """The view for this kind of output."""
-    return (LiveView if console.is_terminal else PlainView)(console, following, doing)
+    if console.is_terminal:
+        return LiveView(console, following, doing)
+    return PlainView(console, following, doing)
 
 
 def watch(console: Console, following: SweepProgress, runs: Callable[[], bool]) -> None:

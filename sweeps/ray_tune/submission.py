@@ -126,7 +126,7 @@ def _submit_locked(
     shared = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in taken]
     # A trial that is taken over may still lack the results of `evaluate`.
     due = [trial for trial in to_run if trial.identity.trial_id in taken and trial.config.program.evaluate]
-    done = {*taken} - {row.trial_id for row in submission.rows(due) if submission.has_to_run(row)}
+    done = set(taken) - {row.trial_id for row in submission.rows(due) if submission.has_to_run(row)}
     to_run = [trial for trial in to_run if trial.identity.trial_id not in done]
     to_run = first_wanted(submission.spec, to_run)
     errors: dict[str, str] = {}

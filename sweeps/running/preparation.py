@@ -152,7 +152,7 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
             to_run.add(kind)
         if kind in to_run or data_parameters(trial.config.task.name):  # files of finished trials may have a leak
             kinds.setdefault(kind, trial)
-    notes = [*evaluation_warnings(trials)]
+    notes = list(evaluation_warnings(trials))
     for kind, trial in kinds.items():
         try:
             with console.status("checking the data"):

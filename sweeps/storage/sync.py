@@ -87,4 +87,4 @@ class StorageSync:
 
 def is_light(name: str) -> bool:
     """Whether a file is a record of a trial, not a checkpoint or a model."""
-    return not {*HEAVY} & {*name.split("/")}
+    return not set(HEAVY) & set(name.split("/"))

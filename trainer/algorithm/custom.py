@@ -52,7 +52,7 @@ class CustomFunction:
         if name not in self.arguments:
             return True
         code = getattr(self.function, "__code__", None)
-        if code is None or {"locals", "vars", "eval"} & {*code.co_names}:
+        if code is None or {"locals", "vars", "eval"} & set(code.co_names):
             return False
         taken = inspect.getargs(code)
         variable = name if name in taken.args else taken.varkw

@@ -44,7 +44,7 @@ def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
         raise ConfigError(f"{function.given} must return a tensor, or a tensor and a dictionary of metrics")
     if loss.shape not in (shape, shape[:1]):
         raise ConfigError(
-            f"{function.given} returned {_written(loss)}, but must return the loss of each token, here {[*shape]}: "
+            f"{function.given} returned {_written(loss)}, but must return the loss of each token, here {list(shape)}: "
             "minrl averages it as algorithm.loss_agg_mode sets"
         )
     totals: dict[str, Tensor] = {}
@@ -67,4 +67,4 @@ def custom_metrics(totals: Mapping[str, float]) -> dict[str, float]:
 
 
 def _written(loss: Tensor) -> str:
-    return "a single number" if loss.dim() == 0 else f"a tensor of shape {[*loss.shape]}"
+    return "a single number" if loss.dim() == 0 else f"a tensor of shape {list(loss.shape)}"

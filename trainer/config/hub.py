@@ -69,7 +69,7 @@ def download(name: str) -> Path:
     from huggingface_hub import snapshot_download
 
     try:
-        return Path(snapshot_download(name, allow_patterns=[*LOADED]))
+        return Path(snapshot_download(name, allow_patterns=list(LOADED)))
     except Exception as error:  # a full disk, or an error of the HTTP library, which depends on the client's version
         cause = str(error).partition("\n")[0] or type(error).__name__
         raise MissingError(f"{name} could not be downloaded ({cause}): run the command again to resume") from error

@@ -63,7 +63,7 @@ def precompose(algorithms: Iterable[str]) -> None:
     """
     from hydra import compose  # imported here for the reason in `_composed`
 
-    known = {*presets("algorithm")}
+    known = set(presets("algorithm"))
     names = [name for name in dict.fromkeys(algorithms) if name in known and name not in _foreseen]
     if len(names) > 1:
         with _presets_dir():

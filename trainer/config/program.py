@@ -96,7 +96,7 @@ def fields_of(command: str) -> list[str]:
 
 def check_fields(command: str, values: Collection[str]) -> None:
     """Raises `ConfigError` if a command names a setting that has no value."""
-    known = [*dict.fromkeys([*values, *OWN_FIELDS, PORT])]
+    known = list(dict.fromkeys([*values, *OWN_FIELDS, PORT]))
     for name in fields_of(command):
         if name not in known:
             raise ConfigError(

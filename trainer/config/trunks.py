@@ -116,7 +116,7 @@ def _problem_of_fork(config: TrialConfig, trunk: Trunk) -> str | None:
     if len({each.algorithm.baseline is Baseline.critic for each in (config, trunk.config)}) > 1:
         return "only one of the two has a critic (algorithm.baseline), so the checkpoint does not fit"
     own, other = flatten(config), flatten(trunk.config)
-    for key in (key for key in own | other if is_inherited(config, key)):
-        if own.get(key) != other.get(key):
+    for key in own | other:
+        if is_inherited(config, key) and own.get(key) != other.get(key):
             return f"a fork continues its trunk's model, optimizer and evaluations: set {key}={other.get(key)} in both"
     return None

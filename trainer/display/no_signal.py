@@ -79,7 +79,7 @@ def trial_warnings(record: TrialRecord, status: Status) -> tuple[str, ...]:
 def code_warnings(record: TrialRecord) -> list[str]:
     """What a trial has noticed about its custom code (`trainer.trial.isolation`)."""
     with suppress(DamagedError, FileNotFoundError):
-        return [*record.environment().get(CODE_WARNINGS, ())]
+        return list(record.environment().get(CODE_WARNINGS, ()))
     return []
 
 

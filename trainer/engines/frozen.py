@@ -78,7 +78,9 @@ class FrozenModels:
         prompts = encode_within(self.tokenizer, room, problems)
         rows = zip(responses, with_thinking_tags(self.tokenizer, problems, prompts), prompts, strict=True)
         return [
-            replace(self._written(it, problem) if isinstance(it, str) else it, problem=problem, prompt_ids=(*prompt,))
+            replace(
+                self._written(it, problem) if isinstance(it, str) else it, problem=problem, prompt_ids=tuple(prompt)
+            )
             for it, problem, prompt in rows
         ]
 

@@ -40,7 +40,7 @@ def muon(
     """
     matrices = {name: weight for name, weight in parameters if weight.ndim == 2 and _IN_A_LAYER.search(name)}
     others = [(name, weight) for name, weight in parameters if name not in matrices]
-    first = torch.optim.Muon([*matrices.values()], lr, weight_decay, momentum, adjust_lr_fn="match_rms_adamw")
+    first = torch.optim.Muon(list(matrices.values()), lr, weight_decay, momentum, adjust_lr_fn="match_rms_adamw")
     return [first, adamw(others, lr, weight_decay, beta1, beta2)] if others else [first]
 
 
@@ -66,8 +66,8 @@ class Optimizers:
     def __init__(self, parameters: Named, optim: OptimConfig) -> None:
         function = optimizer_function(optim)
         with reported_at_line(function.given):
-            made = function([*parameters])
-        self._all: list[Optimizer] = [*made] if isinstance(made, list | tuple) else [made]
+            made = function(list(parameters))
+        self._all: list[Optimizer] = list(made) if isinstance(made, list | tuple) else [made]
         if not self._all or not all(isinstance(each, Optimizer) for each in self._all):
             raise ConfigError(f"{function.given} must return a torch.optim.Optimizer, or a list of them")
         self._is_built_in = optim.optimizer in BUILT_IN

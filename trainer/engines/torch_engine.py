@@ -64,7 +64,7 @@ class TorchEngine:
         self._passes = Passes(config, max_response_length, device, temperature=temperature)
         self._grad_clip = optim.grad_clip
         self._trained = list(trained(policy).values())
-        self._optimizers = Optimizers([*trained(policy).items()], optim)
+        self._optimizers = Optimizers(list(trained(policy).items()), optim)
         self.warnings = self._optimizers.warnings
         self._average: dict[str, Tensor] = {}
         self._critic = None if critic is None else CriticUpdates(critic, config, optim, device)

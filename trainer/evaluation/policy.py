@@ -39,7 +39,7 @@ def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequen
     power = final_metrics(record).get(keys.AVERAGE_POWER)
     if power is not None:
         both = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
-        planned = replace(planned, subjects=both, prompts=[*planned.prompts] * 2)
+        planned = replace(planned, subjects=both, prompts=[*planned.prompts, *planned.prompts])
     begun = time.perf_counter()
     result = run_evaluation(planned, lambda subject: lambda standing: None)
     averaged = None if power is None else Averaged(result.groups[1], power)

@@ -98,7 +98,7 @@ def _sized(config: TrialConfig, problems: int, k: int) -> TrialConfig:
 def _chunks(prompts: Sequence[int], k: int, config: RolloutConfig, by_batch: bool) -> Iterator[list[int]]:
     """The row numbers of problems that are sampled together."""
     if not by_batch:
-        yield from ([*range(len(prompts))[i : i + PROBLEMS]] for i in range(0, len(prompts), PROBLEMS))
+        yield from (list(range(len(prompts))[i : i + PROBLEMS]) for i in range(0, len(prompts), PROBLEMS))
         return
     room = [k * (prompt + config.max_response_length) for prompt in prompts]
     yield from map(sorted, pack(room, config.max_tokens_in_flight))

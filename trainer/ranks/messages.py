@@ -32,7 +32,7 @@ class _Pickler(pickle.Pickler):
             rows = value.logprobs, value.entropies, value.ref_logprobs, value.values
             return Scores, (*(_Rows(each) if each and all(map(_is_plain, each)) else each for each in rows), value.told)
         if type(value) is _Rows:
-            return _split, (torch.cat([*value.rows]).numpy(), [row.shape[0] for row in value.rows])
+            return _split, (torch.cat(list(value.rows)).numpy(), [row.shape[0] for row in value.rows])
         return NotImplemented
 
 
@@ -50,4 +50,4 @@ def _is_plain(value: object) -> TypeGuard[Tensor]:
 def _split(flat: np.ndarray, lengths: Sequence[int]) -> list[Tensor]:
     """Copies, because torch would save the whole array with each view of it."""
     split: Any = torch.split_with_sizes_copy  # its declared result is None
-    return [*split(torch.from_numpy(flat), lengths)]
+    return list(split(torch.from_numpy(flat), lengths))

@@ -103,7 +103,7 @@ class World:
         """Every rank's answer in rank order, on every rank."""
         answers: list[Any] = [None] * self.ranks
         dist.all_gather_object(answers, packed(answer), group=self._commands)
-        return [*map(pickle.loads, answers)]
+        return list(map(pickle.loads, answers))
 
     def broadcast_in_background(self, message: Any, source: int) -> Any:
         """Returns the message of rank `source` on every rank, for a thread that runs while the trial continues.

@@ -67,7 +67,7 @@ def repair(record: TrialRecord, config: TrialConfig, identity: TrialIdentity) ->
         _set_aside(record.path / "config.yaml")
         record.write_config(config)
     _part_from_lost_points(record)
-    if any(True for _ in faults(record)):  # in its status or its steps
+    if list(faults(record)):  # in its status or its steps
         reopen(record)
 
 

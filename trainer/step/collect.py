@@ -97,7 +97,7 @@ class Collector:
         found = list[Group]()
         tried = 0
         for _ in range(self._config.algorithm.resample_rounds or 0):
-            if problems := [*islice(waiting, wanted - len(found))]:
+            if problems := list(islice(waiting, wanted - len(found))):
                 tried += len(problems)
                 groups = self.draw(problems, [n] * len(problems), self._next_seed(sampling), sampling)
                 found += filter(self._passes, groups)
@@ -180,7 +180,7 @@ class Collector:
             scores = seen = self._parts.engine.score(rollouts)
             if frozen is not None and frozen.has_reference:
                 seen = replace(scores, ref_logprobs=frozen.score("reference", rollouts)[0])
-            return responses_of([*map(self._rewarded, groups)], seen, self._config.algorithm), scores
+            return responses_of(list(map(self._rewarded, groups)), seen, self._config.algorithm), scores
 
 
 def _of_places(measured: MeasuredSamples, places: Sequence[int]) -> MeasuredSamples:

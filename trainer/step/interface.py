@@ -91,7 +91,7 @@ class Step:
     @property
     def problems(self) -> list[Problem]:
         """All training problems."""
-        return self._given("problems", [*self._parts.order.problems])
+        return self._given("problems", list(self._parts.order.problems))
 
     @property
     def batch(self) -> list[Problem]:
@@ -147,7 +147,7 @@ class Step:
         if problems is None and not isinstance(n, Iterable):
             return self._collector.batch(_whole(n, "n", least=1), sampling)
         asked = self.batch if problems is None else _problems(problems)
-        sizes = [*n] if isinstance(n, Iterable) else [n] * len(asked)
+        sizes = list(n) if isinstance(n, Iterable) else [n] * len(asked)
         if len(sizes) != len(asked):
             raise ConfigError(f"n has {len(sizes)} numbers for {len(asked)} problems: give one number, or one for each")
         return self._collector.sample(asked, [_whole(size, "n", least=0) for size in sizes], sampling)
@@ -189,7 +189,7 @@ class Step:
         if model == "base" or (model == "reference" and not self._frozen.has_reference):
             if self._audit:
                 self._audit.scored_with(model)
-            return [*self._by_engine(rollouts).ref_logprobs]
+            return list(self._by_engine(rollouts).ref_logprobs)
         return self._by_model(model, rollouts)[0]
 
     def entropies(
@@ -207,7 +207,7 @@ class Step:
             self._audit.scored_with(model)
         if model == "policy":
             scores = self._by_engine(rollouts)
-            return [*scores.logprobs], [*scores.entropies]
+            return list(scores.logprobs), list(scores.entropies)
         with self._collector.clock("score"):
             return self._frozen.score(model, rollouts)
 
@@ -234,7 +234,7 @@ class Step:
         """
         algorithm = with_settings(self._config, settings, OF_ASSIGN)
         filled = [group for group in _groups(groups) if group]
-        if len(places := [each for group in filled for each in {*group}]) > len({*places}):
+        if len(places := [each for group in filled for each in set(group)]) > len(set(places)):
             raise ConfigError(
                 "a response is in several groups, and can have only one advantage: use copy.copy(response)"
             )
@@ -245,7 +245,7 @@ class Step:
             penalties = kl_penalties(scores, algorithm)
             lost = [each.sum().item() for each in penalties]
             drawn = replace(algorithm, random_reward=None)  # the responses have their random rewards already
-            credits = assign([*map(as_group, filled)], drawn, self._tally.seed("assign"), lost)
+            credits = assign(list(map(as_group, filled)), drawn, self._tally.seed("assign"), lost)
             credits = critique(credits, scores.values or [], algorithm, penalties)
             credits = weigh_zero_variance(credits, scores.entropies, algorithm)
             for group, credit in zip(filled, credits, strict=True):
@@ -308,14 +308,14 @@ class Step:
         needs_returns = algorithm.baseline is Baseline.critic
         if needs_returns and any(each.returns is None and each.advantage is not None for each in responses):
             raise ConfigError("the critic needs the returns of all trained responses: call step.assign on them first")
-        batches = cut([*map(as_group, groups)], [*map(as_credit, groups)], count, shuffle_seed)
+        batches = cut(list(map(as_group, groups)), list(map(as_credit, groups)), count, shuffle_seed)
         trained = (sample.rollout for mini in batches for sample in mini.samples)
         if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
             raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
         scores = as_scores(responses)
         if self._audit:
             self._audit.updating(groups, algorithm)
-        return [*map(self._tally.measured_first, batches)], scores
+        return list(map(self._tally.measured_first, batches)), scores
 
     def reset_reference(self, mix: float = 1.0) -> None:
         """Makes the current policy the reference of the KL terms, for responses that are scored from now on.
@@ -343,7 +343,7 @@ def _with_scores(given: Response | str, scored: Response) -> Response:
 
 
 def _listed(given: Iterable[Any], kind: type[Item], name: str) -> list[Item]:
-    items = [*given] if isinstance(given, Iterable) and not isinstance(given, str) else None
+    items = list(given) if isinstance(given, Iterable) and not isinstance(given, str) else None
     if items is None or not all(isinstance(each, kind) for each in items):
         wrong = given if items is None else next(each for each in items if not isinstance(each, kind))
         is_nested = isinstance(wrong, list)

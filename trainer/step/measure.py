@@ -91,7 +91,7 @@ def _over_responses(groups: Sequence[Group], credits: Sequence[Credit], scores: 
     lost = [penalty for credit in credits for penalty in credit.penalties]
     right = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
     unclosed = unclosed_thinking(groups)
-    worth = [*_advantages(credits)]
+    worth = list(_advantages(credits))
     wrong = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct]
     return {
         **{keys.reward(name): score for name, score in mean_scores(groups).items()},

@@ -168,7 +168,7 @@ def number(value: Any, what: str) -> float:
             return float(value.detach() if isinstance(value, Tensor) else value)
     except (TypeError, ValueError, RuntimeError):
         pass
-    shown = f"a tensor of shape {[*value.shape]}" if hasattr(value, "shape") else f"a {type(value).__name__}"
+    shown = f"a tensor of shape {list(value.shape)}" if hasattr(value, "shape") else f"a {type(value).__name__}"
     raise ConfigError(f"{what} must be one number, not {shown}")
 
 
@@ -188,7 +188,7 @@ def _per_token(values: Any, response: Response, name: str) -> Tensor:
     tensor = torch.as_tensor(values).detach().to("cpu", torch.float32)
     if tensor.shape != (len(response.tokens),):
         raise ConfigError(
-            f"response.{name} has the shape {[*tensor.shape]}, but must have one value for each of the response's "
+            f"response.{name} has the shape {list(tensor.shape)}, but must have one value for each of the response's "
             f"{len(response.tokens)} tokens"
         )
     return tensor

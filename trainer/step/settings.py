@@ -63,7 +63,7 @@ def with_settings(config: TrialConfig, settings: Mapping[str, Any], allowed: Seq
 
 def _typed(name: str, value: Any, configured: Any) -> Any:
     if isinstance(configured, StrEnum):
-        if value not in (choices := [*map(str, type(configured))]):
+        if value not in (choices := list(map(str, type(configured)))):
             raise ConfigError(f"{name}={value!r} must be one of {', '.join(choices)}")
         return type(configured)(value)
     if isinstance(configured, dict):

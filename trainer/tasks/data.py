@@ -138,7 +138,7 @@ class DataTask:
             prompt = prompt_of(problem)
             given = layouts.messages_in(field(cells, questions[0]))
             if given and len(given) == len(prompt) and "role" in given[0] and not self._instruction:
-                prompt = [*map(dict, given)]  # as they are, with all their keys
+                prompt = list(map(dict, given))  # as they are, with all their keys
             self._rows[problem.id] = Row(
                 cells, prompt, answers, answer, name or path.stem, layouts.structure(cells.get("extra_info"))
             )

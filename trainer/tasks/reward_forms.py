@@ -145,8 +145,8 @@ class RewardFunction:
         columns = list(dict.fromkeys(name for row in rows for name in row.columns))
         passed = {
             Form.trl: [*(each for each in columns if each not in ("prompt", "completion")), *OF_TRL, *shared],
-            Form.verl: [*OF_VERL],
-            Form.verl_batch: [*OF_BATCH],
+            Form.verl: list(OF_VERL),
+            Form.verl_batch: list(OF_BATCH),
             Form.plain: [*columns, "prompt"],
         }[form]
         known = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]

@@ -55,7 +55,7 @@ def check_reward(task: Task, config: TaskConfig) -> None:
     functions = load_functions(config)
     if is_decided_by_task(config) and isinstance(task, TaskWithRows):
         raise ConfigError("task.correct_by=task needs an answer checker, and task data has none: use task=math")
-    problems = [*{each.split_set: each for each in task.heldout()}.values()]
+    problems = list({each.split_set: each for each in task.heldout()}.values())
     for problem in problems:
         for function in functions:
             rollout = Rollout(problem, 0, (), (), "", "stop")
@@ -129,7 +129,7 @@ def grade(task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: Tr
         for name, (_, numbers) in zip(names, each, strict=True):
             logged |= {f"{name}_{key}" if key in logged or key in scores else key: it for key, it in numbers.items()}
         has_abstained = len(scores) < len(names)
-        by = config.correct_by or (ACCURACY if ACCURACY in logged or {*with_acc} - scores.keys() else SCORE)
+        by = config.correct_by or (ACCURACY if ACCURACY in logged or set(with_acc) - scores.keys() else SCORE)
         value = {**logged, **scores, SCORE: total}.get(by)
         if deciding is not None:
             value = deciding[place][1].get(ACCURACY, deciding[place][0])

@@ -57,7 +57,7 @@ def verify(
     if checked is not None:
         verdicts = (each.verdict for each in checked)
         return [replace(group, verdicts=tuple(next(verdicts) for _ in group.verdicts)) for group in groups]
-    return groups if config.reward is None else [*map(_with_undecided, groups)]
+    return groups if config.reward is None else list(map(_with_undecided, groups))
 
 
 def _with_undecided(group: Group) -> Group:

@@ -154,11 +154,11 @@ class _Summary:
 
     def _items(self, value: Any) -> list[Any] | None:
         if isinstance(value, dict):
-            return [*dict(value).items()]
+            return list(dict(value).items())
         if isinstance(value, list | tuple | deque | set | frozenset):
-            return [*value]
+            return list(value)
         if isinstance(value, torch.nn.Module):
-            return [*value.parameters()]
+            return list(value.parameters())
         if isinstance(value, FunctionType):
             cells = [each.cell_contents for each in value.__closure__ or () if "empty" not in repr(each)[-8:]]
             return (

@@ -49,14 +49,14 @@ def all_notes(choice: Choice, of_study: Sequence[Note]) -> list[Note]:
     of_files = [
         Note(text if len(files) == len(choice.used) else f"{text}: {few(files, 2)}") for text, files in by_text.items()
     ]
-    return [*dict.fromkeys((*of_files, *(note for family in choice.used for note in family.notes), *of_study))]
+    return list(dict.fromkeys((*of_files, *(note for family in choice.used for note in family.notes), *of_study)))
 
 
 def as_choices(notes: Sequence[Note], choice: Choice) -> list[dict[str, Any]]:
     """The decisions as data that a study keeps. `arguments` select the other reading, if there is one."""
     skipped = [Note(f"skipped {_file_summary(family)}: {why}") for family, why in choice.left_out[:MOST_VARIANTS]]
     return [
-        {"choice": escape_all(note.text), "alternative": note.other, "arguments": [*map(escape_all, note.options)]}
+        {"choice": escape_all(note.text), "alternative": note.other, "arguments": list(map(escape_all, note.options))}
         for note in (*notes, *skipped)
     ]
 
@@ -71,12 +71,12 @@ def _headline_line(study: Imported) -> str:
         for key, metric in cell.run.settings.items()
         if key.startswith("accuracy.")
     }
-    origin = f"; accuracy is {few([*copied], 8)}" if copied else ""
+    origin = f"; accuracy is {few(list(copied), 8)}" if copied else ""
     if "benchmarks" in plan:
         theirs = {ours: name for name, ours in study.names.items()}
         first = next(iter(plan["benchmarks"].values()))
         example = "" if (name := theirs.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
-        return f"headline: the mean over {few([*plan['benchmarks']], 8)}{example}{origin}{base}"
+        return f"headline: the mean over {few(list(plan['benchmarks']), 8)}{example}{origin}{base}"
     main_keys = headline_keys(study)
     if not any(key.endswith("accuracy") for key in main_keys):
         origin = ""
@@ -100,11 +100,11 @@ def headline_keys(study: Imported) -> list[str]:
 def _source_line(families: Sequence[Family]) -> str:
     if len(families) == 1 and len(families[0].parts) == 1 and not families[0].parts[0].title:
         return ""
-    return f"from {few([*dict.fromkeys(map(_file_summary, families))], 5)}"
+    return f"from {few(list(dict.fromkeys(map(_file_summary, families))), 5)}"
 
 
 def _notes(family: Family) -> list[str]:
-    return [*dict.fromkeys(note for part in family.parts for note in part.notes)]
+    return list(dict.fromkeys(note for part in family.parts for note in part.notes))
 
 
 def _title(family: Family) -> str:
@@ -114,7 +114,7 @@ def _title(family: Family) -> str:
 
 
 def _files(family: Family) -> list[Path]:
-    return [*dict.fromkeys(part.file for part in family.parts if part.file is not None)]
+    return list(dict.fromkeys(part.file for part in family.parts if part.file is not None))
 
 
 def _file_summary(family: Family) -> str:
@@ -128,7 +128,7 @@ def _file_summary(family: Family) -> str:
 def _pattern(files: Sequence[Path]) -> str:
     """A pattern with ``*`` that matches these files."""
     paths = [Path(shown(file)).parts for file in files]
-    if len({*map(len, paths)}) > 1:
+    if len(set(map(len, paths))) > 1:
         shared = os.path.commonpath([Path(*path[:-1]).absolute() for path in paths])
         return str(Path(shown(Path(shared)), "**", _wildcard([path[-1] for path in paths])))
     return str(Path(*map(_wildcard, zip(*paths, strict=True))))
@@ -136,7 +136,7 @@ def _pattern(files: Sequence[Path]) -> str:
 
 def _wildcard(names: Sequence[str]) -> str:
     """``seed_*.csv`` for ``seed_10.csv`` and ``seed_11.csv``. The star replaces whole words."""
-    if len({*names}) == 1:
+    if len(set(names)) == 1:
         return names[0]
     start = names[0][: shared_length(names)]
     end = names[0][len(names[0]) - shared_length(name[len(start) :][::-1] for name in names) :]
@@ -172,7 +172,7 @@ def _skipped_notes(contents: SourceContents, choice: Choice, is_complete: bool) 
     for file, why in contents.skipped.items():
         by_reason[why].append(f"*{file.suffix}" if why == Skip.OTHER_FILES and file.suffix else shown(file))
     for why, names in by_reason.items():
-        names = [*dict.fromkeys(names)]
+        names = list(dict.fromkeys(names))
         lists_all = (is_complete and why != Skip.SETTINGS_READ) or why == Skip.OTHER_FILES
         listed = few(names, len(names) if lists_all else MOST_FILES)
         yield Note(f"{why}: {listed}" if why == Skip.SETTINGS_READ else f"skipped ({why}): {listed}")

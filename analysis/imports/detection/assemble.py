@@ -46,7 +46,7 @@ def assemble(
     Raises `ConfigError` if the runs do not form a study.
     """
     study_warnings, notes = list(joined.study_warnings), list[Note]()
-    runs = _without_empty([*joined.runs.values()], study_warnings)
+    runs = _without_empty(list(joined.runs.values()), study_warnings)
     if until is not None:
         runs = [_cut_at(entry, until, notes) for entry in runs]
     base = _untrained(runs)
@@ -72,7 +72,11 @@ def assemble(
     }
     plan = {key: value for key, value in plan.items() if value not in (True, None, {}, [])}
     plan |= evidence | {"warnings": [*study_warnings, *evidence["warnings"], *name_notes(logged)]}
-    return as_study(name, cells, settings, names, plan), [*joined.warnings, *import_warnings], [*dict.fromkeys(notes)]
+    return (
+        as_study(name, cells, settings, names, plan),
+        [*joined.warnings, *import_warnings],
+        list(dict.fromkeys(notes)),
+    )
 
 
 def _without_empty(runs: Sequence[Joined], study_warnings: list[str]) -> list[Joined]:
@@ -201,7 +205,7 @@ def _names_and_benchmarks(
     """
     runs = [cell.run for cell in cells]
     variants_by_key = sets_by_key((key, cell.variant) for cell in cells for key in cell.run.metrics)
-    logged = [*variants_by_key]
+    logged = list(variants_by_key)
     counts = {key: len(variants) for key, variants in variants_by_key.items()}
     main_keys = _main_per_benchmark({key: parts for key, parts in measured.items() if key in counts}, counts, True)
     names = dict(names)
@@ -220,7 +224,7 @@ def _names_and_benchmarks(
 
 def _are_comparable(cells: Sequence[StudyCell], metrics: Collection[str]) -> bool:
     """Whether several variants have all of these metrics. Otherwise there are no two means to compare."""
-    return len({cell.variant for cell in cells if cell.run.metrics.keys() >= {*metrics}}) > 1
+    return len({cell.variant for cell in cells if cell.run.metrics.keys() >= set(metrics)}) > 1
 
 
 def _benchmarks_in_names(logged: Sequence[str]) -> dict[str, tuple[str, str]]:

@@ -49,10 +49,10 @@ def use_dimensions(family: Family, is_named: bool) -> None:
 
 def _use_dimension(family: Family, name: str, values: Sequence[str], is_named: bool) -> None:
     """Makes it an axis if all variants have the same values, and otherwise a part of the variants or metrics."""
-    pairs = [*zip(family.placed, values, strict=True)]
-    has_methods = any(map(names_method, {*values}))
+    pairs = list(zip(family.placed, values, strict=True))
+    has_methods = any(map(names_method, set(values)))
     is_of_files = is_named and not any(part.names_runs for part in family.parts)
-    if is_named and are_benchmarks(filter(None, {*values})) and not any(entry.benchmark for entry in family.placed):
+    if is_named and are_benchmarks(filter(None, set(values))) and not any(entry.benchmark for entry in family.placed):
         family.placed = [replace(entry, benchmark=value) for entry, value in pairs]
     elif is_of_files and not SETTING.search(name) and not has_methods:
         family.placed = [
@@ -135,11 +135,12 @@ def _use_setting(family: Family) -> None:
     if not (clashes := _clashes(placed)):
         return
     settings = placed[clashes[0][0]].run.settings
-    for key in (key for key in settings if not PER_RUN_SETTING.search(key) or key == "model.path"):
-        values = [entry.run.settings.get(key, "") for entry in placed]
-        if 1 < len({*values}) <= len(placed) / 2 and not _clashes(placed, values):
-            _use_dimension(family, key, values, is_named=True)
-            return
+    for key in settings:
+        if not PER_RUN_SETTING.search(key) or key == "model.path":
+            values = [entry.run.settings.get(key, "") for entry in placed]
+            if 1 < len(set(values)) <= len(placed) / 2 and not _clashes(placed, values):
+                _use_dimension(family, key, values, is_named=True)
+                return
 
 
 def _use_labels(family: Family) -> None:
@@ -165,13 +166,13 @@ def _lengthen(family: Family, texts: Sequence[str], in_front: bool) -> None:
 
     Without `in_front`, the texts replace the variants. An untrained model without a clash keeps its name.
     """
-    placed, pairs = family.placed, [*zip(family.placed, texts, strict=True)]
+    placed, pairs = family.placed, list(zip(family.placed, texts, strict=True))
     if not in_front and all(entry.seed is not None for entry in placed):
         return
     before = _clashes(placed)
     if sum(map(len, _clashes(placed, texts))) >= sum(map(len, before)):
         return
-    are_models = in_front and all(texts) and any(map(names_method, {*texts}))  # each file is a model
+    are_models = in_front and all(texts) and any(map(names_method, set(texts)))  # each file is a model
     if are_models and all(map(_may_name_benchmark, placed)):
         family.placed = [replace(entry, variant=text, benchmark=entry.variant) for entry, text in pairs]
         family.notes.append(Note("names that several files share count as benchmarks"))

@@ -77,7 +77,7 @@ class Frame:
         if self.numbers(name) is not None:
             return True
         cells = [str(cell) for cell in dict.fromkeys(self.table[name].to_numpy()[:5000]) if not is_missing(cell)][:100]
-        are_numbers = [*map(is_number, cells)]
+        are_numbers = list(map(is_number, cells))
         return sum(are_numbers) > (0 if names_measure(name) else 2) and 2 * sum(are_numbers) >= len(are_numbers)
 
     def floats(self, name: str) -> Floats:

@@ -39,7 +39,7 @@ def read_study(
         retried = read_study(sources, replace(options, variant=split_by), name, command, progress)
         if len({cell.variant for cell in retried.study.cells}) > 1:
             line = f"  the file has several runs, one for each of its {split_by.removesuffix('s')}s"
-            doubts = [*retried.doubts]
+            doubts = list(retried.doubts)
             if split_by == ATTEMPT:  # the files do not name these variants
                 doubts.append(ReadingDoubt(_ATTEMPTS_AS_VARIANTS))
             return replace(retried, lines=[*retried.lines, line], doubts=doubts)
@@ -76,7 +76,7 @@ def _check_options(contents: SourceContents, choice: Choice, options: ReadOption
     used |= {f"--step {part.counter}".lower() for part in contents.parts} | {f"--step {ROW}"}
     for option, name in (*naming, ("--step", options.step)):
         if name is not None and not {f"{option} {name}", f"{option} {name}".lower()} & used:
-            names = [*dict.fromkeys(key for run in runs for key in (*run.settings, *run.tags, *run.metrics))]
+            names = list(dict.fromkeys(key for run in runs for key in (*run.settings, *run.tags, *run.metrics)))
             hint = f"; there are {few(names, 12)}" if names else ""
             raise ConfigError(f"{option} {name}: no such column or parameter{nearest(name, names, 3)}{hint}")
 

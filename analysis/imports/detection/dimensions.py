@@ -53,7 +53,7 @@ class Roles:
     def identity(self) -> list[str]:
         """The columns in which all rows of a piece agree."""
         named = (self.variant, self.seed, self.run, self.split, self.benchmark, *self.dimensions)
-        return [*dict.fromkeys(filter(None, named))]
+        return list(dict.fromkeys(filter(None, named)))
 
     @property
     def used(self) -> set[str]:

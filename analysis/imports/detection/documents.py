@@ -55,7 +55,7 @@ def read_json(file: Path) -> list[Sheet]:
 def _is_frame(content: Mapping[str, Any]) -> bool:
     """Whether pandas wrote it, by columns or in its form "split"."""
     columns = [value for value in content.values() if isinstance(value, dict) and value]
-    are_numbered = ([*column] == [*map(str, range(len(column)))] and _is_flat(column) for column in columns)
+    are_numbered = (list(column) == list(map(str, range(len(column)))) and _is_flat(column) for column in columns)
     by_column = len(columns) == len(content) and all(are_numbered)
     return (bool(content) and by_column) or all(isinstance(content.get(key), list) for key in ("columns", "data"))
 
@@ -83,7 +83,7 @@ class _Fields:
             self.row.update(content)
             return
         alike = {} if SETTING.search(prefix) or _BREAKDOWN.search(prefix) else _similar_entries(content)
-        if alike and (column := _column_of(name, [*alike])) and column not in self.above:
+        if alike and (column := _column_of(name, list(alike))) and column not in self.above:
             self.keyed.append((name, column, alike))
         else:
             alike = {}
@@ -116,7 +116,7 @@ class _Fields:
         has_counter = not self.lists.keys().isdisjoint(_PLURALS)
         by_length: dict[int, dict[str, list[Any]]] = defaultdict(dict)
         for name, values in self.lists.items():
-            if {*map(type, values)} <= _SCALARS - {str}:
+            if set(map(type, values)) <= _SCALARS - {str}:
                 if not is_single or (len(values) > 1 and has_counter):
                     by_length[len(values)][_PLURALS.get(name, name)] = values
                 elif is_result(name) and (numbers := [value for value in values if value is not None]):
@@ -139,11 +139,12 @@ class _Tables:
         if isinstance(content, dict):
             self._add_object(content, table, above)
         elif isinstance(content, list):
-            for record in (record for record in content if isinstance(record, dict)):
-                if (row := record if _is_flat(record) else _unwrapped(record)) is not None:
-                    self.rows[table].append(above | row if above else row)
-                else:
-                    self._add_object(record, table, above)
+            for record in content:
+                if isinstance(record, dict):
+                    if (row := record if _is_flat(record) else _unwrapped(record)) is not None:
+                        self.rows[table].append(above | row if above else row)
+                    else:
+                        self._add_object(record, table, above)
 
     def _add_object(self, content: Row, table: str, above: Row) -> None:
         fields = _Fields(above)
@@ -180,7 +181,7 @@ class _Tables:
 
 
 def _is_flat(content: Row) -> bool:
-    return {*map(type, content.values())} <= _SCALARS
+    return set(map(type, content.values())) <= _SCALARS
 
 
 def _unwrapped(content: Row) -> Row | None:
@@ -210,7 +211,7 @@ def _of_numbers(content: Row, prefix: str) -> str | None:
     """The column for the keys of ``{"100": 0.3, "200": 0.4}``, if they are steps or seeds."""
     is_curve = len(content) > 1 and all(_STEP.fullmatch(key) and type(value) is float for key, value in content.items())
     is_of_metric = not prefix or (names_measure(prefix) and not re.search(r"pass|maj|@|(^|_)k\b|level", prefix))
-    return _column_of("", [*content]) if is_curve and is_of_metric and not _BREAKDOWN.search(prefix) else None
+    return _column_of("", list(content)) if is_curve and is_of_metric and not _BREAKDOWN.search(prefix) else None
 
 
 def _table_name(table: str, name: str) -> str:
@@ -222,7 +223,7 @@ def _similar_entries(content: Mapping[str, Any]) -> Row:
     forms = {key: form for key, value in content.items() if (form := _form(value)) and not SETTING.search(f"{key}/")}
     groups = [
         [key for key, form in forms.items() if 2 * len(form & first) >= min(len(form), len(first))]
-        for first in [*forms.values()][:5]
+        for first in list(forms.values())[:5]
     ]
     largest = max(groups, key=len, default=[])
     is_one_step = len(content) == 1 == len(largest) and _STEP.fullmatch(largest[0])
@@ -239,7 +240,7 @@ def _column_of(container: str, keys: Sequence[str]) -> str | None:
     """The column whose values these keys are; None if they are parts of the names of metrics."""
     if _are_seeds(container, keys):
         return "seed"
-    numbered = [*filter(_STEP.fullmatch, keys)]
+    numbered = list(filter(_STEP.fullmatch, keys))
     if numbered and all(key in numbered or has_word(key, FINAL | BASELINES) for key in keys):
         return "step" if len(numbered) > 1 or not (numbered[0].isdigit() and container) else None
     if _OF_SETS.fullmatch(container) or are_benchmarks(keys):

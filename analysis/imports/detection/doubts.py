@@ -55,7 +55,7 @@ def doubts_of(
     for axis in study.plan[IMPORTED].get("guessed_axes", ()):
         question = f"each run has results for several values of {axis}. Does one count (--at), or their mean (--axis)?"
         doubts.append(ReadingDoubt(question, axis=axis))
-    return [*dict.fromkeys(doubts)]
+    return list(dict.fromkeys(doubts))
 
 
 def _unused_results(study: Imported, choice: Choice) -> Iterator[ReadingDoubt]:
@@ -63,7 +63,7 @@ def _unused_results(study: Imported, choice: Choice) -> Iterator[ReadingDoubt]:
     main = choice.used[0].parts[0]
     best = min(rank(key) for family in choice.used for key in family.metrics)
     for family, why in choice.left_out:
-        first, results = family.parts[0], [*filter(is_result, family.metrics)]
+        first, results = family.parts[0], list(filter(is_result, family.metrics))
         if not results or why in _ABOUT_THE_SAME_RUNS or _repeats_study(family, study):
             continue
         if first.kind == "markdown" and main.kind != "markdown":  # a report about the data
@@ -84,7 +84,7 @@ def _unreadable_results(contents: SourceContents) -> Iterator[ReadingDoubt]:
     if len(unreadable) <= len({part.file for part in contents.parts}):
         unreadable = [file for file in unreadable if is_result(file.stem)]
     if unreadable:
-        yield ReadingDoubt(f"{few([*map(shown, unreadable)], 2)} cannot be read. Are results of the study missing?")
+        yield ReadingDoubt(f"{few(list(map(shown, unreadable)), 2)} cannot be read. Are results of the study missing?")
 
 
 def _repeats_study(family: Family, study: Imported) -> bool:
@@ -131,7 +131,7 @@ def _of_headline(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
     keys = headline_keys(study)
     has_benchmarks = "benchmarks" in study.plan[IMPORTED]
     if not has_benchmarks and not any(is_result(study.names.get(key, key)) for key in keys):
-        question = f"none of {few([*variants_by_key], 4)} is known as an accuracy or a reward."
+        question = f"none of {few(list(variants_by_key), 4)} is known as an accuracy or a reward."
         yield ReadingDoubt(f"{question} Which --metric is the result?", is_of_headline=True)
         return
     variants = {cell.variant for cell in study.cells if cell.state == "done" and not cell.is_reference}

@@ -91,21 +91,23 @@ def choose(contents: SourceContents, options: ReadOptions) -> Choice:
 def _grouped(parts: Sequence[Part]) -> list[list[Part]]:
     """Parts of one kind with similar metrics. An empty log belongs to the first group of its kind."""
     groups: dict[tuple[object, ...], list[tuple[frozenset[str], list[Part]]]] = defaultdict(list)
-    for part in (part for part in parts if part.metrics or part.named_by is None or part.pieces[0].run.unused):
-        metrics, of_form = part.metrics, groups[_form(part)]
-        group = next((group for keys, group in of_form if _are_alike(part, metrics, group[0], keys)), None)
-        if group is None:
-            of_form.append((metrics, [part]))
-        else:
-            group.append(part)
+    for part in parts:
+        if part.metrics or part.named_by is None or part.pieces[0].run.unused:
+            metrics, of_form = part.metrics, groups[_form(part)]
+            group = next((group for keys, group in of_form if _are_alike(part, metrics, group[0], keys)), None)
+            if group is None:
+                of_form.append((metrics, [part]))
+            else:
+                group.append(part)
     families = [group for of_form in groups.values() for _, group in of_form]
     grouped = {id(part) for group in families for part in group}
-    for part in (part for part in parts if id(part) not in grouped):
-        fitting = [group for group in families if group[0].kind == part.kind and _is_member(part.file, group)]
-        if fitting:
-            max(fitting, key=len).append(part)
-        else:
-            families.append([part])
+    for part in parts:
+        if id(part) not in grouped:
+            fitting = [group for group in families if group[0].kind == part.kind and _is_member(part.file, group)]
+            if fitting:
+                max(fitting, key=len).append(part)
+            else:
+                families.append([part])
     return families
 
 
@@ -222,7 +224,7 @@ def _match(family: Family, used: Sequence[Family], is_new_source: bool) -> Misma
     """
     if not family.metrics:
         return Mismatch.NO_RESULTS
-    study_variants = [*dict.fromkeys(variant for other in used for variant in other.variants)]
+    study_variants = list(dict.fromkeys(variant for other in used for variant in other.variants))
     main = used[0]
     names, placed = _renamed(family, study_variants)
     if not is_new_source and (why := _mismatch_of_files(family, used, names, study_variants)):
@@ -296,7 +298,7 @@ def _mismatch_of_runs(placed: Sequence[Placed], used: Sequence[Family], in_order
     seeds, study_seeds = _seeds(placed), _seeds(*(family.placed for family in used))
     if any(study_seeds[variant] == {None} and len(seeds[variant]) > 1 for variant in seeds):
         return Mismatch.MORE_SEEDS
-    has_gaps = any(study_seeds[variant] and seeds[variant] != study_seeds[variant] for variant in in_order & {*seeds})
+    has_gaps = any(study_seeds[variant] and seeds[variant] != study_seeds[variant] for variant in in_order & set(seeds))
     if has_gaps or any(seeds[variant] == {None} and len(study_seeds[variant]) > 1 for variant in seeds):
         return Mismatch.FEWER_SEEDS
     axes, study_axes = ({axis for entry in entries for axis in entry.axes} for entries in (placed, used[0].placed))

@@ -48,7 +48,7 @@ def join(families: Sequence[Family], newest: bool) -> JoinedRuns:
     """Raises `ConfigError` if two complete attempts at one run contradict each other."""
     study = JoinedRuns()
     seeds = dict.fromkeys((entry.variant, entry.seed) for family in families for entry in family.placed)
-    merged, study.study_warnings = spellings([*seeds])
+    merged, study.study_warnings = spellings(list(seeds))
     texts = axis_values(value for family in families for entry in family.placed for value in entry.axes.values())
     evaluated = is_evaluation(families[0]) and any(map(is_accuracy, families[0].metrics))
     for family in families:
@@ -142,7 +142,7 @@ def _of_family(placed: Sequence[Placed], measured: dict[str, tuple[str, str]], i
     A metric has its split in its name if several have it, or if it is a training accuracy.
     """
     splits = sets_by_key((metric, entry.split) for entry in placed for metric in entry.run.metrics)
-    bare = {*filter(_is_bare_accuracy, splits)}
+    bare = set(filter(_is_bare_accuracy, splits))
     ambiguous = {
         key for key, names in splits.items() if len(names - {""}) > 1 or (len(names) > 1 and _has_both(placed, key))
     }

@@ -124,7 +124,7 @@ def _is_transposed(frame: Frame, numeric: Sequence[str]) -> bool:
 
 def _compare_methods(moved: Moved, numeric: Sequence[str]) -> bool:
     """Whether these columns give one metric for several variants, and the other numeric columns matter little."""
-    metrics, others = [metric for _, metric in moved.values()], {*numeric} - {*moved}
+    metrics, others = [metric for _, metric in moved.values()], set(numeric) - set(moved)
     methods = {variant for variant, metric in moved.values() if metrics.count(metric) > 1 and names_method(variant)}
     is_most = 2 * len(moved) >= len(numeric) or (len(methods) > 1 and not any(map(names_measure, others)))
     is_of_loss = all("loss" in metric.lower() for metric in metrics)  # parts of one loss, such as sft_loss and ppo_loss
@@ -169,5 +169,5 @@ def _is_of_all(name: str) -> bool:
 
 def _rows_of_run(frame: Frame, shared: Sequence[str], names: Mapping[str, str]) -> pd.DataFrame:
     """The rows in which a run has a value. An empty cell is no run."""
-    values = frame.table[[*names]].rename(columns=dict(names))
-    return pd.concat([frame.table[[*shared]], values], axis=1)[values.notna().any(axis=1).to_numpy()]
+    values = frame.table[list(names)].rename(columns=dict(names))
+    return pd.concat([frame.table[list(shared)], values], axis=1)[values.notna().any(axis=1).to_numpy()]

@@ -100,8 +100,9 @@ def read_names(names: Sequence[Name], has_steps: bool, are_paths: bool) -> list[
         if not has_steps and (step := name.take(_STEP)) is not None:
             name.step = int(step)
     if any(name.step is not None for name in names):
-        for name in (name for name in names if name.step is None):
-            name.take(_FINAL)
+        for name in names:
+            if name.step is None:
+                name.take(_FINAL)
     notes += _short_numbers(names, has_steps)
     if not has_steps:
         _benchmarks(names)
@@ -199,7 +200,7 @@ def _pattern_option(names: Sequence[Name], number: re.Pattern[str], field_name: 
     """The option that reads the last number of this form in the names as this field."""
     for name in names:
         for at in reversed(range(len(name.raw))):
-            if matches := [*number.finditer(name.raw[at])]:
+            if matches := list(number.finditer(name.raw[at])):
                 match = matches[-1]
                 part = name.raw[at]
                 start = match.start()
@@ -248,12 +249,13 @@ def _without_generic(names: Sequence[Name], only_whole: bool) -> None:
 def _without_repeated_words(names: Sequence[Name]) -> None:
     """Keeps only one of a file and its folder if both have the same words."""
     in_folder = sets_by_key((tuple(name.parts[:-1]), name.parts[-1] if name.parts else "") for name in names)
-    for name in (name for name in names if len(name.parts) > 1):
-        folder, file = ({*words_of(part)} for part in name.parts[-2:])
-        if len(in_folder[tuple(name.parts[:-1])]) == 1 and folder & file and len(in_folder) > 1:
-            del name.parts[-1]
-        elif folder <= file:
-            del name.parts[-2]
+    for name in names:
+        if len(name.parts) > 1:
+            folder, file = (set(words_of(part)) for part in name.parts[-2:])
+            if len(in_folder[tuple(name.parts[:-1])]) == 1 and folder & file and len(in_folder) > 1:
+                del name.parts[-1]
+            elif folder <= file:
+                del name.parts[-2]
 
 
 def _without_shared(names: Sequence[Name]) -> None:
@@ -270,7 +272,7 @@ def _without_shared(names: Sequence[Name]) -> None:
 def _bare_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
     """Reads a number at the end as the seed if all variants have the same small ones, or as evenly spaced steps."""
     trained = [name for name in names if _bare_number(name) or not has_word(name.text, BASELINES | {"sft"})]
-    ends = [*filter(None, map(_bare_number, trained))]
+    ends = list(filter(None, map(_bare_number, trained)))
     by_stem = _by_stem(trained, _bare_number)
     if len(ends) < len(trained) or not any(len(numbers) > 1 for numbers in by_stem.values()):
         return []
@@ -295,7 +297,7 @@ def _bare_number(name: Name) -> tuple[str, int] | None:
 
 
 def _are_same(by_stem: dict[str, list[int]]) -> bool:
-    return len(by_stem) > 1 and len({*map(tuple, by_stem.values())}) == 1
+    return len(by_stem) > 1 and len(set(map(tuple, by_stem.values()))) == 1
 
 
 def _end_in_seeds(names: Sequence[Name], by_stem: dict[str, list[int]]) -> bool:
@@ -312,13 +314,13 @@ def _end_in_steps(names: Sequence[Name], by_stem: dict[str, list[int]]) -> bool:
 
 
 def _unused_numbers_note(names: Sequence[Name], numbers: Sequence[int]) -> Note:
-    shown = f"{few([*map(str, numbers)], 4)} in the names"
+    shown = f"{few(list(map(str, numbers)), 4)} in the names"
     options = _pattern_option(names, _BARE, "seed")
     return Note(f"{shown} count as parts of the variants", "If they are seeds", options)
 
 
 def _used_numbers_note(names: Sequence[Name], numbers: Sequence[int], as_seeds: bool) -> Note:
-    shown = f"{few([*map(str, numbers)], 4)} in the names"
+    shown = f"{few(list(map(str, numbers)), 4)} in the names"
     are_repeats = any(name.is_numbered for name in names)
     if are_repeats:
         meaning = "repeats"
@@ -326,7 +328,7 @@ def _used_numbers_note(names: Sequence[Name], numbers: Sequence[int], as_seeds: 
         meaning = "seeds"
     else:
         meaning = "steps"
-    are_usual = numbers[-1] - numbers[0] < len(numbers) or {*numbers} <= {0, 1, *USUAL_SEEDS}
+    are_usual = numbers[-1] - numbers[0] < len(numbers) or set(numbers) <= {0, 1, *USUAL_SEEDS}
     question = f"are {shown} seeds, or values of a setting?" if as_seeds and not are_repeats and not are_usual else ""
     return Note(f"{shown} count as {meaning}", "If they are not", AS_WRITTEN, question=question)
 
@@ -368,9 +370,9 @@ def by_pattern(names: Sequence[Name], pattern: str) -> bool:
     """
     parts = re.split(r"\{(\w*)\}", pattern)
     fields = [name for name in parts[1::2] if name]
-    if not {*_FIELDS} & {*fields}:
+    if not set(_FIELDS) & set(fields):
         raise ConfigError(f"--pattern {pattern!r} must hold {{variant}} or {{seed}}, as in '{{variant}}-s{{seed}}'")
-    if len({*fields}) < len(fields):
+    if len(set(fields)) < len(fields):
         raise ConfigError(f"--pattern {pattern!r} names a part twice: use each name once")
     groups = {name: f"(?P<{name}>{form})" for name, form in _FIELDS.items()} | {"": r"(?:\D.*)?"}
     expression = re.compile(

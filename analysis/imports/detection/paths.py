@@ -81,7 +81,7 @@ def _source(by_path: Mapping[str, Placed]) -> dict[str, Any]:
     """The keys for paths of one form. The part in which they differ becomes the variant."""
     variants = {entry.variant for entry in by_path.values()}
     files = merged([_with_roles(path, entry).split("/") for path, entry in by_path.items()], len(variants) == 1)
-    levels = [*dict.fromkeys(re.findall(r"\{name\d+\}", files))]
+    levels = list(dict.fromkeys(re.findall(r"\{name\d+\}", files)))
     if not levels:
         return {"files": files, "set": {"variant": min(variants)}}
     files, variant = (files, "/".join(levels)) if len(levels) > 1 else (files.replace("{name1}", "{variant}"), "")
@@ -114,7 +114,7 @@ def merged(paths: Sequence[Sequence[str]], with_stars: bool) -> str:
     names: dict[tuple[str, ...], str] = {}
     parts = []
     for level in zip(*paths, strict=True):
-        if len({*level}) == 1:
+        if len(set(level)) == 1:
             parts.append(level[0])
             continue
         words = [_WORD.findall(text) for text in level]
@@ -134,7 +134,7 @@ def _middle(texts: Sequence[str], names: dict[tuple[str, ...], str], with_stars:
     stretches: list[str] = []
     for stretch_texts in zip(*split, strict=True):
         is_name = not with_stars and not any("{name" in stretch for stretch in stretches)
-        if len({*stretch_texts}) == 1:
+        if len(set(stretch_texts)) == 1:
             stretches.append(stretch_texts[0])
         else:
             stretches.append(names.setdefault(stretch_texts, f"{{name{len(names) + 1}}}") if is_name else "*")

@@ -87,12 +87,12 @@ def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
     seeds = seeds if options.seed else _with_shared_seeds(variants, seeds, named)
     axes = {axis: values for axis in options.axes if (values := _user_setting(family, named, axis, "--axis"))}
     splits = [path.split for path in paths]
-    has_splits = all(splits) or len({*zip(variants, splits, strict=True)}) >= 1.5 * len({*variants})
+    has_splits = all(splits) or len(set(zip(variants, splits, strict=True))) >= 1.5 * len(set(variants))
     for at, entry in enumerate(named):
         placed = entry.placed(variants[at], seeds[at], root, has_splits)
         family.placed.append(replace(placed, prefix=prefixes[at], axes={axis: axes[axis][at] for axis in axes}))
     before = list(family.placed)
-    use_dimensions(family, is_named=len({*variants}) > 1)
+    use_dimensions(family, is_named=len(set(variants)) > 1)
     if not options.newest and options.seed is None and options.pattern is None:
         _number_repeats(family, ["/".join(name.raw) for name in paths])
     resolve_clashes(family, [name.text for name in inner], [name.text for name in paths], options.newest)
@@ -109,7 +109,7 @@ def _check_names(family: Family, named: Sequence[Placed], options: ReadOptions) 
     split: dict[str, dict[str, Placed]] = defaultdict(dict)
     for before, after in zip(named, family.placed, strict=True):
         split[before.variant].setdefault(after.variant, after)
-    several = {name: [*longer.values()] for name, longer in split.items() if len(longer) > 1 and len(split) > 1}
+    several = {name: list(longer.values()) for name, longer in split.items() if len(longer) > 1 and len(split) > 1}
     if not several:
         return
     name, (first, second, *_) = next(iter(several.items()))
@@ -134,7 +134,7 @@ def _without_subfolders(variants: Sequence[str]) -> tuple[list[str], list[str]]:
     This applies if ``grpo`` is a variant, too, and several variants have such a subfolder. It then holds more metrics
     of the same run.
     """
-    names = {*variants}
+    names = set(variants)
     inside = [name.rpartition("/") for name in names if name.rpartition("/")[0] in names]
     shared = {last for _, _, last in inside if sum(other[2] == last for other in inside) > 1 and not names_method(last)}
     splits = {f"{run}/{last}": (run, last) for run, _, last in inside if last in shared}
@@ -203,7 +203,7 @@ def _names(
             seed, step, benchmark = _of_content(piece)
             keys.append((name_parts, seed, step, benchmark))
     names = {key: Name(list(key[0]), key[1], key[2], benchmark=key[3]) for key in dict.fromkeys(keys) if key[0]}
-    _take_apart(family, [*names.values()], any(piece.run.has_curves for _, piece in pieces), options, are_paths)
+    _take_apart(family, list(names.values()), any(piece.run.has_curves for _, piece in pieces), options, are_paths)
     return [names.get(key) or Name([]) for key in keys]
 
 
@@ -280,10 +280,10 @@ def _variants(family: Family, named: Sequence[_Named], options: ReadOptions) -> 
     if not all(of_column) and (setting := _naming_setting(named, names, of_settings)):
         family.notes.append(Note(f"variants are the values of {setting}", "For the runs' names", AS_WRITTEN))
         return of_settings[setting]
-    of_runs = _varying_settings(named, (*RUNS, "model.path")) if len({*names}) == 1 else {}
+    of_runs = _varying_settings(named, (*RUNS, "model.path")) if len(set(names)) == 1 else {}
     of_column = [value or name for value, name in zip(of_column, names, strict=True)]
     choices = [of_column, names, *of_settings.values(), *of_runs.values()]
-    return next((variants for variants in choices if len({*variants}) > 1), of_column)
+    return next((variants for variants in choices if len(set(variants)) > 1), of_column)
 
 
 def _user_variants(family: Family, named: Sequence[_Named], name: str) -> list[str]:
@@ -299,7 +299,7 @@ def _user_variants(family: Family, named: Sequence[_Named], name: str) -> list[s
 def _varying_settings(named: Sequence[_Named], keys: Iterable[str]) -> dict[str, list[str]]:
     """The value for each run, of those settings that all runs have and that differ."""
     settings = {key: [_setting(entry.piece.run, (key,)) for entry in named] for key in keys}
-    return {key: values for key, values in settings.items() if all(values) and len({*values}) > 1}
+    return {key: values for key, values in settings.items() if all(values) and len(set(values)) > 1}
 
 
 def _naming_setting(named: Sequence[_Named], names: Sequence[str], settings: Mapping[str, Sequence[str]]) -> str | None:
@@ -308,11 +308,11 @@ def _naming_setting(named: Sequence[_Named], names: Sequence[str], settings: Map
     in_names = [{entry.inner.seed, entry.path.seed} for entry in named]
     if None in seeds or any(in_name - {None, seed} for in_name, seed in zip(in_names, seeds, strict=True)):
         return None
-    count = len({*zip(names, seeds, strict=True)})
+    count = len(set(zip(names, seeds, strict=True)))
     fitting = (
-        key for key, values in settings.items() if len({*values}) < len({*zip(values, seeds, strict=True)}) == count
+        key for key, values in settings.items() if len(set(values)) < len(set(zip(values, seeds, strict=True))) == count
     )
-    return next(fitting, None) if len({*names}) == count else None
+    return next(fitting, None) if len(set(names)) == count else None
 
 
 def _seeds(family: Family, named: Sequence[_Named], options: ReadOptions) -> list[int | None]:
@@ -327,7 +327,7 @@ def _seeds(family: Family, named: Sequence[_Named], options: ReadOptions) -> lis
         if text and _seed_in(text) is None:
             raise ConfigError(f"{piece.run.source}: the seed {text!r} must be a whole number")
     seeds = [_seed_in(text) if text else _recorded_seed(piece) for piece, text in zip(pieces, texts, strict=True)]
-    are_different = len({*seeds} - {None}) > 1 and "--pattern" not in family.used_options
+    are_different = len(set(seeds) - {None}) > 1 and "--pattern" not in family.used_options
     if are_different or f"--seed {options.seed}" in family.used_options:
         return seeds
     return [
@@ -360,7 +360,7 @@ def _number_repeats(family: Family, paths: Sequence[str]) -> None:
     if len(by_variant) < 2 or len(repeats) < (1 if are_runs else 2):
         return
     for places, runs in repeats:
-        numbers = {run: number for number, run in enumerate(sorted({*runs}))}
+        numbers = {run: number for number, run in enumerate(sorted(set(runs)))}
         for at, run in zip(places, runs, strict=True):
             family.placed[at] = replace(family.placed[at], seed=numbers[run], is_numbered=True)
         family.in_order.add(family.placed[places[0]].variant)
@@ -377,7 +377,7 @@ def _repeats(pieces: Sequence[Placed]) -> list[Run]:
         run = entry.label, entry.run.source
         runs.append((*run, seen[run, slot(entry)]))
         seen[run, slot(entry)] += 1
-    count = len({*runs})
+    count = len(set(runs))
     return runs if count > 1 and all(len(same) == count and _are_repeats(same) for same in slots.values()) else []
 
 
@@ -447,7 +447,7 @@ def _with_benchmarks(parts: Sequence[Part]) -> list[Part]:
         for problems, names in groups.items():
             words = names[0][::end][in_all : shared_length(name[::end] for name in names)]
             titles[problems] = "".join(words[::end]).strip("-_/")
-        are_titles = all(titles.values()) and len({*titles.values()}) == len(groups) > 1
+        are_titles = all(titles.values()) and len(set(titles.values())) == len(groups) > 1
         if are_titles and min(map(len, groups.values())) > 1:
             return [
                 replace(part, pieces=[replace(piece, benchmark=titles[piece.problems]) for piece in part.pieces])

@@ -141,7 +141,7 @@ def _headline(reading: Reading) -> tuple[Family, str, str]:
 def _main_pieces(family: Family, metric: str, key: str, main: Sequence[str]) -> list[Placed]:
     """The pieces of `key`, then those of the same metric on other benchmarks, each once."""
     names = [key, *(name for name in main if name.endswith(f"/{metric}") and name != key)]
-    return [*{id(entry): entry for name in names for entry in _pieces_with(family, metric, name)}.values()]
+    return list({id(entry): entry for name in names for entry in _pieces_with(family, metric, name)}.values())
 
 
 def _pieces_with(family: Family, metric: str, key: str) -> list[Placed]:
@@ -206,7 +206,7 @@ def _layout(part: Part, placed: Sequence[Placed], metrics: Sequence[str]) -> tup
     role = "seed" if all(map(str.isdecimal, moved.values())) and "seed" in part.columns else "run"
     if len(metrics) > 1:
         moved, role = {name: name for name in metrics}, "benchmark"
-    value_columns = [*moved] or (operands(formula) if formula != metric else [part.columns.get("value", metric)])
+    value_columns = list(moved) or (operands(formula) if formula != metric else [part.columns.get("value", metric)])
     layout: Keys = {}
     spelled: dict[str, str] = {}
     if "json" in part.kind:
@@ -233,7 +233,7 @@ def _of_sheets(parts: Sequence[Part], placed: Sequence[Placed]) -> Keys:
     by_title = lists_by_key((titles.get(id(entry.run), ""), entry) for entry in placed)
     if parts[0].kind not in ("table", "markdown") or "" in by_title:
         return {}
-    content: Keys = {"where": {"part": [*by_title]}}
+    content: Keys = {"where": {"part": list(by_title)}}
     for role in ("variant", "benchmark"):
         values = {title: {getattr(entry, role) for entry in entries} for title, entries in by_title.items()}
         if all(len(of_title) == 1 for of_title in values.values()) and len(set().union(*values.values())) > 1:

@@ -147,7 +147,7 @@ def _has_ids(frame: Frame) -> bool:
 
 def is_of_training(frame: Frame) -> bool:
     """Whether it has columns of a training log, such as a loss."""
-    return any({*words_of(name)} & _OF_TRAINING for name in frame.names)
+    return any(set(words_of(name)) & _OF_TRAINING for name in frame.names)
 
 
 def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
@@ -166,7 +166,7 @@ def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
     elif variants := varying(VARIANTS) or _present(frame, VARIANTS[:1], roles):
         roles.variant = variants[0]
     runs = varying(("run_name", "run", "model", "model_name", "model_id", "name") if roles.has_problems else RUNS)
-    if roles.seed is None and options.seed is None and (roles.variant or {*runs} - {*varying(_REPEATS)}):
+    if roles.seed is None and options.seed is None and (roles.variant or set(runs) - set(varying(_REPEATS))):
         repeats = [name for name in varying(_REPEATS) if all(map(_REPEAT.fullmatch, frame.distinct(name)))]
         if repeats and len(frame.distinct(repeats[0])) < len(frame):
             roles.seed, roles.is_numbered = repeats[0], True
@@ -211,7 +211,7 @@ def _names_runs(frame: Frame, name: str) -> bool:
 def _names_methods(frame: Frame, name: str) -> bool:
     if frame.numbers(name) is not None or not 1 < len(values := frame.distinct(name)) <= 100:
         return False
-    if {*words_of(name)} & _OF_TEXT or _is_one_log(frame):
+    if set(words_of(name)) & _OF_TEXT or _is_one_log(frame):
         return False
     return max(map(len, values)) < 60 and 2 * sum(map(names_method, values)) >= len(values)
 
@@ -223,7 +223,7 @@ def _is_one_log(frame: Frame) -> bool:
 
 
 def _is_flag(frame: Frame, name: str) -> bool:
-    return (values := frame.numbers(name)) is not None and {*values.tolist()} == {0, 1}
+    return (values := frame.numbers(name)) is not None and set(values.tolist()) == {0, 1}
 
 
 def _is_split(frame: Frame, name: str) -> bool:
@@ -284,7 +284,7 @@ def _steps(frame: Frame, name: str) -> Floats | None:
 
 def _step_in(text: str) -> float | None:
     number = re.search(r"(?:^|step|checkpoint|ckpt|iter|epoch)[-_ =]?(\d+)(?:\s*/\s*\d+|\s*\(.*\)|/)?$", text, re.I)
-    words = {*words_of(text)}
+    words = set(words_of(text))
     if number:
         return float(number[1])
     if words & BASELINES:

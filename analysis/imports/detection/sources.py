@@ -180,7 +180,7 @@ def _files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
     Links to folders are not followed: W&B's ``latest-run`` repeats another run.
     """
     for place, folders, names in os.walk(folder):
-        if Path(place) != folder and any(marks <= {*names} for marks in _SKIPPED_FOLDER_MARKS):
+        if Path(place) != folder and any(marks <= set(names) for marks in _SKIPPED_FOLDER_MARKS):
             if "pyvenv.cfg" not in names and _OUR_FOLDERS.isdisjoint(Path(place).relative_to(folder).parts[:-1]):
                 skipped[Path(place)] = "folders with minrl's own results"
             folders.clear()
@@ -188,7 +188,7 @@ def _files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
         # lm-evaluation-harness writes the results of ./model to .__model.
         hidden = [name for name in folders if name.startswith(".") and "__" not in name]
         skipped |= {Path(place, name): "hidden folders" for name in sorted(hidden) if name not in _OF_TOOLS}
-        folders[:] = sorted({*folders} - {*hidden, *_OF_TOOLS})
+        folders[:] = sorted(set(folders) - {*hidden, *_OF_TOOLS})
         skipped |= _links_and_hidden_tables(place, folders, names)
         parent = Path(place)
         listed = (name for name in sorted(names) if not name.startswith((".", "~$")))
@@ -292,8 +292,11 @@ class _Reader:
             best = max(best, parts, key=lambda candidate: sum(len(part.pieces) for part in candidate))
         for part in best:
             self.contents.add(part)
-        for kind in (kind for kind in by_tracker if not best or kind != best[0].kind):
-            self.contents.other_kinds |= {file: kind for file in by_tracker[kind] if file not in self.contents.errors}
+        for kind in by_tracker:
+            if not best or kind != best[0].kind:
+                self.contents.other_kinds |= {
+                    file: kind for file in by_tracker[kind] if file not in self.contents.errors
+                }
         return sum(len(part.pieces) for part in best) > 1
 
     def _of_format(self, tool: Format, files: Sequence[Path]) -> None:

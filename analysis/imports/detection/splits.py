@@ -68,7 +68,7 @@ def _splits(variants: Sequence[str]) -> Iterator[Split]:
 
 
 def _without(words: Sequence[str], position: int) -> tuple[str, str]:
-    rest = [*words]
+    rest = list(words)
     part = rest.pop(position) if len(words) > 1 and -len(words) <= position < len(words) else ""
     return " ".join(rest), part
 
@@ -92,28 +92,28 @@ def _is_grid(parts_by_stem: Mapping[str, set[str]]) -> bool:
     if not crossed:
         return False
     # The same grid can be read in both directions.
-    stems = [{*stem.split()} for stem, parts in parts_by_stem.items() if parts & crossed]
+    stems = [set(stem.split()) for stem, parts in parts_by_stem.items() if parts & crossed]
     varying = {word for stem in stems for word in stem if not all(word in other for other in stems)}
     return not _are_values(crossed) and not _are_values(varying)
 
 
 def _are_values(parts: set[str]) -> bool:
     if parts and all(map(str.isdecimal, parts)):
-        return are_settings([*map(int, parts)])
+        return are_settings(list(map(int, parts)))
     return any(map(_VALUE.fullmatch, parts))
 
 
 def _are_ids(parts: Sequence[str]) -> bool:
     """Whether each name has another part of the same length, as trackers add them."""
-    are_alike = len({*map(len, parts)}) == 1 and all(map(_ID.fullmatch, parts))
-    return are_alike and len({*parts}) == len(parts) and not all(map(str.isalpha, parts))
+    are_alike = len(set(map(len, parts))) == 1 and all(map(_ID.fullmatch, parts))
+    return are_alike and len(set(parts)) == len(parts) and not all(map(str.isalpha, parts))
 
 
 def _of_one_model(variants: Sequence[str]) -> ReadingDoubt | None:
     """Asks about names that differ only in an evaluation, such as ``grpo_1shot`` and ``grpo_5shot``."""
     by_stem: dict[str, dict[str, str]] = {}
     for name in variants:
-        if matches := [*_OF_EVALUATION.finditer(name)]:
+        if matches := list(_OF_EVALUATION.finditer(name)):
             last = matches[-1]
             by_stem.setdefault((name[: last.start()].rstrip("-_/ ") + name[last.end() :]) or name, {})[last[0]] = name
     for stem, names in by_stem.items():

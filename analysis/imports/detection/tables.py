@@ -76,7 +76,7 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
     part = Part(kind, pieces, sheet.file, sheet.named_by or sheet.file, sheet.part, notes, roles.step)
     columns = {role: name for role, name in vars(roles).items() if isinstance(name, str)}
     return replace(
-        part, columns=columns, doubts=[*map(ReadingDoubt, roles.doubts)], edits=edits, warnings=_copies(frame, roles)
+        part, columns=columns, doubts=list(map(ReadingDoubt, roles.doubts)), edits=edits, warnings=_copies(frame, roles)
     )
 
 
@@ -114,10 +114,10 @@ def _record_spellings(frame: Frame, roles: Roles) -> None:
 
 def _frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
     """The rows as a data frame. Rows with the same keys and only numbers take a faster way."""
-    index, names = range(1, len(rows) + 1), [*rows[0]] if rows else []
-    if names and {*map(type, rows[0].values())} <= {int, float} and all([*row] == names for row in rows):
+    index, names = range(1, len(rows) + 1), list(rows[0]) if rows else []
+    if names and set(map(type, rows[0].values())) <= {int, float} and all(list(row) == names for row in rows):
         try:
-            numbers = np.array([[*row.values()] for row in rows])
+            numbers = np.array([list(row.values()) for row in rows])
         except ValueError:
             numbers = np.array([], object)
         if numbers.dtype.kind in "if" and numbers.ndim == 2:
@@ -445,7 +445,7 @@ class _ProblemRows:
         self._codes: Ints = frame.cells(column).codes if column else np.full(len(frame), -1)
         texts = frame.distinct(column) if column else []
         is_text = name_key(column or "") in _TEXTS or any(map(is_problem_text, texts))
-        self._ids = np.array([*map(text_id, texts)] if is_text else texts, object)
+        self._ids = np.array(list(map(text_id, texts)) if is_text else texts, object)
         self._other_ids = _other_ids(frame, self._codes) if is_text else None
 
     def means(

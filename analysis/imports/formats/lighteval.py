@@ -89,7 +89,7 @@ def _evaluations(file: Path, details: Mapping[tuple[Path, str], Mapping[str, Pat
         if _AVERAGE in key:
             settings["subtasks"] = str(len(tasks))
         accuracies = accuracies_in(totals)
-        yield Evaluation(file, place, model, time, name, totals, accuracies, rows, [*used.values()], settings)
+        yield Evaluation(file, place, model, time, name, totals, accuracies, rows, list(used.values()), settings)
 
 
 def _responses(file: Path, prefix: str) -> list[Row]:

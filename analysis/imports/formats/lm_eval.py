@@ -79,7 +79,7 @@ def _evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Evaluation
         }
         settings = {key: str(value) for key, value in setup.items() if value is not None}
         accuracies = accuracies_in(totals)
-        yield Evaluation(file, place, model, time, name, totals, accuracies, rows, [*used.values()], settings)
+        yield Evaluation(file, place, model, time, name, totals, accuracies, rows, list(used.values()), settings)
 
 
 def _setup(content: Row, task: str) -> dict[str, object]:

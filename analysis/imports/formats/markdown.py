@@ -43,13 +43,13 @@ def _frame(head: Sequence[str], lines: Sequence[tuple[int, str]]) -> pd.DataFram
     rows: dict[int, dict[str, str | None]] = {}
     first, section = None, dict[str, str | None]()
     for number, text in lines:
-        cells = [*map(_value, _cells(text))]
+        cells = list(map(_value, _cells(text)))
         if any(cells[1:]):
             first = cells[0] or first
             rows[number] = section | dict(zip(names, [first, *cells[1:]], strict=False))
         elif cells[0]:
             section = {"section": cells[0]}
-    return pd.DataFrame([*rows.values()], index=[*rows], columns=[*names, *section], dtype=object)
+    return pd.DataFrame(list(rows.values()), index=list(rows), columns=[*names, *section], dtype=object)
 
 
 def _cells(line: str) -> list[str]:

@@ -62,7 +62,7 @@ def read(
     """The runs in these files below `root`. counted: reports progress. Raises `ConfigError` for a corrupted file."""
     if kind == "mlflow":
         places = dict.fromkeys(file if file.suffix.lower() in DATABASES else _store_of(file) or file for file in files)
-        stores = [store for store in places if store.is_file()] or [*places]
+        stores = [store for store in places if store.is_file()] or list(places)
         if len(stores) > 1:
             raise ConfigError(f"{root} has {len(stores)} databases: name one, such as {stores[0]}")
         reader = read_database if stores[0].is_file() else read_folder

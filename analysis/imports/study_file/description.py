@@ -159,7 +159,7 @@ OF_SOURCE = {
         "last",
         "If several values have the same run, metric, step and problem, minrl uses the `first`, the `last` or their "
         "`mean`. Without this key, such duplicates are an error.",
-        {"enum": [*_REPEATS]},
+        {"enum": list(_REPEATS)},
     ),
     "metrics": Key(
         "{accuracy: correct / n}",
@@ -230,11 +230,11 @@ class Source:
     @property
     def named(self) -> list[str]:
         """The columns that the source refers to, including the defaults of `BY_NAME`."""
-        roles = [*filter(None, ({name: name for name in BY_NAME} | dict(self.roles)).values())]
+        roles = list(filter(None, ({name: name for name in BY_NAME} | dict(self.roles)).values()))
         columns = [name for text in (*roles, *self.axes, *self.conditions) for name in columns_of(text)]
         metrics = [metric for metric in self.metrics if not metric.is_pattern]
         columns += [name for metric in metrics for name in (*operands(metric.formula), *metric.where)]
-        return [*dict.fromkeys([*columns, *self.parse, *self.where, *self.exclude])]
+        return list(dict.fromkeys([*columns, *self.parse, *self.where, *self.exclude]))
 
 
 @dataclass(frozen=True)
@@ -266,7 +266,7 @@ def study_files_below(folder: Path) -> list[Path]:
     """The files called `NAME` in its subfolders, except in hidden ones."""
     files = [file for file in sorted(folder.rglob(_ANY_CASE)) if has_study_name(file)]
     visible = [file for file in files if not any(part.startswith(".") for part in file.relative_to(folder).parts)]
-    return [*filter(_is_study_file, visible)]
+    return list(filter(_is_study_file, visible))
 
 
 def has_study_name(file: Path) -> bool:
@@ -343,7 +343,7 @@ def _as_text(value: Any) -> Any:
     if isinstance(value, dict):
         return {str(key): _as_text(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [*map(_as_text, value)]
+        return list(map(_as_text, value))
     return None if value is None or (isinstance(value, Unquoted) and scalar(value) is None) else str(value)
 
 
@@ -352,7 +352,7 @@ def _with_options(content: dict[str, Any], options: ReadOptions) -> dict[str, An
         raise ConfigError("--pattern does not apply to a study file: write its placeholders into files or parse")
     overrides: dict[str, Any] = {name: getattr(options, name) for name in ("variant", "seed", "step", "experiment")}
     repeats = "last" if options.newest else None
-    overrides |= {"format": options.kind, "axis": [*options.axes] or None, "repeats": repeats}
+    overrides |= {"format": options.kind, "axis": list(options.axes) or None, "repeats": repeats}
     overrides = {key: value for key, value in overrides.items() if value is not None}
     if options.seed == ROW:
         overrides |= {"seed": None, "repeat": ROW}
@@ -364,10 +364,12 @@ def _with_options(content: dict[str, Any], options: ReadOptions) -> dict[str, An
 
 def _check_keys(content: Any, allowed: Mapping[str, Any], what: str) -> None:
     if not isinstance(content, dict):
-        raise ConfigError(f"{what} must be a mapping with keys such as {', '.join([*allowed][:2])}")
+        raise ConfigError(f"{what} must be a mapping with keys such as {', '.join(list(allowed)[:2])}")
     for key in content:
         if key not in allowed:
-            raise ConfigError(f"unknown key {key!r} in {what}{nearest(key, [*allowed])}; known: {', '.join(allowed)}")
+            raise ConfigError(
+                f"unknown key {key!r} in {what}{nearest(key, list(allowed))}; known: {', '.join(allowed)}"
+            )
 
 
 def _expect(holds: bool, key: str, value: Any) -> None:

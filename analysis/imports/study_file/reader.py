@@ -108,7 +108,7 @@ class _Reader:
         if self._until is not None:
             is_early = steps <= self._until
             ledger.exclude("until", int((~is_early).sum()))
-            self._cut |= {*runs[~is_early].tolist()}
+            self._cut |= set(runs[~is_early].tolist())
             rows = rows.only(is_early)
             roles = {role: cells.only(is_early) for role, cells in roles.items()}
             runs, steps = runs[is_early], steps[is_early]
@@ -119,8 +119,11 @@ class _Reader:
         for metric in self._metrics(source, rows):
             values = _values(metric, rows)
             with_value = placed.assign(value=values)[~np.isnan(values)]
-            for role in (role for role in ("step", "benchmark", "split", *source.conditions) if role in roles):
-                if len(lacking := with_value["row"][roles[role].codes[with_value["row"]] < 0]):
+            for role in ("step", "benchmark", "split", *source.conditions):
+                if role not in roles:
+                    continue
+                lacking = with_value["row"][roles[role].codes[with_value["row"]] < 0]
+                if len(lacking):
                     raise rows.lacks(int(lacking.iloc[0]), role)
             self._values[metric.name].append(with_value)
             if source.roles.get("problem") == ROW and ROW not in rows:
@@ -144,7 +147,7 @@ class _Reader:
             )
             for at in firsts
         ]
-        setting_columns = [*filter(self._is_setting, _unused_columns(source, rows, roles))]
+        setting_columns = list(filter(self._is_setting, _unused_columns(source, rows, roles)))
         is_last = steps == pd.Series(steps).groupby(groups).transform("max").to_numpy()
         constants = rows.only(is_last).constant(setting_columns, groups[is_last], len(keys))
         for key, at, settings in zip(keys, firsts, constants, strict=True):
@@ -176,12 +179,15 @@ class _Reader:
                     f"the metric {metric.name} has two units or directions: state the same in each source"
                 )
         taken = {*source.named, *(metric.name for metric in metrics)}
-        for metric in (metric for metric in source.metrics if metric.is_pattern):
-            names = [name for name in rows.logged if name not in taken and pattern(metric.name).match(name) is not None]
-            names = [name for name in names if rows.holds_numbers(name)]
-            metrics += [replace(metric, name=name, formula=f"{{{name}}}") for name in names]
-            self.loaded.by_wildcard |= {*names} - self.loaded.metrics.keys()
-            taken |= {*names}
+        for metric in source.metrics:
+            if metric.is_pattern:
+                names = [
+                    name for name in rows.logged if name not in taken and pattern(metric.name).match(name) is not None
+                ]
+                names = [name for name in names if rows.holds_numbers(name)]
+                metrics += [replace(metric, name=name, formula=f"{{{name}}}") for name in names]
+                self.loaded.by_wildcard |= set(names) - self.loaded.metrics.keys()
+                taken |= set(names)
         for metric in metrics:
             self.loaded.metrics.setdefault(metric.name, metric)
         return metrics
@@ -223,7 +229,7 @@ class _Reader:
         (first, one), (second, other) = (
             (self._sources[number], at) for number, at in duplicates[["source", "row"]].to_numpy()[:2]
         )
-        run = [*self._runs][int(duplicates["run"].iloc[0])]
+        run = list(self._runs)[int(duplicates["run"].iloc[0])]
         step = int(duplicates["step"].iloc[0])
         key = run.variant
         if run.seed is not None:
@@ -256,9 +262,9 @@ class _Reader:
         by_problem = values.groupby(_KEY[:4])["value"].agg(["mean", "size"])
         run, part, step, problem = (by_problem.index.get_level_values(at).to_numpy() for at in range(4))
         means, sizes = by_problem["mean"].to_numpy(), by_problem["size"].to_numpy()
-        runs = [*self._runs]
-        parts = [*self._parts]
-        ids = np.array([*map(_problem_id, self._problems)], object)
+        runs = list(self._runs)
+        parts = list(self._parts)
+        ids = np.array(list(map(_problem_id, self._problems)), object)
         for start, end in spans(run, part):
             read_run = self.loaded.runs[runs[run[start]]]
             key = MetricKey(name, *parts[part[start]])

@@ -168,16 +168,16 @@ def _of_lines(file: Path, template: str | None, ledger: Ledger) -> pd.DataFrame:
 
 
 def _of_json(file: Path, source: Source, ledger: Ledger) -> pd.DataFrame:
-    documents, named = documents_in(file), {*map(name_key, source.named)}
+    documents, named = documents_in(file), set(map(name_key, source.named))
     path = [part.removesuffix("[]") for part in source.rows if part != "[]"]
-    by_document = [[*_walk(document, path, {}, {})] for document in documents]
+    by_document = [list(_walk(document, path, {}, {})) for document in documents]
     if not any(by_document) and path:
         first = documents[0] if documents else None
-        hint = f"; it begins with the keys {few([*first], 8)}" if isinstance(first, dict) else ""
+        hint = f"; it begins with the keys {few(list(first), 8)}" if isinstance(first, dict) else ""
         raise ConfigError(f"{shown(file)} has nothing at rows: {'.'.join(source.rows)}{hint}")
     ledger.exclude("rows", sum(not walked for walked in by_document), is_new=True)
     rows = [item for walked in by_document for row in walked for item in _with_lists_as_rows(row, named, file)]
-    return _frame([*enumerate(rows or [{}], 1)])
+    return _frame(list(enumerate(rows or [{}], 1)))
 
 
 def _walk(node: Any, path: Sequence[str], above: Row, fields: Row) -> Iterator[Row]:
@@ -205,7 +205,7 @@ def _with_lists_as_rows(row: Row, named: Collection[str], file: Path) -> Iterato
     lists = {name: value for name, value in row.items() if isinstance(value, list)}
     single = {name: value for name, value in row.items() if name not in lists} if lists else row
     lists = {name: value for name, value in lists.items() if name_key(name) in named}
-    if len({*map(len, lists.values())}) > 1:
+    if len(set(map(len, lists.values()))) > 1:
         sizes = ", ".join(f"{name} has {len(value)}" for name, value in lists.items())
         raise ConfigError(f"{shown(file)}: lists must be equally long, but {sizes}: give each its own entry of sources")
     if not any(lists.values()):
@@ -223,9 +223,9 @@ def _of_tool(kind: str, files: Sequence[Path], source: Source, ledger: Ledger) -
         for path in files
         if (TOOLS[kind].recognises(path, start_of(path)) if kind in TOOLS else trackers.kind_of(path) == kind)
     ]
-    by_format = {*recognised}
+    by_format = set(recognised)
     ledger.skipped |= {file: "format" for file in files if file not in by_format}
-    ledger.read |= {*recognised}
+    ledger.read |= set(recognised)
     if recognised:
         yield from _of_format(kind, recognised, ledger) if kind in TOOLS else _of_tracker(kind, recognised, source)
 
@@ -235,7 +235,7 @@ def _of_format(kind: str, files: Sequence[Path], ledger: Ledger) -> Iterator[Tab
     ledger.read -= unused.keys() - {sheet.file for sheet in sheets}
     ledger.skipped |= {file: f"format ({why})" for file, why in unused.items()}
     for sheet in sheets:
-        rows = sheet.rows if isinstance(sheet.rows, pd.DataFrame) else _frame([*enumerate(map(dict, sheet.rows), 1)])
+        rows = sheet.rows if isinstance(sheet.rows, pd.DataFrame) else _frame(list(enumerate(map(dict, sheet.rows), 1)))
         yield Table(sheet.file, rows.assign(response=range(len(rows))) if "problem" in rows else rows, sheet.settings)
 
 
@@ -271,9 +271,9 @@ def _shaped(table: Table, source: Source) -> Table:
         moved = {name: fields for name, fields in matches.items() if fields is not None}
         if not moved:
             raise ConfigError(
-                f"{shown(table.file)} has no columns like {source.columns}; it has {few([*rows.columns], 12)}"
+                f"{shown(table.file)} has no columns like {source.columns}; it has {few(list(rows.columns), 12)}"
             )
-        rest = rows.drop(columns=[*moved])
+        rest = rows.drop(columns=list(moved))
         check_values(len(moved) * rest.size, table.file.stat().st_size)
         parts = [rest.assign(**fields).assign(**{VALUE: rows[name]}) for name, fields in moved.items()]
         rows = pd.concat(parts)

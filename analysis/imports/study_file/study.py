@@ -53,7 +53,7 @@ def read_described(description: Description, name: str, progress: Progress | Non
     names = _our_names(loaded, logged, wildcard_runs)
     plan |= {
         **_stated_metrics(description, loaded, {key: names.get(text, text) for key, text in logged.items()}),
-        "study_files": [*description.contents],
+        "study_files": list(description.contents),
         "has_seeds": any(cell.has_seed for cell in cells),
         "base": untrained,
         "baseline": description.baseline and label_of(description.baseline),
@@ -95,7 +95,7 @@ def _settings(read: ReadRun) -> dict[str, str]:
 
 
 def _check(description: Description, loaded: Loaded) -> None:
-    variants = [*dict.fromkeys(key.variant for key in loaded.runs)]
+    variants = list(dict.fromkeys(key.variant for key in loaded.runs))
     for key in ("baseline", "untrained"):
         if (name := getattr(description, key)) not in (None, *variants):
             hint = f"{nearest(name, variants)}; there are {few(variants, _LISTED)}"
@@ -156,7 +156,7 @@ def _joined_runs(loaded: Loaded, logged: Mapping[MetricKey, str]) -> list[Joined
             {axis_name(name): texts[value] for name, value in key.axes},
             run,
             {logged[k]: v for k, v in read.finals.items()},
-            {logged[k]: frozenset([*by_step.values()][-1].ids) for k, by_step in read.scores.items()},
+            {logged[k]: frozenset(list(by_step.values())[-1].ids) for k, by_step in read.scores.items()},
             {logged[k]: by_step for k, by_step in read.scores.items()},
             is_numbered=key.repeat is not None,
         )
@@ -198,7 +198,7 @@ def _details(study: Imported, description: Description, loaded: Loaded) -> Itera
     if origin != first.name:
         headline += f" (from {origin})"
     if "benchmarks" in plan:
-        headline += f", the mean over {few([*plan['benchmarks']], 8)}"
+        headline += f", the mean over {few(list(plan['benchmarks']), 8)}"
     yield headline
     excluded = "".join(f"; {count:,} excluded by {key}" for key, count in ledger.excluded.items())
     files = plural(len(ledger.read), "file")
@@ -211,7 +211,7 @@ def _skipped_files(ledger: Ledger) -> Iterator[str]:
     endings = {file.suffix for file in ledger.read}
     unread = ((key, file) for file, key in ledger.skipped.items() if file not in ledger.read and file.stem != "study")
     for key, files in lists_by_key(unread).items():
-        names = [*map(shown, sorted(files, key=lambda file: file.suffix not in endings)[:3])]
+        names = list(map(shown, sorted(files, key=lambda file: file.suffix not in endings)[:3]))
         why = "not matched by files" if key == UNMATCHED else f"excluded by {key}"
         if len(files) > len(names):
             names.append("...")

@@ -42,7 +42,7 @@ class Rows:
 
     @property
     def names(self) -> list[str]:
-        return [*dict.fromkeys([*self.logged, *self._settings, *self._cells])]
+        return list(dict.fromkeys([*self.logged, *self._settings, *self._cells]))
 
     def file(self, row: int) -> Path:
         return self._tables[int(self._table_of[row])].file
@@ -77,7 +77,7 @@ class Rows:
             )
         if name not in self._cells:
             codes, values = pd.factorize(self._frame.get(name, pd.Series(index=range(len(self)))))
-            texts = [*map(_text, values)]
+            texts = list(map(_text, values))
             if name in self._settings:
                 is_set = np.array([name in table.settings for table in self._tables])[self._table_of]
                 codes = np.where(is_set, len(texts) + self._table_of, codes)
@@ -95,7 +95,7 @@ class Rows:
         if not (fields := fields_of(text)) or text in self:
             return self.cells(text, key)
         columns = {name: self.cells(name, key) for name in fields}
-        groups, firsts = self.groups([*columns.values()])
+        groups, firsts = self.groups(list(columns.values()))
         values = [
             {name: cell for name, column in columns.items() if (cell := column.at(at)) is not None} for at in firsts
         ]
@@ -104,7 +104,7 @@ class Rows:
     def parsed(self, name: str, template: str) -> tuple[Rows, Mask]:
         """Adds a column for each placeholder. Also returns a mask of the rows that do not match the template."""
         cells, form, rows = self.cells(name, "parse"), pattern(template), self
-        matches = [*map(form.match, cells.texts)]
+        matches = list(map(form.match, cells.texts))
         for field in form.fields:
             values = [(match and match[field]) or None for match in matches]
             rows = rows.with_column(field, TextColumn.of(cells.codes, values))
@@ -135,15 +135,17 @@ class Rows:
     def whole_numbers(self, cells: TextColumn, role: str) -> Ints:
         """-1 for empty cells."""
         by_code = np.full(len(cells.texts) + 1, -1, np.int64)
-        for code in (code for code in pd.unique(cells.codes) if code >= 0):
-            text = written(cells.texts[code].lstrip("0") or "0")
-            if not (text.isascii() and text.isdecimal() and len(text) < 19):
-                other = "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
-                raise ConfigError(
-                    f"{self.where(int((cells.codes == code).argmax()))} has the {role} {cells.texts[code]!r}, which is "
-                    f"no whole number: use `parse` or `rename`, or {other}"
-                )
-            by_code[code] = int(text)
+        for code in pd.unique(cells.codes):
+            if code >= 0:
+                text = written(cells.texts[code].lstrip("0") or "0")
+                if not (text.isascii() and text.isdecimal() and len(text) < 19):
+                    other = "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
+                    raise ConfigError(
+                        f"{self.where(int((cells.codes == code).argmax()))} has the {role} {cells.texts[code]!r}, "
+                        "which is "
+                        f"no whole number: use `parse` or `rename`, or {other}"
+                    )
+                by_code[code] = int(text)
         return by_code[cells.codes]
 
     def holds_numbers(self, name: str) -> bool:

@@ -24,7 +24,7 @@ PATH, NAME, LINE = (r"[^/]+?", r"[^/]*?"), (r".+?", r".*?"), (r"[^\s,;|}]+", r".
 
 def fields_of(template: str) -> list[str]:
     """The names of the placeholders, each once."""
-    return [*dict.fromkeys(part[1:-1] for part in _PARTS.findall(template) if part[0] == "{" and part[1:-1] != ANY)]
+    return list(dict.fromkeys(part[1:-1] for part in _PARTS.findall(template) if part[0] == "{" and part[1:-1] != ANY))
 
 
 def columns_of(text: str) -> list[str]:
@@ -79,7 +79,7 @@ def pattern(template: str, kind: tuple[str, str] = NAME, before: str = "", after
 def operands(formula: str) -> list[str]:
     """The columns in a formula. Operators have spaces around them; a name in braces may contain any."""
     parts = _OPERATOR.split(formula.strip())[::2]
-    return [*dict.fromkeys(_column(part) for part in parts if len(parts) == 1 or not _NUMBER.fullmatch(part))]
+    return list(dict.fromkeys(_column(part) for part in parts if len(parts) == 1 or not _NUMBER.fullmatch(part)))
 
 
 def calculated(formula: str, column: Callable[[str], Floats]) -> Floats:

@@ -59,7 +59,7 @@ def benchmark_differences(comparisons: Comparisons, against: str) -> Differences
         for name, endpoint in endpoints.items()
         for row in points
     }
-    return dict(zip(differences, corrected([*differences.values()]), strict=True))
+    return dict(zip(differences, corrected(list(differences.values())), strict=True))
 
 
 def benchmark_frame(
@@ -84,7 +84,7 @@ def _record(ranked: Ranked | None, against: str) -> tuple[object, ...]:
 
 def benchmark_notes(differences: Differences) -> list[str]:
     """What readers must know about the runs behind these differences."""
-    return [*run_notes_of([each.difference for each in differences.values()])]
+    return list(run_notes_of([each.difference for each in differences.values()]))
 
 
 def as_text(

@@ -81,7 +81,7 @@ def _sets(runs: Runs) -> dict[str, _Set]:
         main = [endpoint_of(name).key for name in leading(runs)] if is_imported(runs) and not held_out else []
         return held_out | {key: _Set([key], [key]) for key in main if key in runs.logged}
     sets = {name: _Set([key], [final[name]]) for name, key in named.items()}
-    sets[mean_name(named)] = _Set([*named.values()], [*final.values()])
+    sets[mean_name(named)] = _Set(list(named.values()), list(final.values()))
     others = {name: each for name, each in held_out.items() if each.during[0] not in named.values()}
     first = {name: each for name, each in others.items() if name == keys.VAL_ALL}
     return first | sets | {name: each for name, each in others.items() if name not in sets}

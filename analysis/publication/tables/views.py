@@ -153,13 +153,19 @@ def _conditions(comparisons: Comparisons, metric: str) -> View:
         parts = comparisons.benchmarks | {mean_name(comparisons.benchmarks): MEAN}
         values = {f"_{at}": _ends(comparisons, it) for at, it in enumerate(parts.values())}
         frame = (
-            _complete(comparisons, **values).groupby("point", sort=False)[[*values]].mean().set_axis([*parts], axis=1)
+            _complete(comparisons, **values)
+            .groupby("point", sort=False)[list(values)]
+            .mean()
+            .set_axis(list(parts), axis=1)
         )
     elif axes:
         table = _complete(comparisons, value=_ends(comparisons, name))
         places = [", ".join(f"{it}={as_written(row[it])}" for it in axes) for _, row in table.iterrows()]
         frame = (
-            table.assign(place=places).groupby(["variant", "place"])["value"].mean().unstack()[[*dict.fromkeys(places)]]
+            table.assign(place=places)
+            .groupby(["variant", "place"])["value"]
+            .mean()
+            .unstack()[list(dict.fromkeys(places))]
         )
     else:
         raise ConfigError(f"{metric} has only one condition: name a benchmark, condition or axis in a study file")

@@ -295,7 +295,7 @@ def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     of = all_of(verdicts)
     above = filter(None, (of and f"Runs of {of}.", confirming(verdicts)))
     head = ["#", "Claim", heading(verdicts).capitalize(), "Test: difference (95% interval)", "Corrected p"]
-    table = TextTable([*head, HEADING.capitalize()], [*map(_row, verdicts)])
+    table = TextTable([*head, HEADING.capitalize()], list(map(_row, verdicts)))
     undecided = [
         f"- Claim {each.claim.id}: {_prose(explanation(each))}"
         for each in verdicts

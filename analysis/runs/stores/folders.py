@@ -137,7 +137,8 @@ def _run(record: TrialRecord) -> StoredRun | None:
     settings = _settings(record)
     tags = tags_from(settings, environment, identity)
     tags |= {keys.TAG_STATE: str(State.running)} if end is None else end_tags(end.state, end.reason)
-    tags |= {SENT_TO: str(mark["uri"])} if mark.get("run_id") and mark.get("uri") else {}
+    if mark.get("run_id") and mark.get("uri"):
+        tags |= {SENT_TO: str(mark["uri"])}
     unsent = hashlib.sha256(f"{identity.sweep}/{identity.trial_id}".encode()).hexdigest()[:32]
     params = {name: _text(value) for name, value in settings_from(settings, environment).items()}
     started_ms = int(status.started_at * 1000)

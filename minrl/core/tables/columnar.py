@@ -64,7 +64,7 @@ def read_arrow(path: Path) -> Table:
 
 def read_workbook(path: Path, expected: Sequence[str] = ()) -> Table:
     """The first sheet with the expected columns, or else the first with any table. Dates stay dates."""
-    cells = [*_sheets(path).values()]
+    cells = list(_sheets(path).values())
     found = [sheet for sheet in cells if _is_table(sheet, expected)] or [sheet for sheet in cells if sheet]
     if not found:
         raise ConfigError("it has no rows")

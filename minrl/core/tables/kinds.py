@@ -51,7 +51,8 @@ def open_table(path: Path, expected: Sequence[str] = ()) -> Table:
 
 
 def _at(path: Path, error: ConfigError) -> ConfigError:
-    return (LimitError if isinstance(error, LimitError) else ConfigError)(f"{path}: {error}")
+    kind = LimitError if isinstance(error, LimitError) else ConfigError
+    return kind(f"{path}: {error}")
 
 
 def _opened(path: Path, start: bytes, expected: Sequence[str]) -> Table:

@@ -37,7 +37,7 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
     for name in names:
         if name not in known:
             raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, known)}; there: {', '.join(known)}")
-    chosen = [*dict.fromkeys(names or known)]
+    chosen = list(dict.fromkeys(names or known))
     _check_variants(policies, [runs_dir / name for name in chosen])
     prepare_store(uri)
     whole = True

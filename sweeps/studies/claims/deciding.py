@@ -160,14 +160,15 @@ def _check(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> No
 def compared_variants(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> set[str]:
     """The variants that these claims compare. Raises `ConfigError` if the sweep lacks one."""
     found: set[str] = set()
-    for claim in (claim for claim in catalogue.claims if claim.id in claims):
-        labels = [catalogue.roles[role] for role in claim.roles]
-        if absent := [label for label in labels if label not in (*spec.variants, UNTRAINED)]:
-            raise ConfigError(
-                f"claim {claim.id} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another "
-                "claim, or add the variant"
-            )
-        found.update(labels)
+    for claim in catalogue.claims:
+        if claim.id in claims:
+            labels = [catalogue.roles[role] for role in claim.roles]
+            if absent := [label for label in labels if label not in (*spec.variants, UNTRAINED)]:
+                raise ConfigError(
+                    f"claim {claim.id} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another "
+                    "claim, or add the variant"
+                )
+            found.update(labels)
     return found
 
 

@@ -80,7 +80,7 @@ def probes_of(groups: Sequence[Group], entropies: Sequence[Tensor]) -> tuple[dic
     An update changes the entropy in two ways: at the same prefixes, and by making other responses likely.
     """
     lengths = [float(len(each)) for each in entropies]
-    length, entropy = fmean(lengths), torch.cat([*entropies]).mean().item()
+    length, entropy = fmean(lengths), torch.cat(list(entropies)).mean().item()
     above = [(each.sum().item() - entropy * len(each)) / length for each in entropies]
     direct = torch.tensor([[0.0], [1 / sum(lengths)]])
     of_entropy = {place: slopes + direct for place, slopes in score_function(groups, above).items()}

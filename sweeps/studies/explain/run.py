@@ -156,13 +156,13 @@ def explanation_of(sweep: str, baseline: str, lab: Laboratory, batches: Sequence
             continue
         own = estimates.Updates(batches, name, lr)
         hidden = _unseen(source, name, baseline)
-        described = [*estimates.described(own, theirs, probes, kinds)]
+        described = list(estimates.described(own, theirs, probes, kinds))
         rows += [(name, kind, quantity, estimate.value, estimate.half_width) for kind, quantity, estimate in described]
         whole = {quantity: estimate for kind, quantity, estimate in described if kind == ALL}
         p = estimates.p_of_difference(own, theirs)
         likeness = Likeness.baseline
         if name != baseline:
-            likeness = estimates.likeness(whole, [*probes], p, bool(hidden), own.lr_scale != theirs.lr_scale)
+            likeness = estimates.likeness(whole, list(probes), p, bool(hidden), own.lr_scale != theirs.lr_scale)
         verdicts[name] = {"likeness": str(likeness), "p": p, "not_shown": hidden}
     counts = [sum(of_kind) for of_kind in zip(*(batch.counts for batch in batches), strict=True)]
     return Explanation(

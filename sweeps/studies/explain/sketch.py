@@ -28,7 +28,7 @@ class Sketch:
     def __init__(self, policy: PreTrainedModel, passes: Passes, size: int, seed: int) -> None:
         self._policy = policy
         self._passes = passes
-        self._weights = [*trained(policy).values()]
+        self._weights = list(trained(policy).values())
         counts = [weight.numel() for weight in self._weights]
         rng = np.random.default_rng(seed)
         total = sum(counts)

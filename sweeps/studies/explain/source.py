@@ -70,7 +70,7 @@ def spec_of(sweep: str, runs_dir: Path, allow_code: Sequence[str]) -> SweepSpec:
 
 def baseline_of(spec: SweepSpec, against: str | None) -> str:
     if against is not None and against not in spec.variants:
-        raise ConfigError(f"--against: {spec.source} has no variant {against!r}{nearest(against, [*spec.variants])}")
+        raise ConfigError(f"--against: {spec.source} has no variant {against!r}{nearest(against, list(spec.variants))}")
     return against or ("grpo" if "grpo" in spec.variants else next(iter(spec.variants)))
 
 

@@ -74,7 +74,7 @@ def unseen(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -
     ]
     if is_own_reference and any(key.startswith("algorithm.kl_") for key in differing):
         found.append("the KL terms (0 at this model)")
-    return [*dict.fromkeys(found)]
+    return list(dict.fromkeys(found))
 
 
 def why_not(config: TrialConfig) -> str | None:
@@ -196,10 +196,10 @@ class _SharedSamples(Collector):
         self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: Sampling | None
     ) -> list[Group]:
         groups = self._batch.groups
-        is_batch = [*problems] == [group.problem for group in groups]
-        if is_batch and sampling == GREEDY and {*sizes} == {1}:
+        is_batch = list(problems) == [group.problem for group in groups]
+        if is_batch and sampling == GREEDY and set(sizes) == {1}:
             return self._batch.draw(problems, 1, seed, sampling)
-        if self._has_shared or not is_batch or sampling is not None or {*sizes} != {len(groups[0].rollouts)}:
+        if self._has_shared or not is_batch or sampling is not None or set(sizes) != {len(groups[0].rollouts)}:
             raise NotExplainedError("its step function samples other responses than the shared ones")
         self._has_shared = True
         return groups

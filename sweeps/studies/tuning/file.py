@@ -40,7 +40,7 @@ def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]]
     content["name"] = f"{spec.name}{TUNED}"
     content["variants"] = {label: _with(spec.variants[label], own) for label, own in chosen.items()}
     if spec.program is not None and spec.overrides:  # as text, so that they keep their spelling
-        content["overrides"] = [*map(str, spec.overrides)]
+        content["overrides"] = list(map(str, spec.overrides))
     content.pop("axes", None)
     content["tuned"] = tuned.plain()
     about = f"# {spec.about}\n" if spec.about else ""
@@ -55,4 +55,4 @@ def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]]
 def _with(overrides: Sequence[str], chosen: Sequence[str]) -> list[str]:
     """The variant's overrides with the chosen ones in place of earlier values."""
     keys = {key_of(override) for override in chosen}
-    return [*map(str, [*(override for override in overrides if key_of(override) not in keys), *chosen])]
+    return list(map(str, [*(override for override in overrides if key_of(override) not in keys), *chosen]))

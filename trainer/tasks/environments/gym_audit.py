@@ -63,7 +63,7 @@ def check_config(name: str, config: object, key: str) -> dict[str, Any]:
     if not isinstance(config, Mapping):
         raise ConfigError(f"{key}={config!r} are no settings: write {{<setting>: <value>}}")
     _, kind = _data_sets()[name]
-    known = sorted({field.name for field in dataclasses.fields(kind)} - {*OWN})
+    known = sorted({field.name for field in dataclasses.fields(kind)} - set(OWN))
     for setting in config:
         if setting in OWN:
             raise ConfigError(f"{key}.{setting}: the task gives it: set task.params.seed, or numbers of problems")
