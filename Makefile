@@ -21,6 +21,9 @@ THOROUGH ?= yes
 CHOSEN := $(if $(THOROUGH),, and not thorough)
 # For `make check`: the formulas, the layers and the public names. Each of these files takes seconds.
 CORE_TESTS := tests/trainer/algorithm tests/analysis/statistics tests/compatibility/test_names.py tests/test_architecture.py
+TEST_TOOLS := pytest pytest-timeout pytest-xdist hypothesis jsonschema pillow nbformat nbclient playwright axe-playwright-python
+RESULT_TESTS := tests/analysis tests/dashboards tests/core tests/api/test_results.py tests/trainer/tracking
+SWEEP_TESTS := tests/sweeps/test_sweep.py tests/sweeps/test_interrupt.py tests/sweeps/ray_tune/test_tuner.py tests/dashboards/test_ui.py
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.
@@ -122,6 +125,23 @@ test-package: ## Build both wheels, install them, and use them without this fold
 .PHONY: check-package
 check-package: $(TORCH)
 	$(BIN)/python tools/package_check.py
+
+test-rare: $(DEVELOP) ## The tests that download models, kill runs at random, or need PostgreSQL or root
+	$(PYTEST) -m "($(ELSEWHERE)) and not (gpu or vllm)"
+
+# Each has an environment of its own, without constraints.txt.
+test-oldest: ## Results and sweeps with the oldest allowed Ray, MLflow, pandas, plotly and others
+	$(PYTHON) -m tools.oldest_versions >.venv-oldest.txt
+	@$(MAKE) --no-print-directory VENV=.venv-oldest LIMITS="--constraint .venv-oldest.txt" test-limits
+
+test-newest: ## The same with the newest allowed versions
+	@$(MAKE) --no-print-directory VENV=.venv-newest LIMITS="--upgrade" test-limits
+
+.PHONY: test-rare test-oldest test-newest test-limits
+test-limits: $(TORCH)
+	$(ADD) $(LIMITS) --editable . "$(TORCH_SPEC)" $(TEST_TOOLS)
+	$(PYTEST) -n 2 $(BY_FILE) -m "not ($(SLOW) or vllm or $(ELSEWHERE))" $(RESULT_TESTS)
+	$(PYTEST) -n 2 $(BY_FILE) $(SWEEP_TESTS)
 
 test-all: lint ## Every test that this machine can run
 	$(BIN)/python -m pytest

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from copy import deepcopy
 from dataclasses import dataclass
 from html import unescape
+from importlib.metadata import version
 from itertools import groupby
 
 from minrl.analysis.figures.canvas import LINE, Drawing, Medium, paged, text_width, wrapped
@@ -196,8 +197,7 @@ class _PrintLayout:
             "margin": {"l": 0, "r": 0, "t": 0, "b": 0, "autoexpand": False},
             "template": _template(self.layout),
             "font": self.layout["font"] | {"size": FONT},
-            "legend": {"orientation": "h", "x": 0, "y": 1, "yanchor": "top", "maxheight": 1, "tracegroupgap": 0}
-            | {"traceorder": "grouped", "font": {"size": FONT}},
+            "legend": _legend(),
             "uniformtext": {"mode": "show", "minsize": FONT},
         }
         top = self.legend + _EDGE
@@ -259,6 +259,18 @@ def _axis(axis: Spec, title: str, ticks: float) -> Spec:
     """A copy that does not depend on other axes, which may be in another part. All such axes have their own range."""
     copy = {name: value for name, value in axis.items() if name not in ("matches", "tickfont")}
     return copy | {"title": {"text": title}, "nticks": min(6, max(4, int(ticks)))}
+
+
+def _legend() -> Spec:
+    legend: Spec = {"orientation": "h", "x": 0, "y": 1, "yanchor": "top"}
+    if _plotly_version() >= (6, 3):  # earlier versions reject this name, and scroll a legend that is very high
+        legend["maxheight"] = 1
+    return legend | {"tracegroupgap": 0, "traceorder": "grouped", "font": {"size": FONT}}
+
+
+def _plotly_version() -> tuple[int, int]:
+    major, minor, *_ = version("plotly").split(".")
+    return int(major), int(minor)
 
 
 def _template(layout: Spec) -> Spec:

@@ -24,7 +24,8 @@ def with_names(table: pd.DataFrame) -> pd.DataFrame:
     """
     settings = table[[name for name in table if str(name).startswith(_DESCRIBING)]]
     recorded = table["heldout"] if "heldout" in table else [None] * len(table)
-    by_run = [_names(row, count) for row, count in zip(settings.to_dict("records"), recorded, strict=True)]
+    rows = settings.to_dict("records") or [{}] * len(table)  # pandas 2 gives no rows for a table without columns
+    by_run = [_names(row, count) for row, count in zip(rows, recorded, strict=True)]
     columns: dict[str, Any] = {
         "model": pd.array([names.model for names in by_run], dtype="string"),
         "task": pd.array([names.task for names in by_run], dtype="string"),

@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 
 
 def _file(flag: str, text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
-    parser = partial(local_path, name=flag)
+    def parser(path: str) -> Path:
+        return local_path(path, name=flag)
+
     return typer.Option(flag, parser=parser, metavar=metavar, help=text, show_default=False, rich_help_panel=panel)
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from functools import partial
 from typing import Annotated, ClassVar
 
 import typer
@@ -39,7 +38,7 @@ Budget = Annotated[
     XAxis,
     typer.Option(
         "--budget",
-        parser=partial(budget_named, place="--budget"),
+        parser=lambda name: budget_named(name, "--budget"),
         help=f"What the two runs of a pair have spent equally: {', '.join(BUDGETS)}.",
     ),
 ]

@@ -20,7 +20,8 @@ from minrl.analysis.runs.stores.artifacts import content_in, files_in, folder_of
 from minrl.analysis.runs.stores.points import Points, points_of_run
 from minrl.core import keys
 
-REVISIONS = ("dc11669786a5", "f4a9b2c7d1e6")  # of MLflow 3.17 and 3.18, which have the same tables of runs
+# Of MLflow 3.9, 3.17, 3.18 and 3.19, which have the same tables of runs.
+REVISIONS = ("d3e4f5a6b7c8", "dc11669786a5", "f4a9b2c7d1e6", "a8f7c2d654e9")
 BUSY_S = 30.0  # a trial locks the file for a much shorter time
 _CACHE_KIB = 65_536
 

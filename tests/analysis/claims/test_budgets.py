@@ -21,7 +21,7 @@ from minrl.analysis.runs.load import load
 from minrl.core import keys
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.documents.summary import summary
-from minrl.sweeps.ray_tune.submission import outcome
+from minrl.sweeps.running.ending import outcome
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

@@ -67,7 +67,7 @@ def test_without_two_names_each_change_of_one_setting_is_one_line(
 
 
 def test_tables_fit_a_terminal(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    monkeypatch.setenv("TTY_COMPATIBLE", "1")
+    monkeypatch.setenv("FORCE_COLOR", "1")
     monkeypatch.setenv("COLUMNS", "80")
     assert compare(monkeypatch, str(SHIPPED), "--at", "rollout.n=8") == 0
     printed = re.sub(r"\x1b\[[\d;]*m", "", capsys.readouterr().out)

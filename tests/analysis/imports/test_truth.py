@@ -42,7 +42,7 @@ def test_every_source_has_the_logged_values(
 
 
 def test_the_states_of_trl_have_the_logged_values() -> None:
-    truth = pd.read_csv(DATA / "trl_truth.csv").set_index(["variant", "seed", "step"])
+    truth = pd.read_csv(DATA / "trl_truth.csv", float_precision="round_trip").set_index(["variant", "seed", "step"])
     check(logged("trl"), truth, TRL, 0)
 
 
