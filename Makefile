@@ -109,7 +109,7 @@ lint-to-file:
 	@MYPY_NUM_WORKERS=1 $(MAKE) --no-print-directory lint >$(VENV)/lint.log 2>&1
 
 test-fast: $(DEVELOP)
-	@$(PYTEST) -n 2 $(BY_FILE) -m "not ($(SLOW) or vllm or $(ELSEWHERE))"
+	@$(PYTEST) -n 2 $(BY_FILE) --durations 5 -m "not ($(SLOW) or vllm or $(ELSEWHERE))"
 
 test-long: $(DEVELOP) ## The tests that take long, those with DeepSpeed (g++), and tests/upstream
 	$(PYTEST) -n 3 $(BY_FILE) -m "($(SLOW)) and not (vllm or $(ELSEWHERE))$(CHOSEN)"
