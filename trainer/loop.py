@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 
 from minrl.core import keys
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, SyncError
 from minrl.trainer.algorithm.custom import step_function
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.custom_code import reported_at_line
@@ -18,7 +18,6 @@ from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.step.clock import Clock, OnPhase
 from minrl.trainer.step.collect import Collector, refresh_interval
 from minrl.trainer.step.interface import Step
-from minrl.trainer.step.sync_check import SyncError
 from minrl.trainer.step.tally import Tally
 
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from enum import StrEnum
+from enum import Flag, StrEnum, auto
 from typing import TYPE_CHECKING, NamedTuple, Self
 
 from minrl.core.errors import ConfigError, nearest
@@ -163,6 +163,19 @@ class Group:
         return not (self.all_correct or self.all_wrong)
 
 
+class Scoring(Flag):
+    """The models that score responses."""
+
+    policy = auto()
+    reference = auto()
+    both = policy | reference
+
+
+def is_scored(row: Tensor) -> bool:
+    """Whether a row of `Scores` was computed. Every response has at least one token."""
+    return len(row) > 0
+
+
 @dataclass(frozen=True, slots=True)
 class Scores:
     """Scores of sampled responses by the policy and the reference (the base model): float32, one value per token.
@@ -170,7 +183,7 @@ class Scores:
     All fields have one tensor of shape [T] per response, on the CPU. `logprobs` and `entropies` are under the policy at
     the time of scoring. Scored before the first update of a step, they are the old log-probabilities. `values` are a
     critic's predictions of the return. For the responses in `told`, log-probabilities and entropies come from the
-    generator.
+    generator. A score that nothing needs may be an empty tensor (`trainer.step.sparing`).
     """
 
     logprobs: Sequence[Tensor]

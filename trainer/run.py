@@ -19,7 +19,8 @@ from functools import partial
 from pathlib import Path
 
 from minrl.core import keys
-from minrl.core.errors import ConfigError, DivergedError, MachineError
+from minrl.core.allocator import give_back
+from minrl.core.errors import ConfigError, DivergedError, MachineError, NewProcessError
 from minrl.core.files import write_json
 from minrl.core.seeds import derive
 from minrl.trainer.bases.answers import BaseAnswers
@@ -71,7 +72,7 @@ from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.checkpoints import Saver
 from minrl.trainer.trial.determinism_check import NOT_CHECKED, check_determinism
 from minrl.trainer.trial.ending import End, check_rules, end_of
-from minrl.trainer.trial.evaluate import evaluate, recorded_samples
+from minrl.trainer.trial.evaluate import evaluate, recorded_samples, to_score
 from minrl.trainer.trial.final import finish_policies
 from minrl.trainer.trial.isolation import Watch, fresh_code, seed_generators
 from minrl.trainer.trial.trunks import Statuses, Trunks
@@ -148,6 +149,9 @@ def run_owned(
         raise
     except (KeyboardInterrupt, SystemExit):  # within a step, whose partial result must not be saved
         trial.end(State.interrupted, None)
+        raise
+    except NewProcessError as error:
+        trial.end(State.interrupted, str(error))
         raise
     except Exception as error:
         cause = memory.shortage(error, config) or error
@@ -391,11 +395,11 @@ class _Trial:
 
     def _evaluate(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> dict[str, float]:
         clock = Clock(partial(self._tell, step))
-        memory.give_back()  # updates leave free memory in pieces, too small for an evaluation's larger tensors
+        give_back()  # updates leave free memory in pieces, too small for an evaluation's larger tensors
         with clock("evaluate"):
             seed = derive(self._config.seed, "evaluate", step)
             seed_generators(self._config, "evaluate", step)
-            sampler = evaluating(parts.generator, self._config, self._tokenizer)
+            sampler = evaluating(parts.generator, self._config, self._tokenizer, to_score(heldout, parts.config))
             if step == 0:
                 sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
             result = evaluate(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from minrl.core.addresses import default_uri
 from minrl.core.commands import command
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, SyncError
 from minrl.core.files import local_path
 from minrl.core.keys import SINGLE
 from minrl.core.signals import StopSignals
@@ -128,7 +128,6 @@ def _train(
     """
     from minrl.trainer.bases.ensure import ensure_base
     from minrl.trainer.run import run_owned
-    from minrl.trainer.step.sync_check import SyncError
 
     print(f"{identity.run_name}: {record.path}\n{names_before(config)}", flush=True)
     left = _what_was_left(record)

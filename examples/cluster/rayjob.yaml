@@ -39,7 +39,7 @@ spec:
                 image: registry.example/minrl:0.1
                 env: [{name: MINRL_SCRATCH, value: /scratch}]
                 envFrom: [{secretRef: {name: storage}}]
-                resources: {requests: {cpu: 16, memory: 384Gi}, limits: {cpu: 16, memory: 384Gi, nvidia.com/gpu: 8}}
+                resources: {requests: {cpu: 64, memory: 384Gi}, limits: {cpu: 64, memory: 384Gi, nvidia.com/gpu: 8}}
                 volumeMounts: [{name: sweeps, mountPath: /sweeps}, {name: scratch, mountPath: /scratch}]
             volumes:
               - {name: sweeps, configMap: {name: my-ablation}}

@@ -12,6 +12,7 @@ from typing import Any
 from minrl.analysis.runs.explanation import Explanation
 from minrl.api.arguments import PathLike, runs_folder
 from minrl.api.child import call_in_child
+from minrl.core.durations import duration
 from minrl.core.files import output_path
 from minrl.core.installation import require_full
 from minrl.core.terminal import progress_bar
@@ -53,7 +54,7 @@ def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
     """`explain` in this process, with its progress. options: the other fields of `Request`."""
     from minrl.sweeps.studies.explain import run  # only here, because it brings PyTorch
 
-    printed = time.monotonic()
+    begun = printed = time.monotonic()
     with progress_bar("comparing updates") as report:
 
         def on_batch(done: int, total: int) -> None:
@@ -61,6 +62,7 @@ def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
             report(done, total)
             if not sys.stderr.isatty() and time.monotonic() - printed > _LINE_EVERY_S:  # a log has no bar
                 printed = time.monotonic()
-                print(f"{done} of {total} batches", file=sys.stderr)
+                left = f", about {duration((printed - begun) / done * (total - done))} left" if 0 < done < total else ""
+                print(f"{done} of {total} batches{left}", file=sys.stderr)
 
         return run.explain(run.Request(sweep, runs_dir, *options), on_batch)

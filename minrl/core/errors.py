@@ -46,6 +46,14 @@ class ServiceError(MachineError):
     """A service that a reward needs has failed for a long time. A sweep restarts the trial (`retries`)."""
 
 
+class NewProcessError(RuntimeError):
+    """A trial must continue later, in another process. This is no failure."""
+
+
+class SyncError(RuntimeError):
+    """The generator does not sample from the policy that is trained."""
+
+
 class DivergedError(ArithmeticError):
     """A loss, a gradient or an updated weight is not finite, so training cannot continue."""
 

@@ -15,6 +15,7 @@ from minrl.core.values import plural
 from minrl.sweeps.file.changes import Changes, changed
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec, shipped_specs, sweep_name
 from minrl.sweeps.file.writing import commented_text, write_new
+from minrl.sweeps.planning.economy import economical
 from minrl.sweeps.planning.estimate.needs import warn
 from minrl.sweeps.planning.estimate.totals import forecast_totals
 from minrl.sweeps.planning.trials import Trial, expand
@@ -45,6 +46,7 @@ def start_sweep(name: str, changes: Changes, out: Path | None, console: Console)
     spec, notes = changed(original, changes)
     spec = replace(spec, name=sweep_name(file.stem))
     try:
+        spec = economical(spec)
         trials = expand(spec, missing=[])
     except ConfigError as error:
         raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
@@ -86,7 +88,7 @@ def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> N
         if totals.seconds > LONG_S:
             lines.append(
                 f"Each seed takes {totals.gpu_hours / len(spec.seeds):,.0f} GPU-hours. To spend less, remove variants, "
-                "lower trainer.steps, raise evaluation.every, or take --scale paper_24gb."
+                "lower trainer.steps, or take --scale paper_24gb."
             )
     console.print("\n".join(lines), soft_wrap=True)
 

@@ -41,4 +41,4 @@ class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
         self._steps.close()
 
     def _take(self, index: int) -> None:
-        self._steps = Steps(self._jobs[index], RayLauncher)
+        self._steps = Steps(self._jobs[index], RayLauncher, gives_way=True)

@@ -21,7 +21,7 @@ from ray.tune import Callback, Stopper
 from minrl.sweeps.ray_tune.connection import connected
 from minrl.sweeps.ray_tune.ranks import placement
 from minrl.sweeps.ray_tune.trial import SweepTrial
-from minrl.sweeps.running.job import FAILED, Job
+from minrl.sweeps.running.job import FAILED, LATER, Job
 from minrl.sweeps.storage.stopping import StopRequest
 
 
@@ -37,7 +37,7 @@ def run_jobs(
     """Runs each job until it ends, fails, or is stopped. Returns the errors by the job's index.
 
     If a trial's process or machine dies, the trial resumes from its checkpoint wherever resources are free, at most
-    `retries` times.
+    `retries` times. Trials that have only trained a trunk, or would wait for one, run in a further round.
 
     on_tick: called several times per second.
     on_failure: called for the first failed job, with its index and error.
@@ -46,8 +46,12 @@ def run_jobs(
         try:
             watcher = _Watcher(stop, on_tick, on_failure)
             stop.trials_run = True
-            with tempfile.TemporaryDirectory(prefix="minrl-tune-", ignore_cleanup_errors=True) as scratch:
-                _tuner(jobs, concurrency, retries, watcher, scratch).fit()
+            waiting = list(range(len(jobs)))
+            while waiting:
+                watcher.later.clear()
+                with tempfile.TemporaryDirectory(prefix="minrl-tune-", ignore_cleanup_errors=True) as scratch:
+                    _tuner(jobs, waiting, concurrency, retries, watcher, scratch).fit()
+                waiting = [] if stop.requested() else sorted(watcher.later)
             return watcher.errors
         finally:
             stop.trials_run = False
@@ -74,7 +78,9 @@ def _memory_kills_as_deaths() -> Iterator[None]:
         RayActorManager._actor_task_failed = task_failed
 
 
-def _tuner(jobs: Sequence[Job], concurrency: int | None, retries: int, watcher: _Watcher, scratch: str) -> tune.Tuner:
+def _tuner(
+    jobs: Sequence[Job], chosen: list[int], concurrency: int | None, retries: int, watcher: _Watcher, scratch: str
+) -> tune.Tuner:
     def resources(config: Mapping[str, Any]) -> tune.PlacementGroupFactory:
         job = jobs[config["index"]]
         return placement(job.config, job.gpus)
@@ -83,7 +89,7 @@ def _tuner(jobs: Sequence[Job], concurrency: int | None, retries: int, watcher: 
     trainable = tune.with_resources(tune.with_parameters(SweepTrial, jobs=list(jobs)), resources)
     return tune.Tuner(
         trainable,
-        param_space={"index": tune.grid_search(list(range(len(jobs))))},
+        param_space={"index": tune.grid_search(chosen)},
         tune_config=tune.TuneConfig(max_concurrent_trials=concurrency, reuse_actors=reuse),
         run_config=tune.RunConfig(
             name="sweep",
@@ -104,6 +110,7 @@ class _Watcher(Callback):  # type: ignore[misc]  # Ray ships no types
         self.stop = stop
         self.errors: dict[int, str] = {}
         self.running: set[int] = set()
+        self.later: set[int] = set()
         self._on_tick, self._on_failure = on_tick, on_failure
 
     def __reduce__(self) -> tuple[type[Callback], tuple[()]]:
@@ -129,6 +136,8 @@ class _Watcher(Callback):  # type: ignore[misc]  # Ray ships no types
 
     def on_trial_complete(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
         self.running.discard(trial.config["index"])
+        if LATER in trial.last_result:
+            self.later.add(trial.config["index"])
         if FAILED in trial.last_result:
             self._fail(trial.config["index"], trial.last_result[FAILED])
 

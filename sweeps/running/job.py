@@ -10,10 +10,11 @@ from functools import cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from minrl.core.errors import RankDiedError, ServiceError
+from minrl.core.errors import NewProcessError, RankDiedError, ServiceError
 from minrl.sweeps.storage.objects import Storage
 from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
 from minrl.trainer.config import ResourcesConfig, TrialConfig, is_trained_first
+from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.trunks import NO_FORKS, Forks, all_trunks
 from minrl.trainer.custom_code import look_beside
 from minrl.trainer.record.directory import Status, TrialIdentity
@@ -29,6 +30,7 @@ if TYPE_CHECKING:  # it brings torch
 log = logging.getLogger(__name__)
 
 FAILED = "failed"  # key of a trial's last result, with its error in one line
+LATER = "later"  # key of the last result of a trial that must continue in a new process
 
 
 @dataclass(frozen=True)
@@ -58,7 +60,15 @@ class Job:
     def needs_new_process(self) -> bool:
         """Whether the next trial needs another process. This one keeps GPU memory, or the traces of custom code."""
         configs = (self.config, *(trunk.config for trunk in all_trunks(self.config)))
-        return bool(self.config.resources.gpus) or any(map(has_custom_code, configs))
+        return bool(self.config.resources.gpus) or any(map(has_custom_code, configs)) or self.leaves_after_trunk
+
+    @property
+    def leaves_after_trunk(self) -> bool:
+        """Whether the trial may train a trunk whose models would stay in its process."""
+        trunks = [trunk.config for trunk in all_trunks(self.config)]
+        if self.forks.own:
+            trunks.append(self.config)
+        return any(map(_keeps_models, trunks))
 
     @property
     def trained_base(self) -> str | None:
@@ -69,6 +79,11 @@ class Job:
         if self.storage is None:
             return TrialStorage(self.path, self.bases_dir, self.stop_file)
         return SyncedTrialStorage(self.storage, f"{self.path.parent.name}/{self.path.name}", self.stop_file)
+
+
+def _keeps_models(config: TrialConfig) -> bool:
+    uses_vllm = config.rollout.backend is GeneratorBackend.vllm
+    return uses_vllm or config.engine.backend is EngineBackend.deepspeed or config.resources.gpus > 0
 
 
 @cache
@@ -88,9 +103,12 @@ class Steps:
 
     launcher: makes what starts the other ranks, from the trial's resources and its log; default: processes on this
     machine.
+    gives_way: other trials can run in place of this one while it would wait for a trunk.
     """
 
-    def __init__(self, job: Job, launcher: Callable[[ResourcesConfig, Path], Launcher] | None = None) -> None:
+    def __init__(
+        self, job: Job, launcher: Callable[[ResourcesConfig, Path], Launcher] | None = None, gives_way: bool = False
+    ) -> None:
         self._job = job
         self._may_begin = self._has_begun = False
         self._storage = job.trial_storage()
@@ -107,10 +125,12 @@ class Steps:
         run_trial = load_trainer()  # load it now, while the base model may still be training
         ranks = launcher and launcher(job.config.resources, path / LOG_FILE)
         run = (job.config, job.identity, path, self._storage.bases_dir, job.tracking, ranks)
-        self._run = run_trial(*run, base=job.base, forks=job.forks)
+        leaves = job.leaves_after_trunk
+        forks = job.forks._replace(leaves_after_trunk=leaves, leaves_while_waiting=leaves and gives_way)
+        self._run = run_trial(*run, base=job.base, forks=forks)
 
     def step(self) -> dict[str, Any]:
-        """Takes the next step. The result has ``done`` after the last one, and `FAILED` after an error.
+        """Takes the next step. The result has ``done`` after the last one, and perhaps `FAILED` or `LATER`.
 
         Raises an error if another attempt may succeed: a rank died, a service that the reward needs has failed, or the
         storage does not answer. Other errors would occur again.
@@ -133,6 +153,10 @@ class Steps:
         except StopIteration:
             self._storage.leave()
             return {"done": True}
+        except NewProcessError as reason:
+            log.info("%s", reason)
+            self._storage.leave()
+            return {"done": True, LATER: True}
         except (RankDiedError, ServiceError) as error:
             log.exception("a rank of the trial is gone" if isinstance(error, RankDiedError) else "a service is gone")
             raise

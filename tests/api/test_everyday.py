@@ -82,11 +82,10 @@ def test_a_file_may_be_allowed_as_messages_advise():
     assert module("../my-rewards.py") == "../my-rewards.py"
 
 
-def test_vllm_sleeps_only_on_its_own_gpu_and_the_forecast_counts_its_weights():
+def test_vllm_sleeps_only_on_its_own_gpu():
     own, shared = (compose(["scale=one_gpu", f"resources.gpus={gpus}"]) for gpus in (1, 0.5))
     assert (sleeps(own), sleeps(shared)) == (True, False)
-    found = estimate(own)
-    assert (found.memory.asleep, estimate(shared).memory.asleep) == (2 * found.parameters, 0)
+    assert (estimate(own).memory.lent, estimate(shared).memory.lent) == (True, False)
 
 
 def test_a_failed_wake_up_advises_a_smaller_share():

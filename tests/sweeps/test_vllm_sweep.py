@@ -41,3 +41,29 @@ def test_trials_in_one_process_each_have_their_own_engine(
     assert one[1][keys.ROLLOUT_ENTROPY] == other[1][keys.ROLLOUT_ENTROPY], "both sampled from the base, in step 1"
     for metrics in (*one[1:], *other[1:]):
         assert metrics[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-5
+
+
+COUNTS_ENGINES = """
+import gc
+from minrl.trainer.loop import default_step
+
+def method(step):
+    default_step(step)
+    step.log(models=sum(type(each).__name__ == "Qwen2MLP" for each in gc.get_objects()))
+"""
+
+
+@pytest.mark.parametrize("command", ["sweep", pytest.param("worker", marks=pytest.mark.thorough)])
+def test_no_step_runs_next_to_the_models_of_a_trunk(command, tmp_path, write_spec, minrl_process, second_long):
+    (tmp_path / "census.py").write_text(COUNTS_ENGINES)
+    settings = ["model.hidden_size=32", "model.num_heads=1", "rollout=vllm", "trainer.steps=2", "evaluation.every=1"]
+    step = "algorithm.step=census:method"
+    variants = {"early": [step], "late": [step, "algorithm.normalize=batch_std", "trainer.start_from=early@1"]}
+    spec = write_spec(overrides=[*second_long, *settings], variants=variants, seeds=[0])
+    code, output = minrl_process(command, str(spec), "--offline")
+    assert code == 0, output
+    rows = read_ledger(tmp_path / "runs" / "small")
+    assert [(row.standing, row.died) for row in rows] == [(TrialState.done, 0)] * 2
+    for row in rows:
+        trunk, own = (line.metrics["method/models"] for line in TrialRecord(row.path).metric_lines()[1:3])
+        assert own == trunk

@@ -534,7 +534,7 @@ def test_the_peak_is_that_of_this_process_since_the_trial_began() -> None:
 @pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="another C library")
 def test_freed_tensors_between_others_go_back_to_the_system() -> None:
     code = (
-        "import re, torch; from minrl.trainer.trial.memory import give_back\n"
+        "import re, torch; from minrl.core.allocator import give_back\n"
         "def held(): return int(re.search(r'VmRSS:\\s+(\\d+)', open('/proc/self/status').read())[1]) / 1024\n"
         "torch.ones(7 * 2**20)  # once 28 MB have been freed, such sizes are kept\n"
         "tensors = [torch.ones(2**20) for _ in range(128)]; del tensors[::2]\n"

@@ -12,11 +12,11 @@ import torch
 from torch import Tensor
 
 from minrl.core import keys
+from minrl.core.errors import SyncError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
 from minrl.trainer.run import run_trial
-from minrl.trainer.step.sync_check import SyncError
 
 pytestmark = [
     pytest.mark.vllm,

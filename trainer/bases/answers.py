@@ -16,6 +16,7 @@ import pyarrow.parquet as pq
 
 from minrl.trainer.bases.kept import ANSWERS, made_once
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.sampling import evaluation_sampling
 from minrl.trainer.generators import Sampler
@@ -70,12 +71,14 @@ class BaseAnswers:
         processor.
         """
         settings = to_dict(self._config)
+        is_vllm = self._config.rollout.backend is GeneratorBackend.vllm
         here = with_commit(environment(), self._config)
         return {
             **{"base": self._base, "weights": self._trial.environment().get(BASE_WEIGHTS)},
             **{section: settings[section] for section in ("rollout", "engine")},
             "template": self._config.model.chat_template_kwargs,
             "limit": self._config.evaluation.max_response_length,
+            "scored": self._config.evaluation.score_problems if is_vllm else None,  # others have no log-probabilities
             "sampling": asdict(evaluation_sampling(self._config)),
             **{"deterministic": self._config.trainer.deterministic, "gpu": self._config.resources.gpus > 0},
             **{name: here.get(name) for name in ("code_hash", "versions", "python", "hardware", "model_commits")},

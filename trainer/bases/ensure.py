@@ -13,6 +13,7 @@ from pathlib import Path
 import torch
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
+from minrl.core.allocator import keep_freed_memory
 from minrl.core.errors import ConfigError
 from minrl.core.files import as_made_here, disk_errors, write_json
 from minrl.core.seeds import derive
@@ -20,6 +21,7 @@ from minrl.trainer.bases.given import given_model
 from minrl.trainer.bases.kept import made_once
 from minrl.trainer.bases.loss import differentiate, encode, lengths
 from minrl.trainer.bases.supervise import OnStep, train_toy_base
+from minrl.trainer.bases.twins import TRAINING, find_twin, training_key
 from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, is_trained_first
 from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.device import pick_device
@@ -28,13 +30,14 @@ from minrl.trainer.generators.decoding.network import refusal
 from minrl.trainer.generators.native_generator import NativeGenerator
 from minrl.trainer.generators.transformers_generator import TransformersGenerator, sampling_settings
 from minrl.trainer.policy.attention import resolved
-from minrl.trainer.policy.model import load_tokenizer, load_trained
+from minrl.trainer.policy.model import character_tokenizer, load_policy, load_tokenizer, load_trained
 from minrl.trainer.policy.packing import pack
 from minrl.trainer.policy.saving import copy_settings, save_model
 from minrl.trainer.record.identity import base_hash
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.tasks import DemonstratedTask, SupervisedTask, Task, load_task
 from minrl.trainer.tasks.accuracy import accuracy
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
 from minrl.trainer.tasks.sample import evaluated_in_training
 from minrl.trainer.tasks.verify import close, verify
 
@@ -62,6 +65,7 @@ def ensure_base(
 
 
 def _train(config: TrialConfig, given: Path | None, folder: Path, on_step: OnStep) -> None:
+    keep_freed_memory()
     threads = torch.get_num_threads()
     torch.set_num_threads(config.model.base.threads if given is None else config.model.sft.threads)
     task = load_task(config.task)
@@ -84,8 +88,16 @@ def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -
             f"task {config.task.name} has no demonstrations to train a toy base on: "
             "set model.path to a Hugging Face model, or give the task a demonstrations() method"
         )
-    model, tokenizer = train_toy_base(config, task, on_step)
+    key = training_key(config, task) if type(task) is ArithmeticTask else None
+    twin = None if key is None else find_twin(folder.parent, key)
+    if twin is None:
+        model, tokenizer = train_toy_base(config, task, on_step)
+    else:
+        model = load_policy(twin, torch.float32).to(pick_device(config))
+        tokenizer = character_tokenizer()
     report = base_report(model, tokenizer, task, task.heldout(), config)
+    if key is not None:
+        report[TRAINING] = key
     # These settings are only for sampling here, because a toy model has no others.
     model.generation_config = sampling_settings(config.rollout, [tokenizer.eos_token_id], tokenizer.pad_token_id)
     save_model(model, folder)

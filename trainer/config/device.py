@@ -18,6 +18,8 @@ from minrl.trainer.config import TrialConfig
 
 DRIVER = Path("/sys/module/nvidia/version")
 
+_most_used = 0
+
 
 def on_gpu(config: TrialConfig) -> bool:
     """Whether the trial reserves GPUs and the machine has a CUDA device."""
@@ -37,6 +39,24 @@ def pick_device(config: TrialConfig) -> torch.device:
     # token.
     torch.backends.cuda.enable_cudnn_sdp(False)
     return torch.device("cuda")
+
+
+def note_gpu_memory() -> int:
+    """The most bytes of the GPU that were in use at any call since `forget_gpu_memory`; 0 without a GPU.
+
+    Call it before memory is freed. torch's own peak would include memory that vLLM has released in its sleep mode, and
+    could exceed the GPU's.
+    """
+    global _most_used
+    if torch.cuda.is_available():
+        free, total = torch.cuda.mem_get_info()
+        _most_used = max(_most_used, total - free)
+    return _most_used
+
+
+def forget_gpu_memory() -> None:
+    global _most_used
+    _most_used = 0
 
 
 def _driver() -> str:

@@ -101,6 +101,10 @@ def check_installed(config: TrialConfig) -> None:
             "engine.backend=deepspeed needs a C++ compiler, because DeepSpeed compiles code at its first start: "
             "install g++, or set engine=torch"
         )
+    if config.engine.fused and not (which("c++") or which("g++")):
+        raise MissingError(
+            "engine.fused needs a C++ compiler for torch.compile: install g++, or set engine.fused=false"
+        )
 
 
 def _has_c_compiler() -> bool:

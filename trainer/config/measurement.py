@@ -41,6 +41,7 @@ _PATTERNS = {
     "model.sft.* model.initializer_range model.rope_theta model.tie_embeddings",
     Role.none: "seed scale algorithm.* optim.* trainer.* tracking.* program.* resources.* task.data.* model.others.* "
     "model.lora_* model.base_seed rollout.n rollout.prompts_per_step rollout.refresh_every evaluation.every "
+    "rollout.score_problems rollout.resample_ahead "
     "evaluation.k evaluation.final_k evaluation.*problems evaluation.average_power",
 }
 

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
+from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.schema import TrialConfig
+
+PROBLEMS = 128  # in one call of a large evaluation, at least
+RESPONSES_OF_A_RANK = 8192  # in one call; their tokens take about 0.3 GB of the host's memory
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,11 +16,13 @@ class Sampling:
     """Samples from softmax(logits / temperature), limited to the most likely tokens with total probability `top_p`.
 
     Temperature 0 takes the most likely token. Without `stops`, every response reaches its length limit, for rehearsals.
+    `logprobs_of` are the ids of the problems whose responses need log-probabilities; None for all. It changes no token.
     """
 
     temperature: float = 1.0
     top_p: float = 1.0
     stops: bool = True
+    logprobs_of: frozenset[str] | None = field(default=None, compare=False)
 
     @property
     def is_greedy(self) -> bool:
@@ -36,3 +42,13 @@ def evaluation_sampling(config: TrialConfig) -> Sampling:
     """For evaluations: as in training, unless `evaluation` has other settings."""
     own = config.evaluation.temperature
     return Sampling(config.rollout.temperature if own is None else own, config.evaluation.top_p)
+
+
+def problems_in_a_call(config: TrialConfig, k: int) -> int:
+    """How many problems a large evaluation samples at once, with k responses to each.
+
+    Each call waits for its longest response. So vLLM on GPUs gets enough responses to keep every rank busy.
+    """
+    if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus == 0:
+        return PROBLEMS
+    return max(PROBLEMS, RESPONSES_OF_A_RANK * config.engine.ranks // k)

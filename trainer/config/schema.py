@@ -221,6 +221,12 @@ class RolloutConfig:
     """vLLM: share of the GPU's memory that it takes."""
     sleep: bool = field(default=False, metadata=OPERATIONAL)
     """vLLM: free that memory during training. It has no effect on a GPU that several trials share."""
+    score_problems: int | None = None
+    """Problems of a step for entropy and KL, chosen at random; null for all. With a number, the other responses get
+    only the forward passes that the loss needs."""
+    resample_ahead: bool = False
+    """Dynamic sampling asks for enough further problems at once, by the share of groups that pass the filter.
+    Otherwise each round asks for only as many as are missing."""
 
 
 @dataclass
@@ -250,6 +256,8 @@ class EngineConfig:
     """The attention kernel."""
     gradient_checkpointing: bool = field(default=False, metadata=OPERATIONAL)
     """Recompute activations in the backward pass: far less memory, a third more computation."""
+    fused: bool = False
+    """Compile the norms and activations into single kernels with `torch.compile`. It changes only the rounding."""
 
 
 @dataclass

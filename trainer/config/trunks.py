@@ -30,10 +30,16 @@ class Trunk(NamedTuple):
 
 
 class Forks(NamedTuple):
-    """The steps at which trials of a sweep need a variant: this trial's own, and each one that it names."""
+    """The steps at which trials of a sweep need a variant: this trial's own, and each one that it names.
+
+    - leaves_after_trunk: the trial ends its process once it has trained a trunk (`NewProcessError`)
+    - leaves_while_waiting: it also does so while another trial trains its trunk, which frees its GPUs
+    """
 
     own: tuple[int, ...] = ()
     by_label: tuple[tuple[str, tuple[int, ...]], ...] = ()
+    leaves_after_trunk: bool = False
+    leaves_while_waiting: bool = False
 
 
 NO_FORKS = Forks()

@@ -149,6 +149,7 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
         "rollout.prompts_per_step": config.rollout.prompts_per_step,
         "rollout.refresh_every": 1 if config.rollout.refresh_every is None else config.rollout.refresh_every,
         "rollout.max_response_length": config.rollout.max_response_length,
+        "rollout.score_problems": 1 if config.rollout.score_problems is None else config.rollout.score_problems,
         "engine.threads": config.engine.threads,
         "engine.micro_batch_tokens": config.engine.micro_batch_tokens,
         "engine.logit_chunk_tokens": config.engine.logit_chunk_tokens,
@@ -279,6 +280,11 @@ def _machine_errors(config: TrialConfig) -> Iterator[str]:
         yield (
             "trainer.deterministic=true needs the torch engine, which takes a step twice and compares: "
             "set engine=torch, or trainer.deterministic=false"
+        )
+    if config.trainer.deterministic and config.engine.fused:
+        yield (
+            "trainer.deterministic=true does not work with engine.fused=true, whose kernels are chosen anew in each "
+            "process: turn one of them off"
         )
     name = config.resources.accelerator
     if name is not None and name not in ACCELERATORS:

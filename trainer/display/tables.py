@@ -65,13 +65,11 @@ def estimate_table(needs: TrialEstimate, title: str) -> TextTable:
     if not memory.process:
         offloaded = "a copy of a checkpoint"
         if memory.average:
-            offloaded += ", the averaged weights"
-        if memory.asleep:
-            offloaded += ", vLLM's weights while it sleeps"
+            offloaded += ", the averaged weights and their copy"
         if memory.host:
             offloaded += ", and what is offloaded"
         of_all = f"{offloaded}, all ranks" if needs.ranks > 1 else offloaded
-        host = memory.host + memory.average + memory.asleep + memory.checkpoint * needs.ranks
+        host = memory.host + 2 * memory.average + memory.checkpoint * needs.ranks
         rows.append(["host memory", size(host), of_all])
     disk = needs.disk
     rows.append(["disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards"])

@@ -13,7 +13,7 @@ from torch import Tensor
 
 from minrl.trainer.algorithm.batch import MiniBatch
 from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.rollout import Rollout, Scores
+from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 WriteParts = Callable[[Path], None]
 
@@ -21,8 +21,11 @@ WriteParts = Callable[[Path], None]
 class Engine(Protocol):
     """What the training loop needs from an engine. `trainer.engines.torch_engine` is the default one."""
 
-    def score(self, rollouts: Sequence[Rollout]) -> Scores:
-        """Log-probabilities, entropies and, with a critic, values of `rollouts`, in order, without gradients."""
+    def score(self, rollouts: Sequence[Rollout], models: Scoring = Scoring.both) -> Scores:
+        """Log-probabilities, entropies and, with a critic, values of `rollouts`, in order, without gradients.
+
+        The scores of a model that is not among `models` are empty.
+        """
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         """Takes one optimizer step on a mini-batch with at least one sample. Returns the actor/* and critic/* metrics.

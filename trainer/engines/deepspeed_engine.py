@@ -31,13 +31,15 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.batch import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.engines import WriteParts
+from minrl.trainer.engines.deepspeed_frozen import RankedFrozenModels
 from minrl.trainer.engines.deepspeed_shard import Shard
 from minrl.trainer.engines.deepspeed_state import part_file
+from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.policy.lora import has_adapters, save_adapted, trained
 from minrl.trainer.policy.saving import save_model
 from minrl.trainer.ranks.controller import Controller
 from minrl.trainer.record.parts import from_parts
-from minrl.trainer.rollout import Rollout, Scores
+from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 _BY_MODELS = (
     "logprobs",
@@ -54,13 +56,19 @@ class DeepSpeedEngine:
         self._controller = controller
         self._shard: Shard = controller.served.shard
 
+    def frozen_models(self, base: Path, others: Mapping[str, Path], device: torch.device) -> FrozenModels:
+        """The other models of a step function, on all ranks."""
+        if self._config.engine.ranks == 1:
+            return FrozenModels(self._config, base, others, device)
+        return RankedFrozenModels(self._config, base, others, device, self._controller)
+
     @property
     def policy(self) -> PreTrainedModel:
         """The trained module. With ZeRO-3 it has its weights only during a forward pass of the engine."""
         return self._shard.policy
 
-    def score(self, rollouts: Sequence[Rollout]) -> Scores:
-        shares: list[tuple[list[int], Scores]] = self._controller.call("shard.score", list(rollouts))
+    def score(self, rollouts: Sequence[Rollout], models: Scoring = Scoring.both) -> Scores:
+        shares: list[tuple[list[int], Scores]] = self._controller.call("shard.score", list(rollouts), models)
         return _merged(shares)
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from typing import Any
 
 from minrl.trainer.config import EngineConfig, OptimConfig
@@ -33,6 +34,11 @@ def deepspeed_settings(config: EngineConfig, optim: OptimConfig, bf16: bool) -> 
         settings["data_types"] = {"grad_accum_dtype": "fp32"}
         settings["communication_data_type"] = "fp32"
     return settings
+
+
+def head_chunks(config: EngineConfig) -> int:
+    """The chunks of logits in a full micro-batch."""
+    return math.ceil(config.micro_batch_tokens / config.logit_chunk_tokens)
 
 
 def clips_itself(config: EngineConfig, bf16: bool) -> bool:

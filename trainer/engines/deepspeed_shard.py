@@ -27,7 +27,7 @@ from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Dtype, Offload
 from minrl.trainer.config.device import on_gpu
 from minrl.trainer.engines.compiled_ops import load_ops
-from minrl.trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings
+from minrl.trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings, head_chunks
 from minrl.trainer.engines.deepspeed_state import ShardState, gathered, without_padding
 from minrl.trainer.engines.passes import Passes
 from minrl.trainer.engines.totals import actor_metrics, all_finite, joined
@@ -35,7 +35,7 @@ from minrl.trainer.policy.attention import compute_dtype
 from minrl.trainer.policy.logprob import logprobs_and_entropies
 from minrl.trainer.policy.lora import merged_weights, merging_layers, trained
 from minrl.trainer.ranks.world import World
-from minrl.trainer.rollout import Rollout, Scores
+from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 
 class _Root(torch.nn.Module):
@@ -76,6 +76,7 @@ class Shard:
         self.policy = policy.eval()  # evaluation mode, for the same reasons as in the torch engine
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
         self._device = device
+        self._least_chunks = head_chunks(config.engine) if on_gpu(config) else 1
         self._passes = Passes(
             replace(config.engine, dtype=Dtype.float32),  # no autocast: with bf16 the weights themselves are bf16
             config.rollout.max_response_length,
@@ -93,9 +94,9 @@ class Shard:
     # --- training -----------------------------------------------------------------------------------------------------
 
     @torch.no_grad()
-    def score(self, rollouts: list[Rollout]) -> tuple[list[int], Scores]:
+    def score(self, rollouts: list[Rollout], models: Scoring = Scoring.both) -> tuple[list[int], Scores]:
         """This rank's share of the rows of `rollouts`, ascending, and their scores."""
-        return self._passes.score(self.policy, self.reference, rollouts)
+        return self._passes.score(self.policy, self.reference, rollouts, models)
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         """Like `Engine.update`. Raises `DivergedError` on all ranks or on none."""
@@ -123,11 +124,14 @@ class Shard:
         return values
 
     def _most(self, chunks: int) -> int:
-        """The largest number of chunks on any rank in this pass.
+        """The number of chunks for all ranks, because with ZeRO-3 they gather the head together for each chunk.
 
-        With ZeRO-3 all ranks gather the head for each chunk.
+        On a GPU it is also the same in all passes. ZeRO-3 fetches weights ahead only while passes repeat the first one.
         """
-        return max(self._world.gather(chunks)) if self._stage == 3 else chunks
+        if self._stage != 3:
+            return chunks
+        most: int = max(self._world.gather(chunks))
+        return max(most, self._least_chunks)
 
     def _backward(self, passes: int) -> Callable[[Tensor], None]:
         """Makes gradients the sum over ranks. DeepSpeed averages them, but the denominators already count all ranks."""

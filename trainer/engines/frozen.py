@@ -1,6 +1,6 @@
 """Models that a step function can score with, next to the engine's: those of `model.others`, and a moved reference.
 
-They are complete copies on the device of rank 0, so they work in the same way with every engine and with LoRA.
+They are complete copies on the trial's device. `trainer.engines.deepspeed_frozen` divides the work among several ranks.
 """
 
 from __future__ import annotations
@@ -12,17 +12,36 @@ from pathlib import Path
 
 import torch
 from torch import Tensor
-from transformers import PreTrainedModel, PreTrainedTokenizerBase
+from transformers import PreTrainedConfig, PreTrainedModel, PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.model import OWN_MODELS
 from minrl.trainer.engines.passes import Passes, num_tokens
 from minrl.trainer.policy.attention import attend_by, compute_dtype
+from minrl.trainer.policy.fused import MODEL_TYPES, fuse
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
 from minrl.trainer.policy.model import load_policy, load_shape, load_tokenizer
 from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
+
+
+def load_frozen(path: Path, config: TrialConfig, device: torch.device) -> PreTrainedModel:
+    with torch.random.fork_rng(devices=[]):  # a resumed trial loads at another moment
+        model = load_policy(path, compute_dtype(config.engine, device))
+    attend_by(model, config.engine, device)
+    if config.engine.fused and model.config.model_type in MODEL_TYPES:
+        fuse(model)
+    frozen: PreTrainedModel = model.to(device).eval().requires_grad_(False)
+    return frozen
+
+
+def check_positions(name: str, shape: PreTrainedConfig, rollouts: Sequence[Rollout]) -> None:
+    """Raises `ConfigError` if a text is too long for the model with this name and shape."""
+    positions = positions_of(shape)
+    longest = max(map(num_tokens, rollouts), default=0)
+    if positions is not None and longest > positions:
+        raise ConfigError(f"the model {name} has {positions} positions, too few for a text of {longest} tokens")
 
 
 class FrozenModels:
@@ -40,18 +59,16 @@ class FrozenModels:
                     f"model.others.{name}={config.model.others[name]} has another tokenizer than the policy, so it "
                     "cannot score the policy's tokens: use a model of the same family"
                 )
-        self._models = {name: self._load(path) for name, path in others.items()}
+        self._models: dict[str, PreTrainedModel] = {}
+        for name, path in others.items():
+            self._add(name, path)
 
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
         return load_tokenizer(self._base, self._config.model.chat_template_kwargs)
 
-    def _load(self, path: Path) -> PreTrainedModel:
-        with torch.random.fork_rng(devices=[]):  # a resumed trial loads at another moment
-            model = load_policy(path, compute_dtype(self._config.engine, self._device))
-        attend_by(model, self._config.engine, self._device)
-        frozen: PreTrainedModel = model.to(self._device).eval().requires_grad_(False)
-        return frozen
+    def _add(self, name: str, path: Path) -> None:
+        self._models[name] = load_frozen(path, self._config, self._device)
 
     # --- scoring ------------------------------------------------------------------------------------------------------
 
@@ -59,17 +76,14 @@ class FrozenModels:
         """Log-probabilities and entropies under this model. Raises `ConfigError` for an unknown name."""
         name = "base" if name == "reference" and not self.has_reference else name
         if name == "base" and name not in self._models:
-            self._models[name] = self._load(self._base)
+            self._models[name] = load_frozen(self._base, self._config, self._device)
         if name not in self._models:
             known = [*OWN_MODELS, *self._config.model.others]
             raise ConfigError(
                 f"unknown model {name!r}{nearest(str(name), known)}: add model.others.{name}=PATH, or use one of "
                 f"{', '.join(known)}"
             )
-        positions = positions_of(self._models[name].config)
-        longest = max(map(num_tokens, rollouts), default=0)
-        if positions is not None and longest > positions:
-            raise ConfigError(f"the model {name} has {positions} positions, too few for a text of {longest} tokens")
+        check_positions(name, self._models[name].config, rollouts)
         return self._passes.score_alone(self._models[name], rollouts)
 
     def after_prompts(self, responses: Sequence[Rollout | str], problems: Sequence[Problem]) -> list[Rollout]:

@@ -36,7 +36,7 @@ from minrl.trainer.policy.logprob import logprobs_alone, logprobs_and_entropies,
 from minrl.trainer.policy.lora import adapters_off
 from minrl.trainer.policy.packing import MicroBatch, deal, pack_pairs
 from minrl.trainer.policy.sharing import deal_shared
-from minrl.trainer.rollout import Rollout, Scores
+from minrl.trainer.rollout import Rollout, Scores, Scoring, is_scored
 
 CHECKED = 16  # the policy scores one in this many of the responses whose log-probabilities the generator has returned
 
@@ -78,7 +78,11 @@ class Passes:
 
     @torch.no_grad()
     def score(
-        self, policy: PreTrainedModel, reference: PreTrainedModel | None, rollouts: Sequence[Rollout]
+        self,
+        policy: PreTrainedModel,
+        reference: PreTrainedModel | None,
+        rollouts: Sequence[Rollout],
+        models: Scoring = Scoring.both,
     ) -> tuple[list[int], Scores]:
         """This rank's share of the rows of `rollouts`, ascending, with the scores by policy and reference.
 
@@ -91,36 +95,45 @@ class Passes:
         logprobs = {row: torch.tensor(rollouts[row].logprobs) for row in taken}
         entropies = {row: torch.tensor(rollouts[row].entropies) for row in taken}
         references: dict[int, Tensor] = {}
+        own: list[int] = []
         for rows in ([row for row in range(len(rollouts)) if row not in taken], sorted(taken)):
             for micro in self._share(policy, [rollouts[row] for row in rows]):
                 asked = [rows[place] for place in micro.rows]
                 batch = collate_for(policy, [rollouts[row] for row in asked], self._device)
                 lines: list[tuple[dict[int, Tensor], Tensor]] = []
                 with self._autocast:
-                    if asked[0] not in taken:
+                    if Scoring.policy in models and asked[0] not in taken:
                         both = self._forward(policy, batch, self._config.logit_chunk_tokens)
                         lines += zip((logprobs, entropies), both, strict=True)
-                    lines.append((references, self._refer(policy, reference, batch)))
+                    if Scoring.reference in models:
+                        lines.append((references, self._refer(policy, reference, batch)))
                 if not micro.counts:
                     continue
+                own += asked
                 for into, values in lines:
                     for row, line, mask in zip(asked, values.cpu(), batch.mask.cpu(), strict=True):
                         into[row] = line[mask]
-        order = sorted(references)
-        scores = Scores([logprobs[i] for i in order], [entropies[i] for i in order], [references[i] for i in order])
-        return order, replace(scores, told=taken)
+        own.sort()
+        return own, Scores(_rows(logprobs, own), _rows(entropies, own), _rows(references, own), told=taken)
 
-    @torch.no_grad()
     def score_alone(self, model: PreTrainedModel, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
         """The log-probabilities and entropies of all `rollouts` under one model, for a single rank."""
+        rows = self.score_share(model, rollouts)
+        return [rows[row][0] for row in sorted(rows)], [rows[row][1] for row in sorted(rows)]
+
+    @torch.no_grad()
+    def score_share(self, model: PreTrainedModel, rollouts: Sequence[Rollout]) -> dict[int, tuple[Tensor, Tensor]]:
+        """The same for this rank's share, by row. The model must be complete on each rank."""
         rows: dict[int, tuple[Tensor, Tensor]] = {}
         for micro in self._share(model, rollouts):
+            if not micro.counts:
+                continue
             batch = collate_for(model, [rollouts[row] for row in micro.rows], self._device)
             with self._autocast:
                 logprobs, entropies = self._forward(model, batch, self._config.logit_chunk_tokens)
             lines = zip(micro.rows, logprobs.cpu(), entropies.cpu(), batch.mask.cpu(), strict=True)
             rows |= {row: (chosen[mask], entropy[mask]) for row, chosen, entropy, mask in lines}
-        return [rows[row][0] for row in sorted(rows)], [rows[row][1] for row in sorted(rows)]
+        return rows
 
     def _refer(self, policy: PreTrainedModel, reference: PreTrainedModel | None, batch: TokenBatch) -> Tensor:
         if reference is not None:
@@ -237,20 +250,13 @@ class Passes:
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """outputs: the policy's log-probabilities and entropies of these samples, and their mask, [B, T] each."""
         logprobs, entropies, mask = outputs
-        references = self._padded([scores.ref_logprobs[sample.index] for sample in samples])
+        old = self._scored_or_own(scores.logprobs, samples, logprobs)
+        references = self._scored_or_own(scores.ref_logprobs, samples, logprobs)
         advantages = self._advantages(samples)
-        terms = token_terms(
-            logprobs,
-            self._padded([scores.logprobs[sample.index] for sample in samples]),
-            references,
-            advantages,
-            mask,
-            algorithm,
-            custom,
-        )
+        terms = token_terms(logprobs, old, references, advantages, mask, algorithm, custom)
         weight = mask * torch.tensor(weights, device=self._device)[:, None]
         policy = terms.policy
-        importance = self._importance(samples, scores, algorithm)
+        importance = self._importance(samples, old, algorithm)
         if importance is not None:
             policy = importance * policy
         policy_loss, kl_loss, entropy = ((weight * term).sum() for term in (policy, terms.kl, entropies))
@@ -310,7 +316,7 @@ class Passes:
             mask,
         )
         weight = mask * torch.tensor(weights, device=self._device)[:, None]
-        importance = self._importance(samples, scores, algorithm)
+        importance = self._importance(samples, inputs.old_logprobs, algorithm)
         return whole_loss(mini, inputs, weight if importance is None else weight * importance, algorithm)
 
     @staticmethod
@@ -328,13 +334,13 @@ class Passes:
                 continue
             index, rollout = sample.index, sample.rollout
             logprobs = scores.logprobs[index]
-            kl = kl_terms(logprobs, scores.ref_logprobs[index], algorithm.kl_loss_type)
-            found = {
-                "kl": weights[row] * kl.sum().item(),
-                "entropy": weights[row] * scores.entropies[index].sum().item(),
-                "tokens": len(logprobs),
-            }
-            if algorithm.tis_clip is not None:
+            found: dict[str, float] = {}
+            if is_scored(scores.ref_logprobs[index]):
+                kl = kl_terms(logprobs, scores.ref_logprobs[index], algorithm.kl_loss_type)
+                found["kl"] = weights[row] * kl.sum().item()
+            found["entropy"] = weights[row] * scores.entropies[index].sum().item()
+            found["tokens"] = len(rollout.response_ids)
+            if algorithm.tis_clip is not None and is_scored(logprobs):
                 importance = sampler_correction(logprobs, torch.tensor(rollout.logprobs), algorithm.tis_clip)
                 found["truncated"] = (importance >= algorithm.tis_clip).sum().item()
             if algorithm.loss is not None:
@@ -346,11 +352,23 @@ class Passes:
                 sums[name] = sums.get(name, 0.0) + value
         return sums
 
-    def _importance(self, samples: Sequence[Sample], scores: Scores, algorithm: AlgorithmConfig) -> Tensor | None:
+    def _scored_or_own(self, scored: Sequence[Tensor], samples: Sequence[Sample], own: Tensor) -> Tensor:
+        """The samples' rows of `scored`, [B, T]. Where one was left out, the policy's `own` values take its place.
+
+        In a step's first update these are the old log-probabilities. Elsewhere the loss does not depend on them.
+        """
+        rows = [scored[sample.index] for sample in samples]
+        if all(map(is_scored, rows)):
+            return self._padded(rows)
+        width = own.shape[1]
+        given = self._padded([row if is_scored(row) else torch.zeros(width) for row in rows])
+        is_given = torch.tensor([is_scored(row) for row in rows], device=self._device)
+        return torch.where(is_given[:, None], given, own.detach())
+
+    def _importance(self, samples: Sequence[Sample], old: Tensor, algorithm: AlgorithmConfig) -> Tensor | None:
         """The importance weights [B, T]; None if truncated importance sampling is off."""
         if algorithm.tis_clip is None:
             return None
-        old = self._padded([scores.logprobs[sample.index] for sample in samples])
         sampler = self._padded([torch.tensor(sample.rollout.logprobs) for sample in samples])
         return sampler_correction(old, sampler, algorithm.tis_clip)
 
@@ -369,6 +387,10 @@ class Passes:
 
     def _padded(self, rows: Sequence[Tensor]) -> Tensor:
         return torch.nn.utils.rnn.pad_sequence(list(rows), batch_first=True).to(self._device)
+
+
+def _rows(found: Mapping[int, Tensor], rows: Sequence[int]) -> list[Tensor]:
+    return [found[row] if row in found else torch.empty(0) for row in rows]
 
 
 def num_tokens(rollout: Rollout) -> int:

@@ -33,7 +33,7 @@ from minrl.trainer.policy.lora import has_adapters, load_own_state, merged_weigh
 from minrl.trainer.policy.packing import pack
 from minrl.trainer.policy.saving import save_model
 from minrl.trainer.policy.value_model import Critic
-from minrl.trainer.rollout import Rollout, Scores
+from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 IN_ONE_PROCESS = StagingOptions(
     use_pinned_memory=False, use_shared_memory=False, use_async_staging=False, use_non_blocking_copy=False
@@ -69,8 +69,8 @@ class TorchEngine:
         self._average: dict[str, Tensor] = {}
         self._critic = None if critic is None else CriticUpdates(critic, config, optim, device)
 
-    def score(self, rollouts: Sequence[Rollout]) -> Scores:
-        _, scores = self._passes.score(self.policy, self.reference, rollouts)  # one rank: all rows
+    def score(self, rollouts: Sequence[Rollout], models: Scoring = Scoring.both) -> Scores:
+        _, scores = self._passes.score(self.policy, self.reference, rollouts, models)  # one rank: all rows
         return scores if self._critic is None else replace(scores, values=self._critic.score(rollouts))
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:

@@ -11,6 +11,7 @@ import torch
 from minrl.core.seeds import derive
 from minrl.trainer.config import RolloutConfig, TrialConfig
 from minrl.trainer.config.device import pick_device
+from minrl.trainer.config.sampling import PROBLEMS, problems_in_a_call
 from minrl.trainer.generators import Sampler
 from minrl.trainer.generators.build import build_generator
 from minrl.trainer.generators.evaluating import evaluating
@@ -20,8 +21,6 @@ from minrl.trainer.policy.packing import pack
 from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.tasks import Task
 from minrl.trainer.tasks.verify import TrainerState, verify
-
-PROBLEMS = 128  # problems per chunk if responses are sampled independently; each chunk waits for its longest response
 
 
 @dataclass(frozen=True)
@@ -68,7 +67,7 @@ def respond(
 
     try:
         by_batch = isinstance(generator, TransformersGenerator)
-        for number, rows in enumerate(_chunks(prompts, k, config.rollout, by_batch)):
+        for number, rows in enumerate(_chunks(prompts, k, config, by_batch)):
             tell("sampling")
             at_once = _at_once([prompts[row] for row in rows], k, config.rollout) if by_batch else k
             own = derive(seed, "evaluate", number if by_batch else 0)
@@ -95,13 +94,16 @@ def _sized(config: TrialConfig, problems: int, k: int) -> TrialConfig:
     return replace(config, rollout=replace(config.rollout, prompts_per_step=1, n=1, sleep=False), evaluation=evaluation)
 
 
-def _chunks(prompts: Sequence[int], k: int, config: RolloutConfig, by_batch: bool) -> Iterator[list[int]]:
+def _chunks(prompts: Sequence[int], k: int, config: TrialConfig, by_batch: bool) -> Iterator[list[int]]:
     """The row numbers of problems that are sampled together."""
     if not by_batch:
-        yield from (list(range(len(prompts))[i : i + PROBLEMS]) for i in range(0, len(prompts), PROBLEMS))
+        rows = list(range(len(prompts)))
+        size = problems_in_a_call(config, k)
+        for start in range(0, len(rows), size):
+            yield rows[start : start + size]
         return
-    room = [k * (prompt + config.max_response_length) for prompt in prompts]
-    yield from map(sorted, pack(room, config.max_tokens_in_flight))
+    room = [k * (prompt + config.rollout.max_response_length) for prompt in prompts]
+    yield from map(sorted, pack(room, config.rollout.max_tokens_in_flight))
 
 
 def _at_once(prompts: Sequence[int], k: int, config: RolloutConfig) -> int:

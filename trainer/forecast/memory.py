@@ -21,7 +21,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import Accelerator
 from minrl.trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
 from minrl.trainer.config.evaluation import average_power
-from minrl.trainer.config.schema import every_rank_samples, sleeps
+from minrl.trainer.config.schema import sleeps
 from minrl.trainer.config.trunks import trunks_of
 from minrl.trainer.forecast.shapes import Shape, shape_of
 from minrl.trainer.policy.lengths import tokens_at_once
@@ -50,7 +50,7 @@ class Memory:
     - process: what the process needs before it has any model
     - checkpoint: the rank's copy of weights and moments in the host's memory, while it is written
     - average: the averaged weights, in the host's memory of all ranks together
-    - asleep: the weights of vLLM on all ranks, which it keeps in the host's memory while it sleeps
+    - asleep: always 0, because vLLM keeps no weights in the host's memory while it sleeps
     - lent: whether updates can use the generator's memory
     - kept: whether the gradients' memory stays reserved between updates. ZeRO-3 allocates it once, with a bucket to
       reduce them in. DeepSpeed's plain gradients stay until the next ones. The torch engine frees them.
@@ -168,7 +168,7 @@ def memory_of(
     optimizer = trained * (12 if masters else 8) / (engine.ranks if stage >= 1 else 1)  # including the two moments
     kept_gradients = sharded and stage in (0, 3) and engine.offload is Offload.none
     if stage == 3 and engine.offload is Offload.none:
-        gradients += min(trained, BUCKET_VALUES) * width
+        gradients += min(trained, BUCKET_VALUES) * 4  # ranks add up their gradients in float32
     host = 0.0
     if engine.offload is not Offload.none:
         host = (optimizer + gradients) * engine.ranks
@@ -196,7 +196,6 @@ def memory_of(
     else:
         cast = parameters
     process_gib = PROCESS_GIB + DEEPSPEED_GIB if sharded else PROCESS_GIB
-    sampling_ranks = engine.ranks if every_rank_samples(config) else 1
     return Memory(
         weights=weights,
         optimizer=optimizer,
@@ -215,7 +214,6 @@ def memory_of(
         lent=sleeps(config) or config.rollout.backend is not GeneratorBackend.vllm,
         kept=kept_gradients,
         others=_other_parameters(config) * compute,
-        asleep=parameters * compute * sampling_ranks if sleeps(config) else 0,
     )
 
 

@@ -1,9 +1,10 @@
 """Estimates a trial's operations and time before anything runs.
 
 The time assumes that trainers reach the shares of a GPU's published figures below, that responses are half as long as
-allowed, and that nothing is rejected. A prompt counts once for each response, although passes may share it. Not
-included are transfers between host and GPU (offload) and between ranks, and the start. A trial logs its actual times
-under timing_s/*. benchmarks/studies/components.md compares the estimates with published runs.
+allowed, and that nothing is rejected. With dynamic sampling, half of the groups are assumed to pass. A prompt counts
+once for each response, although passes may share it. Not included are transfers between host and GPU (offload) and
+between ranks, and the start. A trial logs its actual times under timing_s/*. benchmarks/studies/components.md compares
+the estimates with published runs.
 """
 
 from __future__ import annotations
@@ -11,10 +12,12 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from minrl.trainer.config import TrialConfig, every_rank_samples
+from minrl.trainer.config import TrialConfig, every_rank_samples, resampling
 from minrl.trainer.config.accelerators import Accelerator
-from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.config.choices import GeneratorBackend, Rejected
 from minrl.trainer.config.evaluation import average_power
+from minrl.trainer.config.passes import needs_old_logprobs, needs_reference, spares_passes
+from minrl.trainer.config.sampling import problems_in_a_call
 from minrl.trainer.forecast.memory import Memory, has_copy, in_bfloat16
 from minrl.trainer.forecast.shapes import Shape
 
@@ -32,6 +35,7 @@ LAUNCH_SECONDS = {  # per layer and token, for any number of responses: Python c
     GeneratorBackend.vllm: 1e-4,
 }
 PROMPT_TOKENS = 128  # a competition problem with its chat template
+PASS_RATE = 0.5  # of dynamic sampling
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +48,7 @@ class Lengths:
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """The work of one training step: responses, tokens (including prompts), and floating-point operations by phase."""
+    """The work of one step: sampled responses, trained tokens with prompts, and floating-point operations by phase."""
 
     responses: int
     tokens: float
@@ -110,9 +114,33 @@ def trial_flops(
     work, asked = work_of(config, shape, lengths), config.evaluation
     problems, final = evaluated(config, heldout)
     scored = min(problems, asked.score_problems or problems)
-    one = asked.k * (problems * work.sample_flops + scored * work.score_flops)
-    last = final_policies(config) * final * (asked.final_k or 0) * work.sample_flops
-    return config.trainer.steps * work.flops, (evaluations(config) * one + last) / work.responses
+    one = asked.k * (problems + scored * _evaluation_passes(config))
+    last = final_policies(config) * final * (asked.final_k or 0)
+    a_response = work.sample_flops / work.responses
+    return config.trainer.steps * work.flops, (evaluations(config) * one + last) * a_response
+
+
+def evaluation_share(config: TrialConfig, heldout: int | None) -> float:
+    """The share of a trial's responses that its evaluations sample."""
+    asked = config.evaluation
+    problems, final = evaluated(config, heldout)
+    responses = evaluations(config) * problems * asked.k + final_policies(config) * final * (asked.final_k or 0)
+    trained = config.trainer.steps * sum(problems_by_call(config)) * config.rollout.n
+    return responses / (responses + trained)
+
+
+def problems_by_call(config: TrialConfig) -> list[int]:
+    """The problems in each call of the sampler in a step. Only dynamic sampling has several calls."""
+    batch = config.rollout.prompts_per_step
+    if config.algorithm.rejected is not Rejected.resample:
+        return [batch]
+    if config.rollout.resample_ahead:  # the first call falls short in half of the steps; the forecast takes those
+        first = batch + resampling.asked_with_batch(batch, PASS_RATE)
+        shortfall = math.ceil(math.sqrt(first * PASS_RATE * (1 - PASS_RATE)))
+        return [first, resampling.asked_for(shortfall, PASS_RATE)]
+    rounds = range((config.algorithm.resample_rounds or 0) + 1)
+    calls = [round(batch * (1 - PASS_RATE) ** number) for number in rounds]
+    return [problems for problems in calls if problems]
 
 
 def work_of(config: TrialConfig, shape: Shape, lengths: Lengths | None = None) -> Work:
@@ -130,8 +158,27 @@ def work_of(config: TrialConfig, shape: Shape, lengths: Lengths | None = None) -
         backward += 1
     if config.engine.gradient_checkpointing:
         backward += 1
-    scored = 1 if _tells(config) else 2  # the reference, and the policy if the sampler returns no scores
-    return Work(count, tokens, forward, scored * forward, (1 + backward) * forward)
+    batches = sum(problems_by_call(config)) / config.rollout.prompts_per_step  # more than 1 with dynamic sampling
+    scored = _scoring_passes(config)
+    return Work(round(batches * count), tokens, batches * forward, scored * forward, (1 + backward) * forward)
+
+
+def _evaluation_passes(config: TrialConfig) -> int:
+    """The reference scores, and so does the policy unless the sampler returns its scores."""
+    return 1 if _tells(config) else 2
+
+
+def _scoring_passes(config: TrialConfig) -> float:
+    """The forward passes before a step's updates, in units of one over the whole batch."""
+    rollout, algorithm = config.rollout, config.algorithm
+    if not spares_passes(config):
+        replaced = 1 - PASS_RATE if algorithm.rejected is Rejected.resample else 0.0
+        return _evaluation_passes(config) * (1 + replaced)
+    measured = min(1.0, (rollout.score_problems or 0) / rollout.prompts_per_step)
+    for_loss = 1.0 if needs_reference(algorithm) else 0.0
+    if needs_old_logprobs(algorithm) and not _tells(config):
+        for_loss += 1 - 1 / config.trainer.updates_per_step
+    return measured * _evaluation_passes(config) + (1 - measured) * for_loss
 
 
 def _tells(config: TrialConfig) -> bool:
@@ -162,10 +209,14 @@ def seconds_of(
         return _sampling_seconds(config, shape, parameters, memory, device, each, lengths) if each else 0.0
 
     problems, last = evaluated(config, heldout)
-    scored = min(problems, asked.score_problems or problems) * asked.k / work.responses
-    evaluation = sampling(problems * asked.k) + scored * work.score_flops / speed
-    final = final_policies(config) * sampling(last * (asked.final_k or 0))
-    sample = sampling(work.responses)
+    scored = min(problems, asked.score_problems or problems) * asked.k * _evaluation_passes(config)
+    evaluation = sampling(problems * asked.k) + scored * work.sample_flops / work.responses / speed
+    final = 0.0
+    if asked.final_k:
+        at_once = problems_in_a_call(config, asked.final_k)
+        calls_of_final = [min(at_once, last - start) for start in range(0, last, at_once)]
+        final = final_policies(config) * sum(sampling(count * asked.final_k) for count in calls_of_final)
+    sample = sum(sampling(count * config.rollout.n) for count in problems_by_call(config))
     # With a small model, a pass takes as long as Python needs to call its layers. A backward pass takes twice as long.
     tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks
     passes = config.trainer.updates_per_step * math.ceil(tokens / config.engine.micro_batch_tokens)

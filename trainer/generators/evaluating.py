@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.sampling import Sampling, evaluation_sampling, training_sampling
 from minrl.trainer.generators import Generator, Sampler
 from minrl.trainer.policy.ends import decode_response
@@ -25,6 +26,15 @@ class _Evaluating:
         """Returns no log-probabilities, because the generator's are not those of the policy's own distribution."""
         sampled = self._generator.sample(problems, n, seed, self._sampling)
         return [[replace(each, logprobs=None, entropies=None) for each in group] for group in sampled]
+
+
+class _WithFewLogprobs:
+    def __init__(self, generator: Generator, sampling: Sampling) -> None:
+        self._generator = generator
+        self._sampling = sampling
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+        return self._generator.sample(problems, n, seed, self._sampling)
 
 
 class _Shortened:
@@ -52,13 +62,24 @@ class _Shortened:
         )
 
 
-def evaluating(generator: Generator, config: TrialConfig, tokenizer: PreTrainedTokenizerBase | None = None) -> Sampler:
-    """The sampler for evaluations: `generator` itself if they sample as in training.
+def evaluating(
+    generator: Generator,
+    config: TrialConfig,
+    tokenizer: PreTrainedTokenizerBase | None = None,
+    scored: Iterable[Problem] = (),
+) -> Sampler:
+    """The sampler for evaluations.
 
     tokenizer: needed for `evaluation.max_response_length`.
+    scored: the problems whose responses the engine will score. vLLM returns log-probabilities only for these.
     """
     sampling = evaluation_sampling(config)
-    sampler = generator if sampling == training_sampling(config) else _Evaluating(generator, sampling)
+    sampler: Sampler = generator
+    if sampling != training_sampling(config):
+        sampler = _Evaluating(generator, replace(sampling, logprobs_of=frozenset()))
+    elif config.rollout.backend is GeneratorBackend.vllm:
+        ids = frozenset(problem.id for problem in scored)
+        sampler = _WithFewLogprobs(generator, replace(sampling, logprobs_of=ids))
     limit = config.evaluation.max_response_length
     if limit is None or limit >= config.rollout.max_response_length:
         return sampler

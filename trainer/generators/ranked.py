@@ -27,7 +27,7 @@ class RankSampler:
     def sample(self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None) -> list[list[Rollout]]:
         """The responses for this rank's share: every `ranks`-th problem, starting with number `rank`."""
         share = problems[self._rank :: self._ranks]
-        return self._generator.sample(share, n, seed, sampling) if share else []
+        return self._generator.sample(share, n, seed, sampling)
 
     def load_weights(self) -> None:
         self._generator.load_weights(self._weights())

@@ -21,9 +21,11 @@ import torch
 from torch import Tensor
 from transformers import PretrainedConfig, PreTrainedTokenizerBase
 
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, SyncError
 from minrl.core.seeds import derive
+from minrl.core.values import few
 from minrl.trainer.config import RolloutConfig
+from minrl.trainer.config.device import note_gpu_memory
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.generators.own_process import OwnProcess, load_vllm
 from minrl.trainer.generators.vllm_limits import (
@@ -34,6 +36,7 @@ from minrl.trainer.generators.vllm_limits import (
     check_sleep,
     left_for_cache,
 )
+from minrl.trainer.generators.vllm_weights import CHECKED_TYPES, WeightSample
 from minrl.trainer.policy.ends import decode_response, ends_of, read_generation
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
 from minrl.trainer.policy.model import load_shape
@@ -61,6 +64,8 @@ class VllmGenerator:
     another process frees some meanwhile. With `same_bits`, a response on a GPU does not depend on the others in its
     batch even in rounding, which costs time.
 
+    With `config.sleep`, it has no weights after its start and after `sample`. Wrap it in `Reloading`.
+
     Raises `ConfigError` if vLLM cannot run the model. `close` ends the engine, and then the process can start another.
     """
 
@@ -83,6 +88,8 @@ class VllmGenerator:
         self._guest = OwnProcess(on_cpu, same_bits)
         self._asleep: set[str] = set()
         shape = load_shape(base)
+        self._dtype = dtype
+        self._checks_weights = shape.model_type in CHECKED_TYPES
         self._ends = ends_of(read_generation(base, shape), shape, tokenizer)
         self._room = prompt_room(config, positions_of(shape), str(base), prompt_tokens)
         length = self._room.tokens + self._room.response_limit(self._room.tokens)
@@ -122,18 +129,23 @@ class VllmGenerator:
                 options |= {"kv_cache_memory_bytes": left_for_cache(memory, shape, dtype), "max_num_seqs": SEQUENCES}
         with self._guest():
             self._llm = _start(options, on_cpu)
-            if config.sleep:  # the engine is built next and needs the memory
-                self._sleep()
+            self._sleep()  # the engine is built next and needs the memory
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
+        if not problems:  # a rank without a share
+            with self._guest():
+                self._sleep()
+            return []
+        if "weights" in self._asleep:
+            raise SyncError("vLLM has discarded its weights in its sleep, and was not given them again")
         prompts = encode_within(self._tokenizer, self._room, problems)
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
         how = sampling or Sampling(self._config.temperature)
         params = [
-            self._params(derive(seed, problem.id, i), how, len(prompt))
+            self._params(derive(seed, problem.id, i), how, len(prompt), problem)
             for problem, prompt in zip(problems, prompts, strict=True)
             for i in range(n)
         ]
@@ -143,8 +155,7 @@ class VllmGenerator:
             # trial.
             self._llm.reset_prefix_cache()
             outputs = iter(self._llm.generate(requests, params, use_tqdm=False))
-            if self._config.sleep:
-                self._sleep()
+            self._sleep()
         return [
             [self._rollout(problem, tuple(prompt), i, next(outputs).outputs[0]) for i in range(n)]
             for problem, prompt in zip(problems, prompts, strict=True)
@@ -154,13 +165,18 @@ class VllmGenerator:
         """Copies `weights`, in layer order and with tied ones under each of their names.
 
         vLLM treats a tied head as separate while it reloads. If it were missing, vLLM would silently keep the old one.
+        Raises `SyncError` if vLLM has other weights afterwards.
         """
+        sample = WeightSample(self._dtype)
         with self._guest():
             self._wake("weights")
             # Without an iterator, this call would silently read the base model from disk again.
-            taken = {"weights_iterator": self._guest.outside(weights)}
+            taken = {"weights_iterator": self._guest.outside(sample.noted(weights))}
             self._llm.collective_rpc("reload_weights", kwargs=taken)
             self._llm.reset_prefix_cache()
+            differing = self._llm.apply_model(sample.differing)[0] if self._checks_weights else []
+        if differing:
+            raise SyncError(f"after a copy, vLLM has other weights than the trained policy: {few(differing, 3)}")
 
     def close(self) -> None:
         """Frees the engine's memory. A second call does nothing."""
@@ -175,9 +191,10 @@ class VllmGenerator:
             del self._llm
             cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
 
-    def _params(self, seed: int, how: Sampling, prompt_tokens: int) -> SamplingParams:
+    def _params(self, seed: int, how: Sampling, prompt_tokens: int, problem: Problem) -> SamplingParams:
         from vllm import SamplingParams
 
+        needs_logprobs = how.logprobs_of is None or problem.id in how.logprobs_of
         return SamplingParams(
             temperature=how.temperature,
             top_p=how.top_p,
@@ -186,12 +203,15 @@ class VllmGenerator:
             stop_token_ids=list(self._ends) if how.stops else [],
             ignore_eos=not how.stops,
             seed=seed,
-            logprobs=0,  # only for the sampled token
+            logprobs=0 if needs_logprobs else None,  # 0 is only that of the sampled token
             detokenize=False,
         )
 
     def _rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, output: Any) -> Rollout:
         tokens = tuple(output.token_ids)
+        logprobs = None
+        if output.logprobs is not None:
+            logprobs = tuple(step[token].logprob for token, step in zip(tokens, output.logprobs, strict=True))
         return Rollout(
             problem=problem,
             sample_index=index,
@@ -199,15 +219,20 @@ class VllmGenerator:
             response_ids=tokens,
             response=decode_response(self._tokenizer, tokens, self._ends),
             finish_reason=output.finish_reason,
-            logprobs=tuple(step[token].logprob for token, step in zip(tokens, output.logprobs, strict=True)),
+            logprobs=logprobs,
         )
 
     def _sleep(self) -> None:
-        self._llm.sleep(level=1)
+        if not self._config.sleep:
+            return
+        note_gpu_memory()
+        self._wake(*SLEEPING)  # vLLM cannot fall asleep while a part of it sleeps
+        self._llm.sleep(level=2)  # discards the weights, too
         self._asleep = set(SLEEPING)
 
     def _wake(self, *parts: str) -> None:
         if self._asleep.intersection(parts):  # older versions do not free torch's cache, which counts as used
+            note_gpu_memory()
             gc.collect()
             torch.cuda.empty_cache()
         for part in parts:

@@ -15,10 +15,12 @@ from minrl.trainer.config import TrialConfig, every_rank_samples
 from minrl.trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import ask_for_same_bits, pick_device
 from minrl.trainer.config.machine import check_installed, other_model
+from minrl.trainer.config.schema import sleeps
 from minrl.trainer.data_check import check_data
 from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.generators.build import build_generator
+from minrl.trainer.generators.reloading import Reloading
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.unread import unread_settings
 from minrl.trainer.policy.attention import compute_dtype
@@ -48,10 +50,20 @@ def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Map
         if isinstance(parts.engine, TorchEngine):
             for line in parts.engine.warnings:
                 parts.effects.warn(line)
-        return replace(parts, frozen=FrozenModels(config, base, others, pick_device(config)))
+        return replace(parts, frozen=_frozen_models(parts, base, others))
     except BaseException:
         close_parts(parts)
         raise
+
+
+def _frozen_models(parts: Parts, base: Path, others: Mapping[str, Path]) -> FrozenModels:
+    device = pick_device(parts.config)
+    if parts.config.engine.backend is not EngineBackend.deepspeed:
+        return FrozenModels(parts.config, base, others, device)
+    from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine  # only here, because it takes seconds
+
+    assert isinstance(parts.engine, DeepSpeedEngine)
+    return parts.engine.frozen_models(base, others, device)
 
 
 def close_parts(parts: Parts) -> None:
@@ -72,7 +84,10 @@ def _of_policy(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
         log.info("%s", note)
     order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
     assert data.prompts is not None  # the base model has a tokenizer
-    return replace(_with_models(config, base, launcher, task, order, device, data.prompts.longest), data=data)
+    parts = _with_models(config, base, launcher, task, order, device, data.prompts.longest)
+    if config.rollout.backend is GeneratorBackend.vllm and sleeps(config):
+        parts = replace(parts, generator=Reloading(parts.generator, parts.engine.weights))
+    return replace(parts, data=data)
 
 
 def _with_models(

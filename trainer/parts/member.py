@@ -11,6 +11,7 @@ import torch
 
 from minrl.trainer.config import every_rank_samples
 from minrl.trainer.config.device import pick_device
+from minrl.trainer.engines.deepspeed_frozen import FrozenShare
 from minrl.trainer.engines.deepspeed_shard import Shard
 from minrl.trainer.generators.build import build_generator
 from minrl.trainer.generators.ranked import RankSampler
@@ -27,6 +28,7 @@ class Member:
 
     shard: Shard
     sampler: RankSampler | None
+    frozen: FrozenShare
 
 
 def build_member(seat: Seat, world: World) -> Member:
@@ -45,7 +47,8 @@ def build_member(seat: Seat, world: World) -> Member:
         if generator is not None:
             generator.close()
         raise
-    return Member(shard, None if generator is None else RankSampler(generator, shard.weights, world))
+    sampler = None if generator is None else RankSampler(generator, shard.weights, world)
+    return Member(shard, sampler, FrozenShare(config, shard, device, world))
 
 
 def follow(seat: Seat) -> None:

@@ -28,6 +28,7 @@ from transformers.utils import logging as transformers_logging
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.policy.attention import attend_by
+from minrl.trainer.policy.fused import fuse
 from minrl.trainer.policy.head import note_after_head
 from minrl.trainer.policy.prompts import set_template_kwargs
 from minrl.trainer.policy.recompute import enable_recompute
@@ -113,6 +114,8 @@ def load_trained(path: Path | str, dtype: torch.dtype, config: EngineConfig, dev
     attend_by(policy, config, device)
     if config.gradient_checkpointing:
         enable_recompute(policy)
+    if config.fused:
+        fuse(policy)
     return policy
 
 
@@ -123,6 +126,8 @@ def load_pair(
     policy = load_trained(path, dtype, config, device)
     reference = load_policy(path, dtype)
     attend_by(reference, config, device)
+    if config.fused:
+        fuse(reference)
     return policy, reference
 
 

@@ -62,6 +62,7 @@ class LocalLauncher:
     """Processes on this machine. With CUDA, rank r uses the r-th device that this process sees."""
 
     host = "127.0.0.1"
+    module = "minrl.trainer.parts.member"  # what each process runs
 
     def __init__(self) -> None:
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
@@ -76,7 +77,7 @@ class LocalLauncher:
             environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}  # imports the same code
             if devices is not None:
                 environment["CUDA_VISIBLE_DEVICES"] = devices[seat.rank]
-            command = [sys.executable, "-P", "-m", "minrl.trainer.parts.member", str(os.getpid())]
+            command = [sys.executable, "-P", "-m", self.module, str(os.getpid())]
             process = subprocess.Popen(command, stdin=subprocess.PIPE, env=environment)
             assert process.stdin is not None
             process.stdin.write(pickle.dumps(seat))

@@ -32,6 +32,7 @@ class TrialProgress:
     trained_tokens: int = 0
     wall_time_s: float = 0.0
     sync_floor: float | None = None  # see `trainer.step.sync_check`
+    pass_rate: float | None = None  # the share of the last step's groups that passed the filter of dynamic sampling
 
 
 def has_checkpoint(folder: Path, step: int) -> bool:
@@ -60,7 +61,15 @@ def save_checkpoint(
         if write_parts is not None:
             write_parts(temporary)
         with atomic_path(temporary / "state.pt") as half, open(half, "wb") as file:
-            torch.save({"progress": asdict(progress), "engine": engine_state}, file)
+            torch.save({"progress": _plain(progress), "engine": engine_state}, file)
+
+
+def _plain(progress: TrialProgress) -> dict[str, Any]:
+    """Without a pass rate unless there is one, so that earlier releases can read the checkpoints of their settings."""
+    content = asdict(progress)
+    if progress.pass_rate is None:
+        del content["pass_rate"]
+    return content
 
 
 def drop_checkpoints(folder: Path, keep: int) -> None:

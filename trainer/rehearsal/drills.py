@@ -12,8 +12,7 @@ from pathlib import Path
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.config.sampling import training_sampling
-from minrl.trainer.evaluation.sampling import PROBLEMS
+from minrl.trainer.config.sampling import PROBLEMS, training_sampling
 from minrl.trainer.forecast.work import evaluated
 from minrl.trainer.generators import Generator
 from minrl.trainer.loop import train_step

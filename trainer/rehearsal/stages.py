@@ -32,6 +32,7 @@ from minrl.trainer.record.directory import AVERAGED_POLICY, CODE_WARNINGS, State
 from minrl.trainer.record.owner import owned
 from minrl.trainer.record.task_sources import has_custom_code
 from minrl.trainer.rehearsal.drills import Drills, with_small_batch
+from minrl.trainer.rehearsal.fusing import compare_fused
 from minrl.trainer.rehearsal.job import Events, RehearsalError, RehearsalJob
 from minrl.trainer.rehearsal.plain import by_engine, compare_with_saved
 from minrl.trainer.rehearsal.staged import mixed
@@ -101,6 +102,10 @@ def reload(job: RehearsalJob, events: Events) -> None:
             policy = job.trial_path / "policy"
         computed = pickle.loads((job.folder / COMPUTED).read_bytes())
         events.measured(**compare_with_saved(computed, policy, _base(job), job.config))
+    if job.config.engine.fused:
+        with events.check("compare the fused operations with the plain ones"):
+            layer = compare_fused(job.config, _base(job))
+            events.measured(fused_gradient_difference=layer.gradient_difference, fused_speed=layer.speed)
 
 
 class _Rehearsed:

@@ -5,20 +5,23 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import accumulate, islice
 
 from minrl.core import keys
 from minrl.core.seeds import derive
 from minrl.trainer.algorithm.advantage import as_rewarded, passes_filter, reads_verdicts
 from minrl.trainer.algorithm.custom import advantage_function
-from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Rejected
-from minrl.trainer.config.sampling import GREEDY, Sampling
+from minrl.trainer.config import TrialConfig, resampling
+from minrl.trainer.config.choices import GeneratorBackend, Rejected
+from minrl.trainer.config.passes import spares_passes
+from minrl.trainer.config.sampling import GREEDY, Sampling, training_sampling
 from minrl.trainer.parts import Parts
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.step.clock import Clock
-from minrl.trainer.step.response import Response, responses_of
+from minrl.trainer.step.response import Response, as_scores, as_spared_scores, responses_of
+from minrl.trainer.step.sparing import sampled_problems, score_sample
 from minrl.trainer.step.sync_check import check_sync
 from minrl.trainer.tasks.verify import TrainerState, verify
 
@@ -42,6 +45,7 @@ class Collector:
 
     measurable: for each call, the samples of unchanged training problems by one policy.
     is_stale: the sampler lacks the newest update.
+    spares: responses get only the scores that metrics need. `Step.update` adds those for the loss.
     """
 
     def __init__(self, number: int, parts: Parts, progress: TrialProgress, clock: Clock) -> None:
@@ -51,6 +55,7 @@ class Collector:
         self._progress = progress
         self._reward_seed = derive(parts.config.seed, "assign", number)
         self._calls = 0
+        self.spares = spares_passes(parts.config)
         self.tokens = self.responses = 0
         self.has_batch = self.is_stale = self.has_updated = False
         self.measurable: list[MeasuredSamples] = []
@@ -70,14 +75,10 @@ class Collector:
         config, problems = self._config, self._parts.order.batch(self.number)
         seed = self._next_seed(sampling) if self.has_batch else derive(config.seed, "rollout", self.number)
         self.has_batch |= sampling != GREEDY
-        groups = self.draw(problems, [n] * len(problems), seed, sampling)
-        responses = self._scored(groups, sampling, range(len(groups)))
         if config.algorithm.rejected is Rejected.resample and sampling != GREEDY:
-            rejected = [place for place, group in enumerate(groups) if not self._passes(group)]
-            replacements = self._scored(self._replacements(len(rejected), n, sampling), sampling, ())
-            for place, group in zip(rejected, replacements, strict=False):
-                responses[place] = group
-        return responses
+            return self._resampled(problems, n, seed, sampling)
+        groups = self.draw(problems, [n] * len(problems), seed, sampling)
+        return self._scored(groups, sampling, range(len(groups)))
 
     def sample(
         self, problems: Sequence[Problem], sizes: Sequence[int], sampling: Sampling | None
@@ -91,19 +92,41 @@ class Collector:
         scored = iter(self._scored(groups, sampling, unchanged))
         return [next(scored) if size else [] for size in sizes]
 
-    def _replacements(self, wanted: int, n: int, sampling: Sampling | None) -> list[Group]:
-        """Dynamic sampling (DAPO, arXiv 2503.14476, section 3.2): tries other problems until enough groups pass."""
-        waiting = iter(self._parts.order.further(self.number))
-        found = list[Group]()
-        tried = 0
-        for _ in range(self._config.algorithm.resample_rounds or 0):
-            if problems := list(islice(waiting, wanted - len(found))):
-                tried += len(problems)
-                groups = self.draw(problems, [n] * len(problems), self._next_seed(sampling), sampling)
-                found += filter(self._passes, groups)
-        self.metrics.setdefault(keys.BATCH_FURTHER_PROMPTS, float(tried))
-        self.metrics.setdefault(keys.BATCH_UNFILLED, (wanted - len(found)) / self._config.rollout.prompts_per_step)
-        return found
+    def _resampled(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None
+    ) -> list[list[Response]]:
+        """Dynamic sampling (DAPO, arXiv 2503.14476, section 3.2): other problems replace rejected groups."""
+        size = len(problems)
+        rounds = self._config.algorithm.resample_rounds or 0
+        is_ahead = self._config.rollout.resample_ahead
+        waiting = islice(self._parts.order.further(self.number), rounds * size)  # bounds the cost if few groups pass
+        asked = list(problems)
+        if is_ahead and self._progress.pass_rate is not None:
+            asked += islice(waiting, resampling.asked_with_batch(size, self._progress.pass_rate))
+        groups = self.draw(asked, [n] * len(asked), seed, sampling)
+        responses = self._scored(groups[:size], sampling, range(size))
+        rejected = [place for place in range(size) if not self._passes(groups[place])]
+        found = list(filter(self._passes, groups[size:]))
+        tried = len(asked)
+
+        def rate() -> float:
+            return resampling.pass_rate(size - len(rejected) + len(found), tried)
+
+        for _ in range(rounds):
+            missing = max(0, len(rejected) - len(found))
+            asked = list(islice(waiting, resampling.asked_for(missing, rate()) if is_ahead else missing))
+            if not asked:
+                break
+            tried += len(asked)
+            found += filter(self._passes, self.draw(asked, [n] * len(asked), self._next_seed(sampling), sampling))
+        self._progress.pass_rate = rate() if is_ahead else None
+        replacements = self._scored(found[: len(rejected)], sampling, ())
+        for place, group in zip(rejected, replacements, strict=False):
+            responses[place] = group
+        unfilled = len(rejected) - len(replacements)
+        self.metrics.setdefault(keys.BATCH_FURTHER_PROMPTS, float(tried - size))
+        self.metrics.setdefault(keys.BATCH_UNFILLED, unfilled / self._config.rollout.prompts_per_step)
+        return responses
 
     def _passes(self, group: Group) -> bool:
         return passes_filter(self._rewarded(group), self._config.algorithm)
@@ -127,6 +150,7 @@ class Collector:
             self.refresh()
         sampled: dict[int, list[Rollout]] = {}
         distinct = _with_distinct_ids(problems)
+        sampling = sampling or self._with_few_logprobs()
         how = () if sampling is None else (sampling,)
         with self.clock("sample"):
             for number, n in enumerate(dict.fromkeys(sizes)):  # a sampler takes one size at a time
@@ -138,6 +162,17 @@ class Collector:
         self.responses += sum(sizes)
         self.tokens += sum(len(rollout.response_ids) for group in groups for rollout in group)
         return self.checked(groups)
+
+    def _with_few_logprobs(self) -> Sampling | None:
+        """vLLM takes seconds to return log-probabilities. If only `check_sync` reads them, it needs just a few."""
+        config = self._config
+        if not self.spares or config.rollout.backend is not GeneratorBackend.vllm or config.algorithm.tis_clip:
+            return None
+        return replace(training_sampling(config), logprobs_of=self._sample_of_batch)
+
+    @cached_property
+    def _sample_of_batch(self) -> frozenset[str]:
+        return sampled_problems(self._parts.order.batch(self.number), self._config, self.number)
 
     def checked(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
         with self.clock("verify"):
@@ -177,10 +212,16 @@ class Collector:
         with self.clock("score"):
             rollouts = [rollout for group in groups for rollout in group.rollouts]
             frozen = self._parts.frozen
-            scores = seen = self._parts.engine.score(rollouts)
+            if self.spares:
+                scores = seen = score_sample(self._parts.engine, groups, self._sample_of_batch)
+            else:
+                scores = seen = self._parts.engine.score(rollouts)
             if frozen is not None and frozen.has_reference:
                 seen = replace(scores, ref_logprobs=frozen.score("reference", rollouts)[0])
             return responses_of(list(map(self._rewarded, groups)), seen, self._config.algorithm), scores
+
+    def scores_of(self, responses: Sequence[Response]) -> Scores:
+        return as_spared_scores(responses) if self.spares else as_scores(responses)
 
 
 def _of_places(measured: MeasuredSamples, places: Sequence[int]) -> MeasuredSamples:

@@ -30,8 +30,9 @@ from minrl.trainer.parts import Parts
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.step.clock import DOING
 from minrl.trainer.step.measure import credit_metrics
-from minrl.trainer.step.response import Response, as_credit, as_group, as_scores, finite, number, set_credit
+from minrl.trainer.step.response import Response, as_credit, as_group, finite, number, set_credit
 from minrl.trainer.step.settings import OF_ASSIGN, OF_UPDATE, learning_rate, with_settings
+from minrl.trainer.step.sparing import completed, measured_only
 from minrl.trainer.step.tally import Tally, over_updates
 
 if TYPE_CHECKING:
@@ -239,7 +240,7 @@ class Step:
                 "a response is in several groups, and can have only one advantage: use copy.copy(response)"
             )
         with self._collector.clock("score"):
-            scores = as_scores([each for group in filled for each in group])
+            scores = self._collector.scores_of([each for group in filled for each in group])
             if self._audit:
                 self._audit.before_assign(filled, algorithm, settings)
             penalties = kl_penalties(scores, algorithm)
@@ -277,16 +278,22 @@ class Step:
             raise ConfigError(f"lr_scale={scale} must not be negative")
         if self._audit:
             self._audit.planned(scale, is_usual=count == usual and scale == 1)
+        shuffle_seed = tally.seed("shuffle") if config.trainer.shuffle_responses else None
+        batches, scores = self._mini_batches(groups, algorithm, count, shuffle_seed)
+        if self._collector.spares:
+            with self._collector.clock("score"):
+                scores = completed(self._parts.engine, batches, scores, algorithm)
         taken = []
         with self._collector.clock("update"):
-            shuffle_seed = tally.seed("shuffle") if config.trainer.shuffle_responses else None
-            batches, scores = self._mini_batches(groups, algorithm, count, shuffle_seed)
             for place, mini in enumerate(batches):
                 self._collector.clock.on_phase(f"{DOING['update']} {place + 1} of {count}")
                 if mini.samples:  # without kept samples there is no optimizer step
                     lr = learning_rate(config, (self.number - 1) * usual + place * usual // count) * scale
-                    taken.append(self._parts.engine.update(mini, scores, algorithm, lr))
-                    tally.trained(mini, with_gradient(mini.samples, algorithm), taken[-1])
+                    metrics = self._parts.engine.update(mini, scores, algorithm, lr)
+                    if self._collector.spares:
+                        metrics = measured_only(metrics, mini, scores, algorithm, count)
+                    taken.append(metrics)
+                    tally.trained(mini, with_gradient(mini.samples, algorithm), metrics)
         tally.planned_updates += count
         return over_updates(taken)
 
@@ -312,7 +319,7 @@ class Step:
         trained = (sample.rollout for mini in batches for sample in mini.samples)
         if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
             raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
-        scores = as_scores(responses)
+        scores = self._collector.scores_of(responses)
         if self._audit:
             self._audit.updating(groups, algorithm)
         return list(map(self._tally.measured_first, batches)), scores

@@ -7,8 +7,9 @@ training.
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 import torch
@@ -19,7 +20,7 @@ from minrl.trainer.algorithm.critic import explained_variance
 from minrl.trainer.algorithm.loss import kl_terms
 from minrl.trainer.config.choices import KlLossType
 from minrl.trainer.record.samples import SampleRow, earlier_messages
-from minrl.trainer.rollout import Group, Scores, Verdict
+from minrl.trainer.rollout import Group, Scores, Verdict, is_scored
 from minrl.trainer.step.varied import varied_shares
 from minrl.trainer.tasks.accuracy import mean_scores, unclosed_thinking
 
@@ -87,7 +88,6 @@ def _over_responses(groups: Sequence[Group], credits: Sequence[Credit], scores: 
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     verdicts = [verdict for group in groups for verdict in group.verdicts]
     lengths = [len(rollout.response_ids) for rollout in rollouts]
-    diverged = divergence(scores)
     lost = [penalty for credit in credits for penalty in credit.penalties]
     right = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
     unclosed = unclosed_thinking(groups)
@@ -95,9 +95,7 @@ def _over_responses(groups: Sequence[Group], credits: Sequence[Credit], scores: 
     wrong = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct]
     return {
         **{keys.reward(name): score for name, score in mean_scores(groups).items()},
-        keys.ROLLOUT_ENTROPY: diverged.entropy,
-        keys.ROLLOUT_KL_K1: diverged.kl_k1,
-        keys.ROLLOUT_KL_K3: diverged.kl_k3,
+        **_divergence_metrics(scores),
         keys.REWARD_MEAN: _mean([reward for credit in credits for reward in credit.rewards]),
         **({keys.REWARD_KL_PENALTY: _mean(lost)} if lost else {}),
         keys.REWARD_ACCURACY: _mean([verdict is Verdict.correct for verdict in verdicts]),
@@ -116,6 +114,55 @@ def _over_responses(groups: Sequence[Group], credits: Sequence[Credit], scores: 
         keys.BATCH_KEPT: _mean([kept for credit in credits for kept in credit.kept]),
         **({keys.BATCH_ADVANTAGE_MAX: max(worth), keys.BATCH_ADVANTAGE_MIN: min(worth)} if worth else {}),
     }
+
+
+def _divergence_metrics(scores: Scores) -> dict[str, float]:
+    if not any(map(is_scored, scores.ref_logprobs)):
+        return {}
+    diverged = divergence(scores)
+    return {
+        keys.ROLLOUT_ENTROPY: diverged.entropy,
+        keys.ROLLOUT_KL_K1: diverged.kl_k1,
+        keys.ROLLOUT_KL_K3: diverged.kl_k3,
+    }
+
+
+def only_of(sample: Collection[str], groups: Sequence[Group], scores: Scores) -> Scores:
+    """Leaves out the scores of problems that are not in the sample, so that all variants measure the same ones."""
+    in_sample = [group.problem.id in sample for group in groups for _ in group.rollouts]
+
+    def chosen(rows: Sequence[torch.Tensor]) -> list[torch.Tensor]:
+        return [row if is_in else torch.empty(0) for row, is_in in zip(rows, in_sample, strict=True)]
+
+    return Scores(chosen(scores.logprobs), chosen(scores.entropies), chosen(scores.ref_logprobs))
+
+
+def sampling_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]:
+    """The standard errors of entropy and KL over the scored groups, as estimates of those over all groups.
+
+    Each is a ratio of two sums over a sample of groups without replacement (Cochran, Sampling Techniques, 6.3).
+    """
+    tokens, entropies, kls = [], [], []
+    start = 0
+    for group in groups:
+        rows = range(start, start + len(group.rollouts))
+        start = rows.stop
+        if is_scored(scores.ref_logprobs[rows[0]]):
+            diverged = divergence(scores, rows)
+            tokens.append(sum(len(rollout.response_ids) for rollout in group.rollouts) / len(rows))
+            entropies.append(diverged.entropy)
+            kls.append(diverged.kl_k3)
+    if len(tokens) < 2:
+        return {}
+    weights = torch.tensor(tokens, dtype=torch.float64) / _mean(tokens)
+    left_out = 1 - len(tokens) / len(groups)
+
+    def error(means: list[float]) -> float:
+        values = torch.tensor(means, dtype=torch.float64)
+        residuals = weights * (values - (weights * values).mean())
+        return math.sqrt(left_out * residuals.var().item() / len(tokens))
+
+    return {keys.ROLLOUT_ENTROPY_ERROR: error(entropies), keys.ROLLOUT_KL_K3_ERROR: error(kls)}
 
 
 def credit_metrics(credits: Sequence[Credit], values: Sequence[torch.Tensor] | None) -> dict[str, float]:

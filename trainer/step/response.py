@@ -130,6 +130,15 @@ def as_scores(responses: Sequence[Response]) -> Scores:
     return Scores(logprobs, entropies, references, values or None)
 
 
+def as_spared_scores(responses: Sequence[Response]) -> Scores:
+    """`as_scores` for minrl's own step, which may have left scores out."""
+    return Scores(
+        [each.logprobs for each in responses],
+        [each.entropies for each in responses],
+        [each.ref_logprobs for each in responses],
+    )
+
+
 def as_credit(responses: Sequence[Response]) -> Credit:
     """Raises `ConfigError` for an advantage that is not finite, or has another length than its response."""
     given = [_advantage(each) for each in responses]

@@ -1,8 +1,8 @@
 """Checks that the generator and the engine have the same policy.
 
-Both calculate the log-probability of each sampled token. The engine scores all samples anyway, so the comparison costs
-nothing. (If the generator's values replace the engine's, the engine scores a few samples only for this check.) Weights
-that were not copied, or a tied head that was left out, raise no error anywhere else.
+Both calculate the log-probability of each sampled token. The engine scores samples anyway, so the comparison costs
+nothing. (If the generator's values replace the engine's, the engine scores a few samples only for this check.) For
+vLLM, `trainer.generators.vllm_weights` also compares the weights themselves.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Sequence
 import torch
 
 from minrl.core import keys
-from minrl.core.errors import DivergedError
+from minrl.core.errors import DivergedError, SyncError
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.rollout import Rollout, Scores
 
@@ -24,10 +24,6 @@ FLOOR_FACTOR = 5.0  # bfloat16 adds rounding, which the untrained base model sho
 # with the entropy. This factor allows 0.15 at 2 nats, where SmolLM2 in emulated bfloat16 has about 0.06.
 PER_UNCERTAINTY = 0.2
 FLOOR_LIMIT = 0.1  # more than rounding: vLLM has another model, or computes it differently
-
-
-class SyncError(RuntimeError):
-    """The generator does not sample from the policy that is trained."""
 
 
 def check_sync(

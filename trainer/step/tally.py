@@ -18,8 +18,9 @@ from minrl.trainer.algorithm.kl_reward import kl_penalties
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.parts import Parts
 from minrl.trainer.step.collect import Collector, MeasuredSamples
-from minrl.trainer.step.measure import measure
+from minrl.trainer.step.measure import measure, only_of, sampling_errors
 from minrl.trainer.step.response import Response
+from minrl.trainer.step.sparing import sampled_problems
 from minrl.trainer.step.step_checks import Audit
 
 _EXTREMES: Mapping[str, Callable[[Sequence[float]], float]] = {keys.ACTOR_RATIO_MAX: max, keys.ACTOR_RATIO_MIN: min}
@@ -76,8 +77,7 @@ class Tally:
     def metrics(self) -> dict[str, float]:
         """All metrics except those of time and tokens."""
         measured = self.collector.measured
-        limit = self._config.rollout.max_response_length
-        of_samples = {**measure(measured.groups, self._credits(measured), measured.scores, limit)} if measured else {}
+        of_samples = self._of_samples(measured) if measured else {}
         is_custom = self._config.algorithm.step is not None and keys.BATCH_FURTHER_PROMPTS not in self.collector.metrics
         if is_custom and self._samples and not of_samples.get(keys.BATCH_KEPT):
             of_samples.pop(keys.BATCH_KEPT, None)  # the method has trained on other samples
@@ -89,6 +89,15 @@ class Tally:
             **{key: sum(values) / len(values) for key, values in self._logged.items() if values},
             **({} if self._config.algorithm.step is None else self._departures()),
         }
+
+    def _of_samples(self, measured: MeasuredSamples) -> dict[str, float]:
+        config, groups = self._config, measured.groups
+        limit = config.rollout.max_response_length
+        if config.rollout.score_problems is None:
+            return dict(measure(groups, self._credits(measured), measured.scores, limit))
+        sample = sampled_problems([group.problem for group in groups], config, self.collector.number)
+        scores = only_of(sample, groups, measured.scores)
+        return {**measure(groups, self._credits(measured), scores, limit), **sampling_errors(groups, scores)}
 
     def _credits(self, measured: MeasuredSamples) -> list[Credit]:
         """The rewards of the measured samples as they were earned, with the advantages that they were trained with."""

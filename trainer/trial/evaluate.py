@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from minrl.core import keys
 from minrl.core.seeds import derive
@@ -25,6 +25,8 @@ from minrl.trainer.tasks.verify import TrainerState, verify
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
+
+Item = TypeVar("Item")
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,8 +59,8 @@ def evaluate(
     """
     k = config.evaluation.k
     groups = verify(task, generator.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps))
-    count = min(len(groups), config.evaluation.score_problems or len(groups))
-    scored = [groups[number * len(groups) // count] for number in range(count)]
+    scored = to_score(groups, config)
+    count = len(scored)
     scores = engine.score([rollout for group in scored for rollout in group.rollouts])
     of_policy = evaluation_sampling(config) == training_sampling(config)
     diverged = _divergences(scored, scores, k) if of_policy else {}
@@ -70,6 +72,13 @@ def evaluate(
         scored += others[: config.evaluation.record_problems - count]
         scores = engine.score([rollout for group in scored for rollout in group.rollouts])
     return Evaluation(groups, scored, scores, metrics)
+
+
+def to_score(by_problem: Sequence[Item], config: TrialConfig) -> list[Item]:
+    """`evaluation.score_problems` of the problems or their groups, evenly spread."""
+    total = len(by_problem)
+    count = min(total, config.evaluation.score_problems or total)
+    return [by_problem[number * total // count] for number in range(count)]
 
 
 def recorded_samples(

@@ -12,9 +12,10 @@ from dataclasses import replace
 from transformers import PreTrainedTokenizerBase
 
 from minrl.core import keys
+from minrl.core.allocator import give_back
 from minrl.core.seeds import derive
+from minrl.trainer.config.sampling import problems_in_a_call
 from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
-from minrl.trainer.evaluation.sampling import PROBLEMS
 from minrl.trainer.evaluation.size import Size, final_size
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.parts import Parts
@@ -24,7 +25,6 @@ from minrl.trainer.rollout import Group
 from minrl.trainer.tasks.sample import evaluated, fixed_sample
 from minrl.trainer.tasks.verify import TrainerState, verify
 from minrl.trainer.tracking.background import BackgroundMirror
-from minrl.trainer.trial import memory
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.checkpoints import Saver
 
@@ -70,14 +70,15 @@ def _evaluate(parts: Parts, size: Size | None, tokenizer: PreTrainedTokenizerBas
     """The verified groups of the sampler's present weights, and their seconds. Empty without a `size`."""
     if size is None:
         return [], 0.0
-    memory.give_back()
+    give_back()
     begun = time.perf_counter()
     problems = fixed_sample(evaluated(parts.task, parts.config.evaluation.tuning), size.problems)
     seed = derive(final_seed(parts.config.seed), "evaluate", 0)
     sampler = evaluating(parts.generator, parts.config, tokenizer)
     groups: list[Group] = []
-    for start in range(0, len(problems), PROBLEMS):
-        sampled = sampler.sample(problems[start : start + PROBLEMS], size.k, seed)
+    at_once = problems_in_a_call(parts.config, size.k)
+    for start in range(0, len(problems), at_once):
+        sampled = sampler.sample(problems[start : start + at_once], size.k, seed)
         verified = verify(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))
         groups += (replace(group, rollouts=()) for group in verified)  # texts and tokens can take gigabytes
     return groups, time.perf_counter() - begun

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import gc
 import re
 import resource
@@ -14,37 +13,25 @@ import psutil
 import torch
 
 from minrl.core import keys
+from minrl.core.allocator import give_back, keep_freed_memory, return_freed_memory
 from minrl.core.errors import MachineError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.device import on_gpu
+from minrl.trainer.config.device import forget_gpu_memory, note_gpu_memory, on_gpu
 from minrl.trainer.config.machine import total_memory
 
 TIGHT = 0.5  # share of the host's memory that a trial holds before its first step
-M_MMAP_THRESHOLD = -3  # the option of mallopt for the size from which a freed block goes back to the system at once
-LARGE_BLOCK = 2**20  # bytes
-
-_used: list[int] = []  # bytes of the GPU: the maximum since `start_afresh`
 
 
 def start_afresh(config: TrialConfig) -> None:
     """Frees what an earlier trial has left, and restarts the measurement of the peak. Call it before a trial."""
     gc.collect()
     give_back()
-    _used.clear()
+    keep_freed_memory()
+    forget_gpu_memory()
     if on_gpu(config):
         return
     with contextlib.suppress(OSError):  # not supported everywhere; then the peak is that of the whole process
         Path("/proc/self/clear_refs").write_text("5")
-
-
-def give_back() -> None:
-    """Returns freed memory to the system.
-
-    The C library keeps freed tensors of up to 32 MB, in pieces between those in use. After a trial with 135 M
-    parameters, this was two gigabytes, which the next trial did not reuse.
-    """
-    with contextlib.suppress(OSError, AttributeError):  # only GNU's C library has this function
-        ctypes.CDLL(None).malloc_trim(0)
 
 
 def spare_if_tight(config: TrialConfig) -> None:
@@ -55,9 +42,7 @@ def spare_if_tight(config: TrialConfig) -> None:
     """
     if on_gpu(config) or _resident() < TIGHT * total_memory():
         return
-    with contextlib.suppress(OSError, AttributeError):  # only GNU's C library has this function
-        ctypes.CDLL(None).mallopt(M_MMAP_THRESHOLD, LARGE_BLOCK)
-    give_back()
+    return_freed_memory()
 
 
 def shortage(error: Exception, config: TrialConfig) -> MachineError | None:
@@ -80,13 +65,10 @@ def shortage(error: Exception, config: TrialConfig) -> MachineError | None:
 def peak(config: TrialConfig) -> dict[str, float]:
     """The peak memory since `start_afresh`: of the GPU if there is one, else of this process.
 
-    The GPU is measured after each step, while torch still holds what the step has used. torch's own peak would include
-    memory that vLLM has released in its sleep mode, and could exceed the GPU's.
+    The GPU is measured after each step, and whenever vLLM or torch is about to free its memory for the other.
     """
     if on_gpu(config):
-        free, total = torch.cuda.mem_get_info()
-        _used[:] = [max([total - free, *_used])]
-        return {keys.PERF_PEAK_MEMORY: _used[0] / 2**30}
+        return {keys.PERF_PEAK_MEMORY: note_gpu_memory() / 2**30}
     return {keys.PERF_PEAK_MEMORY: _peak_of_process() / 2**30}
 
 

@@ -2,6 +2,9 @@
 
 A trunk is a trial that has stopped at its step. It is kept next to the base models. The first trial that needs it
 trains it, and the others wait. The variant that it belongs to continues from it, too: that is the same as a resume.
+
+vLLM and DeepSpeed never free all of their models. With them, a trial therefore leaves its process after it has trained
+a trunk, and the sweep starts it again.
 """
 
 from __future__ import annotations
@@ -13,13 +16,13 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 
-from minrl.core.errors import ConfigError, DamagedError, DivergedError
+from minrl.core.errors import ConfigError, DamagedError, DivergedError, NewProcessError
 from minrl.core.files import atomic_folder, link_or_copy
 from minrl.trainer.bases.kept import TRUNKS
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.schema import START_FROM, TrackingConfig
-from minrl.trainer.config.trunks import Forks, Trunk, can_stop_at, trunks_of
+from minrl.trainer.config.trunks import NO_FORKS, Forks, Trunk, can_stop_at, trunks_of
 from minrl.trainer.record.base import kept_base
 from minrl.trainer.record.checkpoint import has_checkpoint
 from minrl.trainer.record.continuing import ID_DIGITS, why_outdated
@@ -48,10 +51,12 @@ class Trunks:
         self._train = train
         self.policies: dict[str, Path] = {}
         self.has_taken_over = False
+        self._forks = NO_FORKS
 
     def prepare(self, forks: Forks) -> Generator[str, None, None]:
         """Yields what it is doing after each step. Raises `DivergedError` if the trunk of a fork diverges."""
         config = self._config
+        self._forks = forks
         stops = dict(forks.by_label)
         named = trunks_of(self._config)
         start = named.pop(START_FROM, None)
@@ -97,13 +102,19 @@ class Trunks:
                 try:
                     stack.enter_context(owned(folder))
                 except ConfigError:
+                    if self._forks.leaves_while_waiting:
+                        raise NewProcessError(f"waiting for {name}, which another trial trains") from None
                     time.sleep(WAIT_S)
                     yield f"waiting for {name}, which another trial trains"
                     continue
+                has_trained = False
                 for status in stack.enter_context(closing(self._steps(trunk, base, source))):
                     if status.state is State.diverged:
                         raise DivergedError(f"{name} has diverged ({status.reason})")
+                    has_trained = True
                     yield f"training {name}: step {status.step}"
+            if has_trained and self._forks.leaves_after_trunk:
+                raise NewProcessError(f"it has trained {name}, and continues in a new process")
 
     def _steps(self, trunk: Trunk, base: str, source: TrialRecord | None) -> Statuses:
         record = TrialRecord(self.folder(trunk, base))

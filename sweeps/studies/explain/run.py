@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -11,12 +12,13 @@ import pandas as pd
 from minrl.analysis.figures.files import browser, write_drawings
 from minrl.analysis.figures.updates import updates_drawing
 from minrl.analysis.runs.explanation import ALL, FOLDER, Explanation, Likeness
+from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
 from minrl.sweeps.studies.explain import estimates
 from minrl.sweeps.studies.explain.batches import BatchGradients, kind_names, measure
 from minrl.sweeps.studies.explain.sketch import Sketch
-from minrl.sweeps.studies.explain.source import Source, baseline_of, find_source, load, spec_of
+from minrl.sweeps.studies.explain.source import Source, baseline_of, find_source, load, sampling_seconds, spec_of
 from minrl.sweeps.studies.explain.variants import Batch, Loss, NotExplainedError, Variant, unseen, why_not
 from minrl.trainer.algorithm.custom_check import warn_once
 from minrl.trainer.config import TrialConfig
@@ -29,7 +31,11 @@ from minrl.trainer.parts.assemble import close_parts
 from minrl.trainer.tasks.order import ProblemOrder
 from minrl.trainer.trial.isolation import seed_generators
 
+log = logging.getLogger(__name__)
+
 LEAST_BATCHES, MOST_BATCHES = 6, 200  # with fewer, no test of signs can reach 5%
+USUAL_RESPONSES = 16_384  # at most, unless the least number of batches has more
+LONG_S = 600
 VALUES, LEAST_WEIGHTS = 2**27, 2**14  # all stored gradients together have 0.5 GB
 
 
@@ -102,10 +108,14 @@ class Laboratory:
 
 
 def batches_for(config: TrialConfig, responses: int | None) -> int:
-    """By default a quarter of the trial's steps, from 8 to 16. Raises `ConfigError` for too few or too many."""
+    """By default a quarter of the trial's steps, from 8 to 16, and fewer of large batches.
+
+    Raises `ConfigError` for too few or too many.
+    """
     size = config.rollout.prompts_per_step * config.rollout.n
     if responses is None:
-        return min(16, max(8, config.trainer.steps // 4))
+        usual = min(16, max(8, config.trainer.steps // 4))
+        return max(LEAST_BATCHES, min(usual, USUAL_RESPONSES // size))
     if not LEAST_BATCHES <= responses // size <= MOST_BATCHES:
         raise ConfigError(
             f"--responses {responses} must be from {LEAST_BATCHES * size} to {MOST_BATCHES * size}: intervals need "
@@ -125,6 +135,9 @@ def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done
     baseline = baseline_of(spec, request.against)
     source = find_source(spec, baseline, request.model, request.seed, request.runs_dir)
     count = batches_for(source.config, request.responses)
+    seconds = sampling_seconds(source, count)
+    if seconds is not None and seconds > LONG_S:
+        log.warning("sampling %d batches takes an estimated %s on one GPU", count, duration(seconds))
     batches = list[BatchGradients]()
     lab = Laboratory(source, request.runs_dir, weights_for(count, len(source.variants)))
     try:

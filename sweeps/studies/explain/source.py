@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from importlib.util import find_spec as find_module
 from pathlib import Path
 
 import psutil
@@ -20,6 +21,7 @@ from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.schema import AlgorithmConfig, is_trained_first
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.subject import find_subject
+from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.shapes import parameters_on_meta
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.assemble import build_parts
@@ -116,7 +118,12 @@ def _variants(spec: SweepSpec, seed: int, axes: Mapping[str, object], runs_dir: 
     """At these values of the axes, or else at their first ones."""
     at = {key: tuple(it for it in values if it == axes.get(key)) or values[:1] for key, values in spec.axes.items()}
     trials = expand(replace(spec, axes=at, tuned=None), [seed], runs_dir=runs_dir)
-    return {trial.identity.variant: trial.config for trial in trials}
+    return {trial.identity.variant: _with_all_scores(trial.config) for trial in trials}
+
+
+def _with_all_scores(config: TrialConfig) -> TrialConfig:
+    """Variants share their scores here, so none can be spared."""
+    return replace(config, rollout=replace(config.rollout, score_problems=None))
 
 
 def load(source: Source, runs_dir: Path) -> tuple[Parts, Path]:
@@ -148,25 +155,37 @@ def _weights(place: Path) -> Mapping[str, torch.Tensor]:
 
 def _in_one_process(config: TrialConfig) -> TrialConfig:
     """Without what only training needs. The algorithm keeps its kind of reward, which decides the kinds of response."""
-    is_vllm = config.rollout.backend is GeneratorBackend.vllm
+    rollout = _with_all_scores(config).rollout
+    if rollout.backend is GeneratorBackend.vllm and find_module("vllm") is None:
+        rollout = replace(rollout, backend=GeneratorBackend.transformers)
     return replace(
         config,
         algorithm=AlgorithmConfig(reward=config.algorithm.reward, positive_weight=config.algorithm.positive_weight),
         model=replace(config.model, others={}),
         optim=replace(config.optim, optimizer="adamw", optimizer_params={}),
         engine=replace(config.engine, backend=EngineBackend.torch, ranks=1),
-        rollout=replace(config.rollout, backend=GeneratorBackend.transformers) if is_vllm else config.rollout,
+        rollout=rollout,
     )
 
 
 def _check_memory(config: TrialConfig, base: Path) -> None:
-    """Policy and reference take 4 bytes for each weight. With LoRA they are one model, of at least 2 bytes."""
+    """Policy, reference and a gradient take 4 bytes for each weight. With LoRA there is one model, of 2 or more."""
     device = pick_device(config)
-    needed = parameters_on_meta(ModelConfig(path=str(base))) * (2 if config.model.lora_rank else 8)
-    is_gpu = device.type == "cuda"
-    there = torch.cuda.get_device_properties(device).total_memory if is_gpu else psutil.virtual_memory().total
+    needed = parameters_on_meta(ModelConfig(path=str(base))) * (2 if config.model.lora_rank else 12)
+    there = psutil.virtual_memory().total
+    if device.type == "cuda":
+        there = torch.cuda.get_device_properties(device).total_memory
+        if config.rollout.backend is GeneratorBackend.vllm:
+            needed += int(there * config.rollout.gpu_memory_utilization)
     if needed > there:
         raise ConfigError(
             f"the policy and its reference need {needed / 1e9:.0f} GB on one device, which has {there / 1e9:.0f} GB: "
             "use a larger GPU, or a sweep with model.lora_rank and give the policy with --model"
         )
+
+
+def sampling_seconds(source: Source, batches: int) -> float | None:
+    """The forecast for sampling so many batches on one GPU; None on a CPU, or if the type of GPU is unknown."""
+    config = _in_one_process(source.config)
+    seconds = estimate(config).seconds if config.resources.gpus else None
+    return None if seconds is None else batches * seconds.sample

@@ -53,6 +53,9 @@ def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
         if "float32_gradient_difference" in measured:
             difference += f", and by {measured['float32_gradient_difference']:.1g} of the gradient's norm"
         yield "plain float32", f"differs by {difference}"
+    if "fused_speed" in measured:
+        speed = f"a layer is {measured['fused_speed']:.2f} times as fast"
+        yield "fused operations", f"{speed}, and its gradient differs by {measured['fused_gradient_difference']:.1g}"
     if trial.is_shrunk:
         yield "responses", "their length, and the shares of cut-off ones and all-wrong groups, need the real model"
         return

@@ -106,6 +106,7 @@ def test_a_fault_is_one_clear_line_and_nothing_is_written(
     assert [path.name for path in tmp_path.iterdir()] == ["spec.yaml"]
 
 
+@pytest.mark.long
 def test_a_store_that_does_not_answer_is_one_line_and_nothing_is_written(
     sweep: Callable[..., str], tmp_path: Path
 ) -> None:

@@ -30,6 +30,8 @@ from minrl.trainer.tracking.store import Tracking
 SCORE = "val/all/average_at_1"
 PREFACE = """
 import json, os, pathlib, signal, subprocess, sys, time
+
+pytestmark = pytest.mark.long  # these tests start programs or train models
 out = pathlib.Path(sys.argv[2])
 def log(steps, value=0.5, folder=".", **more):
     (out / folder).mkdir(exist_ok=True)
@@ -321,7 +323,6 @@ def test_a_resume_replaces_the_steps_that_it_trains_again(tmp_path, folder, empt
     assert sweep.scores == {10: 0.1, 20: 0.1, **dict.fromkeys(range(30, 110, 10), 0.9)}
 
 
-@pytest.mark.long
 def test_mlflow_has_no_abandoned_steps(tmp_path):
     from minrl.trainer.tracking.store import connect, prepare_store
 
@@ -429,7 +430,6 @@ def test_an_interrupted_evaluation_does_not_train_again(tmp_path):
 
 
 @pytest.mark.thorough
-@pytest.mark.long
 def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_process):
     script = "log([1, 2], 0.9 - abs(float(sys.argv[3]) - float(sys.argv[4])))"
     variants = {"a": {"best": 0.2}, "b": {"best": 0.3}}
@@ -444,7 +444,6 @@ def test_tune_chooses_a_value_of_the_command_for_each_variant(tmp_path, minrl_pr
 
 
 @pytest.mark.thorough
-@pytest.mark.long
 def test_a_trial_resumes_from_object_storage(tmp_path, minrl_process):
     script = """
 first = not (out / "checkpoint").exists()

@@ -150,6 +150,7 @@ def test_mlflow_has_what_was_taken_over_and_marks_what_was_set_aside(
 
 
 @pytest.mark.parametrize(("options", "written_by_trials"), [((), True), (("--address", "auto"), False)])
+@pytest.mark.long
 def test_only_one_machine_writes_to_a_sqlite_store(
     sweep: Callable[..., str], monkeypatch: pytest.MonkeyPatch, options: Sequence[str], written_by_trials: bool
 ) -> None:

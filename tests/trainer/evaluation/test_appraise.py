@@ -12,7 +12,6 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.display.evaluation import warnings
-from minrl.trainer.evaluation import sampling
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, EvaluationResult, plan, run_evaluation
 from minrl.trainer.evaluation.sampling import SamplingProgress, respond
 from minrl.trainer.evaluation.settings import LONGEST
@@ -207,7 +206,7 @@ def test_where_each_response_has_its_own_seed_chunks_change_nothing(
     whole = responses(None)
     assert responses(None, "rollout.max_tokens_in_flight=200") == whole, "less than the four to one problem"
     assert responses(3).items() <= whole.items()
-    monkeypatch.setattr(sampling, "PROBLEMS", 2)
+    monkeypatch.setattr("minrl.trainer.config.sampling.PROBLEMS", 2)
     assert responses(None) == whole
 
 

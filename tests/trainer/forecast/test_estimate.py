@@ -259,7 +259,7 @@ def test_offloading_moves_the_optimizer_to_the_host() -> None:
     stays, moved = (estimate(without_weights(scale("paper_qwen_7b", f"engine.offload={o}"))) for o in ("none", "all"))
     assert moved.memory.optimizer == moved.memory.weights == moved.memory.gradients == 0
     assert stays.memory.host == 0
-    gradients = stays.memory.gradients - 2 * BUCKET_VALUES  # the bucket, in bfloat16, is a device's
+    gradients = stays.memory.gradients - 4 * BUCKET_VALUES  # the bucket, in float32, is a device's
     assert moved.memory.host == 8 * (stays.memory.optimizer + stays.memory.weights + gradients)
 
 

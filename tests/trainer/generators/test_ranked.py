@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, SyncError
 from minrl.trainer.algorithm.batch import MiniBatch, Sample
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
@@ -21,7 +21,7 @@ from minrl.trainer.policy.model import build_model, character_tokenizer
 from minrl.trainer.ranks.launch import LocalLauncher
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.step.sync_check import SyncError, check_sync
+from minrl.trainer.step.sync_check import check_sync
 
 pytestmark = [
     pytest.mark.vllm,

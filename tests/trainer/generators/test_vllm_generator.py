@@ -6,7 +6,7 @@ import json
 import random
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from importlib.util import find_spec
 from pathlib import Path
 
@@ -15,10 +15,12 @@ import torch
 from transformers import PreTrainedModel
 
 from minrl.core import keys
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, SyncError
 from minrl.trainer.algorithm.batch import MiniBatch, Sample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
+from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.generators.reloading import Reloading
 from minrl.trainer.generators.transformers_generator import TransformersGenerator
 from minrl.trainer.generators.vllm_generator import BATCHED_TOKENS, VllmGenerator, blocks_for
 from minrl.trainer.generators.vllm_limits import CPU_HEAD_SIZES, check_architecture
@@ -26,7 +28,7 @@ from minrl.trainer.policy.lora import add_adapters
 from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.step.sync_check import SyncError, check_sync
+from minrl.trainer.step.sync_check import check_sync
 
 pytestmark = [
     pytest.mark.vllm,
@@ -286,16 +288,64 @@ def test_the_canary_fires_where_weights_are_not_handed_over(pair: Pair) -> None:
     pair.compared(progress)
 
 
-@pytest.mark.thorough
-def test_the_canary_fires_where_a_tied_head_is_left_out(pair: Pair) -> None:
-    progress = TrialProgress()
-    pair.compared(progress)
+def test_a_tied_head_that_is_left_out_is_found_at_once(pair: Pair) -> None:
     pair.update(pair.sampled())
     weights = dict(pair.engine.weights())
-    assert weights["lm_head.weight"] is not None
-    pair.generator.load_weights((name, weight) for name, weight in weights.items() if name != "lm_head.weight")
-    with pytest.raises(SyncError, match="does not sample from the trained weights"):
-        pair.compared(progress)
+    with pytest.raises(SyncError, match="lm_head"):
+        pair.generator.load_weights((name, weight) for name, weight in weights.items() if name != "lm_head.weight")
+
+
+@pytest.mark.parametrize(
+    ("stale", "named"),
+    [
+        ("layers.1.self_attn.k_proj.weight", "layers.1.self_attn.qkv_proj.weight"),
+        ("layers.0.mlp.down_proj.weight", "layers.0.mlp.down_proj.weight"),
+        ("model.norm.weight", "model.norm.weight"),
+    ],
+)
+def test_one_weight_that_does_not_arrive_is_found_although_it_differs_by_one_bit(pair, stale, named, monkeypatch):
+    """The log-probabilities could not show this."""
+    old = {name: weight.clone() for name, weight in pair.engine.weights()}
+    new = {name: weight.nextafter(weight + 1) for name, weight in old.items()}
+    outside = pair.generator._guest.outside
+
+    def losing_one(weights):
+        return outside((name, old[name] if name.endswith(stale) else weight) for name, weight in weights)
+
+    monkeypatch.setattr(pair.generator._guest, "outside", losing_one)
+    with pytest.raises(SyncError) as raised:
+        pair.generator.load_weights(new.items())
+    assert str(raised.value).endswith(named)
+
+
+def test_log_probabilities_come_only_for_the_problems_that_need_them(pair: Pair) -> None:
+    expected = pair.generator.sample(PROBLEMS[:2], 4, 0)
+    first, second = pair.generator.sample(PROBLEMS[:2], 4, 0, Sampling(logprobs_of=frozenset([PROBLEMS[0].id])))
+    assert first == expected[0]
+    assert second == [replace(rollout, logprobs=None) for rollout in expected[1]]
+
+
+def test_a_sampler_that_sleeps_gets_its_weights_before_each_call(pair, monkeypatch):
+    """The CPU build cannot sleep. Here falling asleep destroys the weights, as it does on a GPU."""
+    generator, calls = pair.generator, []
+    pair.update(pair.sampled())
+    generator.load_weights(pair.engine.weights())
+    expected = generator.sample(PROBLEMS, 2, 0)
+
+    def sleep(level):
+        calls.append(level)
+        generator._llm.apply_model(lambda model: [weight.data.zero_() for weight in model.parameters()])
+
+    monkeypatch.setattr(generator, "_config", replace(ROLLOUT, sleep=True))
+    monkeypatch.setattr(generator, "_asleep", set())
+    monkeypatch.setattr(generator._llm, "sleep", sleep)
+    monkeypatch.setattr(generator._llm, "wake_up", lambda tags: calls.extend(tags))
+    reloading = Reloading(generator, pair.engine.weights)
+    assert [reloading.sample(PROBLEMS, 2, 0) for _ in range(2)] == [expected] * 2
+    assert reloading.sample([], 2, 0) == []
+    assert calls == [2, "weights", "kv_cache", 2, "weights", "kv_cache", 2]
+    with pytest.raises(SyncError, match="discarded"):
+        generator.sample(PROBLEMS, 2, 0)
 
 
 def test_no_prefix_of_earlier_weights_is_used_again(pair: Pair) -> None:

@@ -6,6 +6,7 @@ to problem p has p + 1 tokens.
 
 from __future__ import annotations
 
+import random
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from types import SimpleNamespace
@@ -27,6 +28,7 @@ from minrl.trainer.tasks.order import ProblemOrder
 Compose = Callable[..., TrialConfig]
 PROBLEMS = [Problem(str(i), f"{i}=", "", "set", "level") for i in range(12)]
 MIXED = 4
+AHEAD = "rollout.resample_ahead=true"
 
 
 @dataclass
@@ -125,3 +127,49 @@ def test_dynamic_sampling_and_advantages_see_the_same_random_rewards(configured:
         assert all({each.reward for each in found.groups[place]} == {-1, 1} for place in found.replaced)
         replaced += sum(problem >= MIXED for problem in found.replaced.values())
     assert replaced > 0
+
+
+# --- asking ahead -----------------------------------------------------------------------------------------------------
+
+
+@dataclass
+class Coin(Lab):
+    """Each problem passes the filter with this probability."""
+
+    rate: float = 0.5
+
+    def sample(self, problems, n, seed):
+        self.asked.append(([int(problem.id) for problem in problems], seed))
+        return [[Rollout(p, i, (1,), (9,), str(i), "stop") for i in range(n)] for p in problems]
+
+    def verify(self, problem, response):
+        passes = random.Random(problem.id).random() < self.rate
+        return Verdict.correct if passes and response == "0" else Verdict.wrong
+
+
+def calls_and_problems(rate, config, steps):
+    """The calls and the problems of an average step, and the problems that each step trains on."""
+    lab, progress, trained = Coin(rate=rate), TrialProgress(), []
+    order = ProblemOrder([Problem(str(i), f"{i}=", "", "set", "level") for i in range(2000)], 64, config.seed)
+    parts = Parts(config, cast(Any, lab), order, cast(Any, lab), cast(Any, lab))
+    for number in range(1, steps + 1):
+        tally = begin_step(number, parts, progress, lambda doing: None)
+        trained.append([group[0].problem.id for group in Step(parts, tally).sample()])
+        assert tally.collector.responses == 2 * (64 + tally.collector.metrics[keys.BATCH_FURTHER_PROMPTS])
+    return len(lab.asked) / steps, sum(len(problems) for problems, _ in lab.asked) / steps, trained
+
+
+def test_asking_ahead_trains_on_the_same_problems_with_at_most_two_calls(tiny_config):
+    settings = ("algorithm=dapo", "rollout.prompts_per_step=64", "rollout.n=2", "algorithm.resample_rounds=30")
+    calls, problems, expected = calls_and_problems(0.5, tiny_config(*settings), 30)
+    assert calls > 6
+    calls_ahead, problems_ahead, trained = calls_and_problems(0.5, tiny_config(*settings, AHEAD), 30)
+    assert trained == expected
+    assert calls_ahead < 1.8
+    assert problems < problems_ahead < 1.15 * problems
+
+
+def test_asking_ahead_is_bounded_if_no_group_passes(tiny_config):
+    settings = ("algorithm=dapo", "rollout.prompts_per_step=64", "rollout.n=2", "algorithm.resample_rounds=3", AHEAD)
+    _, problems, _ = calls_and_problems(0.0, tiny_config(*settings), 3)
+    assert problems == 64 + 3 * 64

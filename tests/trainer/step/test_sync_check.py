@@ -11,9 +11,10 @@ import torch
 from torch.distributions import Categorical
 
 from minrl.core import keys
+from minrl.core.errors import SyncError
 from minrl.trainer.record.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
 from minrl.trainer.rollout import Problem, Rollout, Scores
-from minrl.trainer.step.sync_check import SyncError, check_sync
+from minrl.trainer.step.sync_check import check_sync
 
 PROBLEM = Problem("p", "1+1=", "2", "set", "level")
 EMPTY = Rollout(PROBLEM, 0, (1,), (), "", "stop")

@@ -27,6 +27,8 @@ from minrl.trainer.rollout import Group, Verdict
 from minrl.trainer.run import run_trial
 from tests.trainer.conftest import TINY
 
+pytestmark = pytest.mark.long  # these tests start programs or train models
+
 EVERY_WEIGHT = 10**9
 METHODS = """
 def longer(group):
@@ -127,7 +129,6 @@ def test_a_sample_of_the_weights_gives_the_exact_estimates_within_their_noise(la
     assert ((exact["value"] - sampled["value"]).abs() <= 0.5 * exact["half_width"] + 0.01).all()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("quantity", "sign", "settings"),
     [
@@ -265,7 +266,6 @@ def contents(folder):
     return {file: file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
-@pytest.mark.long
 def test_the_command_explains_untrained_variants_and_changes_no_trial(trained_here, write_spec, minrl, tmp_path):
     assert minrl("sweep", str(write_spec(variants={"grpo": ["algorithm=grpo"]})), "--offline")[0] == 0
     [trial] = (trained_here / "small").glob("grpo-*")

@@ -1,0 +1,48 @@
+"""What `minrl init` adds to save GPU hours, and what the forecast makes of it."""
+
+import pytest
+
+import minrl
+from minrl.sweeps.file.spec import load_spec
+from minrl.trainer.config.compose import compose
+from minrl.trainer.forecast.estimate import estimate
+from minrl.trainer.forecast.work import evaluation_share
+
+
+def written(tmp_path, *settings, sweep="paper", scale="paper_qwen_7b", variant="grpo"):
+    spec = load_spec(minrl.init(sweep, *settings, scale=scale, variants=variant, out=tmp_path / "mine.yaml"))
+    return compose([f"scale={spec.scale}", *spec.overrides, *spec.variants[variant]])
+
+
+@pytest.mark.parametrize(
+    ("scale", "heldout"), [("paper_qwen_7b", 1446), ("paper_llama_3b", 1446), ("paper_qwen_1_5b", 5000)]
+)
+def test_evaluation_is_at_most_a_fifth_of_the_responses(scale, heldout, tmp_path):
+    config = written(tmp_path, scale=scale)
+    assert evaluation_share(config, heldout) <= 0.2 < evaluation_share(compose([f"scale={scale}"]), heldout)
+    assert config.evaluation.final_k >= 16
+    assert config.evaluation.final_problems is None
+
+
+def test_the_share_at_the_paper_s_own_settings():
+    """61 evaluations with 16 responses and two with 64, against 300 steps of 4,096."""
+    evaluated = 1446 * (61 * 16 + 2 * 64)
+    assert evaluation_share(compose(["scale=paper_qwen_7b"]), 1446) == evaluated / (evaluated + 300 * 4096)
+
+
+def test_a_setting_of_the_user_stays(tmp_path):
+    config = written(tmp_path, "evaluation.every=3", "rollout.score_problems=null")
+    assert (config.evaluation.every, config.rollout.score_problems, config.evaluation.k) == (3, None, 4)
+
+
+def test_the_forecast_includes_dynamic_sampling():
+    def sampling(*settings):
+        found = estimate(compose(["scale=paper_qwen_7b", *settings]))
+        return found.work.responses, found.seconds.sample
+
+    once, rounds = sampling("algorithm=grpo"), sampling("algorithm=dapo")
+    ahead = sampling("algorithm=dapo", "rollout.resample_ahead=true")
+    assert once[0] == 4096
+    assert rounds[0] == pytest.approx(2 * 4096, rel=0.01)
+    assert 2 * 4096 < ahead[0] < 2.1 * 4096
+    assert once[1] < ahead[1] < rounds[1] / 2

@@ -1,0 +1,34 @@
+"""Which passes through a model an algorithm needs before its updates. The step and the forecast both follow this."""
+
+from __future__ import annotations
+
+from minrl.trainer.config.choices import Baseline, Objective, Ratio
+from minrl.trainer.config.schema import AlgorithmConfig, TrialConfig
+
+
+def spares_passes(config: TrialConfig) -> bool:
+    """Whether a step scores only what its loss and its metrics need. Otherwise both models score every response.
+
+    Custom code may read any score, and some advantages are computed from scores. Older samples must be scored before
+    the policy changes.
+    """
+    algorithm = config.algorithm
+    is_custom = algorithm.step is not None or algorithm.loss is not None
+    advantages_need_scores = (
+        algorithm.baseline is Baseline.critic
+        or algorithm.kl_reward_coef != 0
+        or algorithm.zero_variance_weight is not None
+    )
+    if is_custom or advantages_need_scores or config.rollout.refresh_every != 1:
+        return False
+    return config.rollout.score_problems is not None
+
+
+def needs_old_logprobs(algorithm: AlgorithmConfig) -> bool:
+    """Whether the loss reads the log-probabilities from before the step's first update."""
+    has_ratio = algorithm.objective is Objective.surrogate and algorithm.ratio is not Ratio.none
+    return has_ratio or algorithm.tis_clip is not None
+
+
+def needs_reference(algorithm: AlgorithmConfig) -> bool:
+    return algorithm.kl_loss_coef != 0 or algorithm.objective is Objective.dpo

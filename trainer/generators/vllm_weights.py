@@ -1,0 +1,67 @@
+"""Checks that vLLM has the weights that it was given, by comparing a few columns of every matrix.
+
+The log-probabilities of `trainer.step.sync_check` cannot show this in bfloat16. There, rounding differs as much as a
+policy that is a hundred steps old.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+import torch
+from torch import Tensor
+
+CHECKED_TYPES = ("llama", "qwen2", "qwen3")  # vLLM keeps their names and values, and only joins some matrices
+COLUMNS = 4
+
+
+class WeightSample:
+    """Some values of each weight that passes through `noted`, in the sampler's `dtype`."""
+
+    def __init__(self, dtype: torch.dtype) -> None:
+        self._dtype = dtype
+        self._values: dict[str, Tensor] = {}
+
+    def noted(self, weights: Iterable[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
+        for name, weight in weights:
+            self._values[name] = _some_of(weight.detach()).to(self._dtype, copy=True)
+            yield name, weight
+
+    @torch.no_grad()
+    def differing(self, model: Any) -> list[str]:
+        """The weights of vLLM's `model` that have other values than those noted, or were not among them."""
+        joined = getattr(model, "packed_modules_mapping", {})
+        names = []
+        for name, parameter in model.named_parameters(remove_duplicate=False):
+            if not name.endswith((".weight", ".bias")):  # vLLM's own, such as the scales of its cache
+                continue
+            sources = _sources(name, joined)
+            if any(source not in self._values for source in sources):
+                names.append(name)
+                continue
+            expected = torch.cat([self._values[source] for source in sources])
+            found = _read(model.get_submodule(name.rpartition(".")[0]), parameter, expected)
+            if not torch.equal(found[: len(expected)].cpu(), expected.cpu()):  # vLLM pads the vocabulary
+                names.append(name)
+        return names
+
+
+def _some_of(weight: Tensor) -> Tensor:
+    return weight[:, :COLUMNS] if weight.dim() == 2 else weight
+
+
+def _sources(name: str, joined: Mapping[str, list[str]]) -> list[str]:
+    """The names in transformers, such as q_proj, k_proj and v_proj for vLLM's qkv_proj."""
+    *path, module, kind = name.split(".")
+    return [".".join([*path, part, kind]) for part in joined.get(module, [module])]
+
+
+def _read(layer: Any, parameter: Tensor, expected: Tensor) -> Tensor:
+    """The CPU build multiplies with a rearranged copy of a matrix. Unit vectors then give its columns."""
+    if expected.dim() == 1 or not hasattr(layer, "cpu_linear"):
+        return _some_of(parameter)
+    width = getattr(layer, "input_size", None) or layer.embedding_dim
+    unit_vectors = torch.eye(COLUMNS, width, dtype=expected.dtype)
+    columns: Tensor = layer.cpu_linear(unit_vectors, parameter, None).T
+    return columns

@@ -1,0 +1,65 @@
+"""`engine.fused`: the norms and activations of a decoder, each as one kernel from `torch.compile`.
+
+Only pure functions are compiled. The linear layers are called as before, so autocast, adapters and DeepSpeed's hooks
+still work. Liger-Kernel fuses the same operations, but has no CPU build with which they could be tested.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cache
+from types import MethodType
+from typing import Any
+
+import torch
+from torch import Tensor
+from transformers import PreTrainedModel
+
+from minrl.core.errors import ConfigError
+
+MODEL_TYPES = ("llama", "qwen2", "qwen3")
+MOST_KERNELS = 256  # of one function: each model has several, by its types and by what needs a gradient
+
+
+def _rms_norm(states: Tensor, weight: Tensor, epsilon: float) -> Tensor:
+    wide = states.float()
+    normalized = wide * torch.rsqrt(wide.pow(2).mean(-1, keepdim=True) + epsilon)
+    return weight * normalized.to(states.dtype)
+
+
+def _gated(gate: Tensor, up: Tensor) -> Tensor:
+    return torch.nn.functional.silu(gate) * up
+
+
+@cache
+def _compiled(function: Callable[..., Tensor]) -> Callable[..., Tensor]:
+    limit: dict[str, Any] = {"recompile_limit": MOST_KERNELS}  # torch's types lack this argument
+    return torch.compile(function, dynamic=True, fullgraph=True, **limit)
+
+
+def _norm_forward(norm: Any, states: Tensor) -> Tensor:
+    rows = states.reshape(-1, states.shape[-1])
+    return _compiled(_rms_norm)(rows, norm.weight, norm.variance_epsilon).view(states.shape)
+
+
+def _mlp_forward(mlp: Any, states: Tensor) -> Tensor:
+    gate = mlp.gate_proj(states)
+    up = mlp.up_proj(states)
+    output: Tensor = mlp.down_proj(_compiled(_gated)(gate.flatten(), up.flatten()).view(gate.shape))
+    return output
+
+
+def fuse(model: PreTrainedModel) -> None:
+    """Makes `model` use the fused kernels, which compile at its first passes. Raises `ConfigError` for other models."""
+    shape = model.config
+    if shape.model_type not in MODEL_TYPES or shape.hidden_act != "silu":
+        raise ConfigError(
+            f"engine.fused supports the model types {', '.join(MODEL_TYPES)}, and not {shape.model_type}: "
+            "set engine.fused=false"
+        )
+    for module in model.modules():
+        kind = type(module).__name__
+        if kind.endswith("RMSNorm"):
+            module.forward = MethodType(_norm_forward, module)
+        elif kind.endswith("MLP"):
+            module.forward = MethodType(_mlp_forward, module)
