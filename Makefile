@@ -155,7 +155,7 @@ test-upstream: $(DEVELOP) ## What minrl works around in other libraries: a faili
 chaos: $(DEVELOP) ## 540 runs stopped, killed and damaged at random moments: docs/studies/reliability.md (50 minutes)
 	OMP_NUM_THREADS=1 $(BIN)/python -m tools.chaos --page docs/studies/reliability.md
 
-bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/studies/benchmarks.md (25 minutes)
+bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/studies/benchmarks.md (40 minutes)
 	$(BIN)/python -m benchmarks.bench --runs-dir $(RUNS)
 
 docs: $(DEVELOP) ## Rewrite the references in docs/ from the code

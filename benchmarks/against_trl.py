@@ -6,7 +6,8 @@
 programs do the same work, and a check shows that one update gives the same result. `real` is the work of scale tiny on
 its trained base model, with early ends and rejected samples: GRPO, RAFT++ and Reinforce-Rej, each compared with TRL's
 GRPO. `smollm2` is GRPO on word problems with SmolLM2-135M-Instruct, and is skipped if the model cannot be downloaded.
-`long` is `middle` with responses of 256 tokens, where shared prompts help little. Each case takes at least 5 rounds.
+`long` is `middle` with responses of 256 tokens, where shared prompts help little. `defaults` is `long` with TRL's
+defaults, no KL loss and one update, and so is `essays` with SmolLM2. Each case takes at least 5 rounds.
 These cases use float32. `middle` and `smollm2` also run in bfloat16 if the processor supports it.
 TRL comes from `benchmarks.peer.environment`.
 """
@@ -104,6 +105,11 @@ def smollm2(runs_dir: Path) -> Case | None:
     return Case("smollm2", work, in_bfloat16=multiplies_bfloat16())
 
 
+def with_trls_defaults(name: str, work: Work) -> Case:
+    """minrl measures entropy and KL on one problem. It skips responses without an advantage, which TRL does not."""
+    return Case(name, replace(work, kl=0.0, updates=1, score_problems=1, lr=STILL))
+
+
 def chosen(name: str, folder: Path, runs_dir: Path, tiny: bool) -> Case | None:
     """The work for a case. None if its model cannot be downloaded. Models with random weights go to `folder`."""
     match name:
@@ -113,6 +119,15 @@ def chosen(name: str, folder: Path, runs_dir: Path, tiny: bool) -> Case | None:
             return fixed(name, MIDDLE, 16, folder, tiny)
         case "long":
             return fixed(name, LONG, LONG_WORK[0], folder, tiny, LONG_WORK[1])
+        case "defaults":
+            return with_trls_defaults(name, fixed(name, LONG, LONG_WORK[0], folder, tiny, LONG_WORK[1]).work)
+        case "essays":
+            case = smollm2(runs_dir)
+            if case is None:
+                return None
+            return with_trls_defaults(
+                name, replace(case.work, task="benchmarks.peer.work:Essays", prompts=2, length=192)
+            )
         case "real":
             return real(tiny)
         case _:
@@ -181,7 +196,7 @@ def show(file: Path, case: Case) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("case", choices=["small", "middle", "long", "real", "smollm2"])
+    parser.add_argument("case", choices=["small", "middle", "long", "defaults", "real", "smollm2", "essays"])
     parser.add_argument("--csv", type=Path, default=Path("against_trl.csv"))
     parser.add_argument("--seconds", type=float, default=120)
     parser.add_argument("--runs-dir", type=Path, default=Path("runs"))

@@ -49,8 +49,10 @@ PARTS = {
     "trl_small": Part(("benchmarks.against_trl", "small"), 120, peer=True),
     "trl_middle": Part(("benchmarks.against_trl", "middle"), 100, peer=True),
     "trl_long": Part(("benchmarks.against_trl", "long"), 20, peer=True, fixed=460),
+    "trl_defaults": Part(("benchmarks.against_trl", "defaults"), 20, peer=True, fixed=460),
     "trl_real": Part(("benchmarks.against_trl", "real"), 140, peer=True),
     "trl_smollm2": Part(("benchmarks.against_trl", "smollm2"), 120, peer=True, fixed=600),
+    "trl_essays": Part(("benchmarks.against_trl", "essays"), 20, peer=True, fixed=1200),
     "sampling": Part(("benchmarks.generation", "--fixed", "--repeats", "20"), 60),
     "memory": Part(("benchmarks.memory",), 30),
 }
@@ -94,7 +96,7 @@ def _run(name: str, given: argparse.Namespace, lacking: str) -> Outcome:
         return Outcome(name, State.left_out, 0.0, lacking)
     seconds = part.seconds * given.seconds
     command = [sys.executable, "-m", *part.command, "--csv", str(csv), "--seconds", f"{seconds:g}"]
-    if name == "trl_smollm2":
+    if name in ("trl_smollm2", "trl_essays"):
         command += ["--runs-dir", str(given.runs_dir)]
     if given.tiny:
         command.append("--tiny")

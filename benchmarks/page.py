@@ -17,15 +17,25 @@ PEER = {  # a part: its case in the results, and its work
     "trl_small": ("small", "0.2 M parameters, 64 x 4 responses of exactly 48 tokens, 4 updates"),
     "trl_middle": ("middle", "4.2 M parameters, 16 x 4 responses of exactly 48 tokens, 4 updates"),
     "trl_long": ("long", "4.2 M parameters, 8 x 4 responses of exactly 256 tokens, 4 updates"),
+    "trl_defaults": (
+        "defaults",
+        "the same with one update and no KL loss, and `rollout.score_problems=1` in minrl",
+    ),
     "trl_real": ("real", "0.2 M parameters, trained as at scale tiny, so that responses end early"),
     "trl_smollm2": ("smollm2", "SmolLM2-135M, word problems, 4 x 4 responses of up to 24 tokens, 2 updates"),
+    "trl_essays": (
+        "essays",
+        "SmolLM2-135M, 2 x 4 stories of up to 192 tokens, one update, no KL loss, `rollout.score_problems=1`",
+    ),
 }
 NAMES = {  # of the cases, on the page and in its figure
     "small": "toy 0.2 M",
     "middle": "toy 4.2 M",
     "long": "toy 4.2 M, long",
+    "defaults": "toy 4.2 M, long, no KL",
     "real": "trained toy",
     "smollm2": "SmolLM2 4 x 4",
+    "essays": "SmolLM2, long, no KL",
 }
 PHASES = ("sampling", "scoring", "updating", "verifying")
 
@@ -82,7 +92,7 @@ def found_in(folder: Path) -> Found:
 def measured(folder: Path, page_folder: Path) -> str:
     found = found_in(folder)
     head = [
-        "`make bench` measures this (25 minutes on an idle machine). Values are medians, with the lowest and highest "
+        "`make bench` measures this (40 minutes on an idle machine). Values are medians, with the lowest and highest "
         "round in brackets. Programs alternate, and each ratio compares runs from the same round. Each process uses "
         "one thread.",
         _places(found.outcomes),

@@ -31,8 +31,8 @@ from minrl.core.seeds import derive, parse_seeds
 from minrl.core.text_table import TextTable
 from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config.compose import compose
+from minrl.trainer.config.sampling import PROBLEMS
 from minrl.trainer.evaluation.final import final_seed
-from minrl.trainer.evaluation.sampling import PROBLEMS
 from minrl.trainer.loop import train_step
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.assemble import build_parts

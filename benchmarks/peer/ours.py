@@ -42,11 +42,12 @@ def configuration(work: Work, algorithm: str) -> TrialConfig:
     """The configuration of a trial of scale tiny, with the sizes, model and task of `work`."""
     config = compose(["scale=tiny", "rollout=native", f"algorithm={algorithm}", f"seed={work.seed}"])
     engine = replace(config.engine, threads=work.threads, dtype=Dtype(work.dtype))
+    rollout = replace(config.rollout, n=work.n, prompts_per_step=work.prompts, max_response_length=work.length)
     return replace(
         config,
         task=TaskConfig(work.task, work.params),
         model=replace(config.model, path=work.model),
-        rollout=replace(config.rollout, n=work.n, prompts_per_step=work.prompts, max_response_length=work.length),
+        rollout=replace(rollout, score_problems=work.score_problems),
         engine=engine,
         optim=replace(config.optim, lr=work.lr, weight_decay=work.weight_decay, warmup_updates=0),
         trainer=replace(config.trainer, updates_per_step=work.updates),

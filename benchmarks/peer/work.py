@@ -48,6 +48,7 @@ class Work:
     device: str = "cpu"
     threads: int = 1
     seed: int = 0
+    score_problems: int | None = None  # of minrl
 
     def write(self, file: Path) -> Path:
         file.write_text(json.dumps(asdict(self)))
@@ -108,6 +109,14 @@ class Coin:
 
     def verify(self, problem: Problem, response: str) -> Verdict:
         return Verdict.correct if zlib.crc32(response.encode()) % 2 else Verdict.wrong
+
+
+class Essays(Coin):
+    """Requests for long texts, for a model that has learned to write."""
+
+    def train(self) -> Sequence[Problem]:
+        prompts = [f"Write a long story about {who} and the lost {what}." for who in NAMES for what in THINGS]
+        return [Problem(str(number), prompt, "", "essays", "essays") for number, prompt in enumerate(prompts * 8)]
 
 
 NAMES = ("Tom", "Ada", "Ravi", "Mia", "Ken", "Zoe", "Omar", "Lena")
