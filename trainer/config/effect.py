@@ -36,6 +36,8 @@ UNREAD_BY_EVALUATE: Unread = {
     "evaluation": "--k, --problems, --show and --out say what is evaluated, shown and written",
     "rollout.n": "write --k",
     "rollout.refresh_every": _NOT_TRAINED,
+    "rollout.score_problems": _NOT_TRAINED,
+    "rollout.resample_ahead": _NOT_TRAINED,
     "rollout.prompts_per_step": "write --problems",
     "rollout.max_prompt_length": "there is room for every prompt that the model has positions for, so leave it out",
     "model.chat_template_kwargs": None,
