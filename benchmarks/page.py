@@ -19,13 +19,13 @@ PEER = {  # a part: its case in the results, and its work
     "trl_long": ("long", "4.2 M parameters, 8 x 4 responses of exactly 256 tokens, 4 updates"),
     "trl_defaults": (
         "defaults",
-        "the same with one update and no KL loss, and `rollout.score_problems=1` in minrl",
+        "the same with one update and no KL loss, and in minrl rollout.score_problems=1",
     ),
     "trl_real": ("real", "0.2 M parameters, trained as at scale tiny, so that responses end early"),
     "trl_smollm2": ("smollm2", "SmolLM2-135M, word problems, 4 x 4 responses of up to 24 tokens, 2 updates"),
     "trl_essays": (
         "essays",
-        "SmolLM2-135M, 2 x 4 stories of up to 192 tokens, one update, no KL loss, `rollout.score_problems=1`",
+        "SmolLM2-135M, 2 x 4 stories of up to 192 tokens, one update, no KL loss, rollout.score_problems=1",
     ),
 }
 NAMES = {  # of the cases, on the page and in its figure
