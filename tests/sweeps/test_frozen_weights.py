@@ -41,7 +41,7 @@ FROZEN = [
 VALUES = {
     "algorithm.step": ["frozen_code:step"],
     "algorithm.loss": ["trainer.algorithm.methods.cispo:loss"],
-    "algorithm.advantage": ["trainer.algorithm.methods.opo:advantage"],
+    "algorithm.advantage": ["trainer.algorithm.methods.opo:advantages"],
     "optim.optimizer": ["sgd"],
     "task.reward": ["frozen_code.py:lenient"],
     "task.reward_weights": ["[0.5]"],
@@ -49,12 +49,17 @@ VALUES = {
     "rollout.backend": ["transformers"],
     "engine.dtype": ["bfloat16"],
 }
-PRESETS = ("reinforce", "grpo", "ppo", "dpo", "dapo", "w_reinforce")  # some settings are valid only with one of them
+PRESETS = ("reinforce", "grpo", "ppo", "dpo", "dapo")  # some settings are valid only with one of them
+ONLY_WITH = {
+    "algorithm.positive_weight": ["algorithm.reward=weighted"],
+    "algorithm.zero_variance_weight": ["algorithm.reward=pm1"],
+}
 # These need another machine, program, model or task. `test_measured.py` changes them in recorded runs.
 NOT_TRAINED = (
     "seed", "scale", "program.", "resources.", "tracking.", "engine.backend", "engine.ranks", "engine.zero_stage",
     "engine.offload", "rollout.sleep", "model.path", "model.fetched", "model.sft.", "task.name", "trainer.trunks",
     "trainer.start_from", "task.params.levels.sum3", "task.params.levels.sum4", "task.params.levels.far",
+    "model.vocab_size",
 )  # fmt: skip
 
 
@@ -77,7 +82,7 @@ def variant_for(config, setting, value):
     """The first valid overrides that change this setting; None if there are none."""
     for preset in PRESETS if setting.startswith("algorithm.") else PRESETS[:1]:
         for other in other_values(config, setting, value):
-            overrides = [f"algorithm={preset}", f"{setting}={other}"]
+            overrides = [f"algorithm={preset}", f"{setting}={other}", *ONLY_WITH.get(setting, [])]
             try:
                 compose([*FROZEN, *overrides])
             except ConfigError:

@@ -385,7 +385,8 @@ def _algorithm_errors(a: AlgorithmConfig) -> Sequence[str]:
     )
     refuse(
         (a.reward is Reward.weighted) != (a.positive_weight is not None),
-        "algorithm.positive_weight (lambda) belongs to algorithm.reward=weighted: set both or neither",
+        "algorithm.positive_weight (lambda) belongs to algorithm.reward=weighted: set both or neither. "
+        "With task.reward, set algorithm.reward yourself: it is score by default",
     )
     refuse(
         a.random_reward is not None and not 0 <= a.random_reward <= 1,

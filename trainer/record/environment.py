@@ -99,11 +99,13 @@ def _gpus() -> list[str]:
 
 @cache
 def _cpu_model() -> str:
-    info = Path("/proc/cpuinfo")
-    if info.is_file():
-        names = re.findall(r"^model name\s*:\s*(.+)$", info.read_text(), flags=re.MULTILINE)
-        if names:
-            return str(names[0])
+    try:
+        info = Path("/proc/cpuinfo").read_text()
+    except OSError:  # only Linux has this file
+        info = ""
+    names = re.findall(r"^model name\s*:\s*(.+)$", info, flags=re.MULTILINE)
+    if names:
+        return str(names[0])
     return platform.processor() or platform.machine()
 
 

@@ -56,7 +56,9 @@ def test_the_values_in_effect_decide(recorded, settings, is_tested):
 
 @pytest.mark.long
 def test_no_setting_hides_a_lead_at_step_0(recorded):
-    for name in defaults().keys() - {"seed", "model.base_seed", "trainer.steps", "trainer.start_from"}:
+    # These name a run or its steps. Runs for tuning are never compared.
+    left_out = {"seed", "model.base_seed", "trainer.steps", "trainer.start_from", "evaluation.tuning"}
+    for name in defaults().keys() - left_out:
         difference = changed(recorded, {name: (1, 2)}, lead_at_0=0.25)
         if role_of(name) is Role.model:
             assert any(it.kind is NoteKind.before_training and "+25.0" in it for it in difference.notes), name

@@ -51,7 +51,7 @@ def test_a_base_that_is_there_is_not_trained_again(tiny_config: Compose, tmp_pat
 @pytest.mark.long
 def test_the_report_tells_accuracy_and_composition_by_level(tiny_config: Compose, bases_dir: Path) -> None:
     report = json.loads((ensure_base(tiny_config(), bases_dir) / "report.json").read_text())
-    assert set(report) == {"parameters", "all", "one", "far2"}
+    assert set(report) == {"parameters", "training", "all", "one", "far2"}
     for part in ("all", "one", "far2"):
         summary = report[part]
         assert summary["all_wrong_frac"] + summary["mixed_frac"] + summary["all_correct_frac"] == pytest.approx(1)

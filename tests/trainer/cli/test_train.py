@@ -166,5 +166,5 @@ def test_the_toy_trains_without_proc(quick, tmp_path, environment):
     assert done.returncode == 0, done.stderr
     record = only_trial(tmp_path)
     assert record.status().state is State.done
-    peaks = [line.metrics[keys.PERF_PEAK_MEMORY] for line in record.metrics() if keys.PERF_PEAK_MEMORY in line.metrics]
+    peaks = [line.metrics.get(keys.PERF_PEAK_MEMORY, 0) for line in record.metric_lines()]
     assert 0.1 < max(peaks) < 20

@@ -37,7 +37,7 @@ def test_trunks_keep_their_best_values_also_if_a_wider_grid_changes_them(recorde
     monkeypatch.setattr(search, "mean_accuracies", means)
     file = write_spec(variants=VARIANTS)
     for _ in range(2):
-        code, printed = minrl("tune", str(file), "--seeds", "1000", "--offline")
+        code, printed = minrl("tune", str(file), "--seeds", "1000")
         assert code == 0, printed
         tried = [TrialRecord(row.path).config() for row in read_ledger(recorded_here / "small_tuning")]
         tuned = [trial.config for trial in expand(load_spec(file.with_name("small_tuned.yaml")))]
