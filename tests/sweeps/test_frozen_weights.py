@@ -54,12 +54,13 @@ ONLY_WITH = {
     "algorithm.positive_weight": ["algorithm.reward=weighted"],
     "algorithm.zero_variance_weight": ["algorithm.reward=pm1"],
 }
-# These need another machine, program, model or task. `test_measured.py` changes them in recorded runs.
+# These need another machine, program, model or task. `test_measured.py` changes them in recorded runs. Runs with
+# `evaluation.tuning` are never compared.
 NOT_TRAINED = (
     "seed", "scale", "program.", "resources.", "tracking.", "engine.backend", "engine.ranks", "engine.zero_stage",
     "engine.offload", "rollout.sleep", "model.path", "model.fetched", "model.sft.", "task.name", "trainer.trunks",
     "trainer.start_from", "task.params.levels.sum3", "task.params.levels.sum4", "task.params.levels.far",
-    "model.vocab_size",
+    "model.vocab_size", "engine.fused", "evaluation.tuning",
 )  # fmt: skip
 
 
@@ -123,6 +124,8 @@ def test_no_setting_wins_without_learning(plan, tmp_path):
     settings = {name: value for name, value in flatten(config).items() if not name.startswith(NOT_TRAINED)}
     variants = {name: variant_for(config, name, value) for name, value in settings.items()}
     assert [name for name, overrides in variants.items() if overrides is None] == [], "add a valid value to VALUES"
+    for number, overrides in enumerate(variants.values()):
+        overrides.insert(1, f"optim.lr=1.{number:03}1e-14")  # some settings are not in a trial's id, and ids must differ
 
     # A trial is repeatable. So one seed shows which settings change the score at all.
     study, in_doubt = trained(*plan("once", variants), tmp_path / "runs"), {}

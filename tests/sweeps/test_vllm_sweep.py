@@ -58,7 +58,7 @@ def test_no_step_runs_next_to_the_models_of_a_trunk(command, tmp_path, write_spe
     (tmp_path / "census.py").write_text(COUNTS_ENGINES)
     settings = ["model.hidden_size=32", "model.num_heads=1", "rollout=vllm", "trainer.steps=2", "evaluation.every=1"]
     step = "algorithm.step=census:method"
-    variants = {"early": [step], "late": [step, "algorithm.normalize=batch_std", "trainer.start_from=early@1"]}
+    variants = {"early": [step], "late": [step, "optim.lr_scale=2", "trainer.start_from=early@1"]}
     spec = write_spec(overrides=[*second_long, *settings], variants=variants, seeds=[0])
     code, output = minrl_process(command, str(spec), "--offline")
     assert code == 0, output
