@@ -39,7 +39,7 @@ exec {ray} "$@"
 """
 SCONTROL = '#!/bin/bash\necho "$@" >> {told}\n'
 # A custom trainer starts at once, and the script runs the same commands for it. Its name is that of a package of minrl.
-TRAINER = ROOT / "tests" / "sweeps" / "external" / "trainer.py"
+TRAINER = ROOT / "tests" / "sweeps" / "other_trainers" / "trainer.py"
 SWEEP = {
     "name": "small",
     "command": "python trainer.py --seed {seed} --out {dir} --end {end}",

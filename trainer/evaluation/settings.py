@@ -109,7 +109,8 @@ def check_length(limit: int, ids: Sequence[str], prompts: Sequence[int], positio
 def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
     """The task with held-out sets only.
 
-    It requires a training set, but an evaluation reads none, and it may be gone.
+    It requires a training set, but an evaluation reads none, and it may be gone. A task without held-out sets stays as
+    it is, because it holds out a part of its training set.
     """
     places = [local_path(path, "--data").resolve() for path in data]
     names = [place.parent.name if place.name == PROBLEMS else place.name for place in places]
@@ -118,6 +119,8 @@ def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
         raise ConfigError("--data: two folders have the same name, so their results would be mixed up: rename one")
     heldout: Any = sets or task.params.get("eval") or {}
     held = list(heldout.values() if isinstance(heldout, Mapping) else heldout)
+    if not held and task.params.get("train"):
+        return task
     if not held:
         raise ConfigError("no held-out set is named: add --data FOLDER, made with `minrl data prepare`")
     return replace(task, params={**task.params, "train": held[0], "eval": heldout})

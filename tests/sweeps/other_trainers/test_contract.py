@@ -27,11 +27,11 @@ from minrl.trainer.record.reevaluation import final_metrics
 from minrl.trainer.record.repair import faults
 from minrl.trainer.tracking.store import Tracking
 
+pytestmark = pytest.mark.long  # these tests start programs
+
 SCORE = "val/all/average_at_1"
 PREFACE = """
 import json, os, pathlib, signal, subprocess, sys, time
-
-pytestmark = pytest.mark.long  # these tests start programs or train models
 out = pathlib.Path(sys.argv[2])
 def log(steps, value=0.5, folder=".", **more):
     (out / folder).mkdir(exist_ok=True)

@@ -78,6 +78,16 @@ def test_a_trial_is_evaluated_where_its_training_set_is_gone(trial: Path) -> Non
     assert len(plan(EvaluationRequest(str(trial))).problems) == 6
 
 
+def test_a_trial_without_a_held_out_set_is_evaluated_on_the_part_that_it_held_back(policies, prepared, tmp_path):
+    config = compose(["task=math", f"task.params.train={prepared('train', range(10, 40))}"])
+    record = TrialRecord(tmp_path / "trial")
+    record.create(config, TrialIdentity("single", "grpo", 0, "0" * 16), {})
+    shutil.copytree(policies(200, 5), record.path / "policy")
+    planned = plan(EvaluationRequest(str(record.path), max_response_length=7))
+    assert len(planned.problems) == 3
+    assert planned.trained_on == []
+
+
 # --- on what --------------------------------------------------------------------------------------------------------
 
 
