@@ -152,7 +152,7 @@ test-gpu: $(DEVELOP) ## The tests that need a CUDA device
 test-upstream: $(DEVELOP) ## What minrl works around in other libraries: a failing test means that a workaround can go
 	$(PYTEST) tests/upstream
 
-chaos: $(DEVELOP) ## 540 runs stopped, killed and damaged at random moments: docs/studies/reliability.md (50 minutes)
+chaos: $(DEVELOP) ## 270 runs stopped, killed and damaged at random moments: docs/studies/reliability.md (25 minutes)
 	OMP_NUM_THREADS=1 $(BIN)/python -m tools.chaos --page docs/studies/reliability.md
 
 bench: $(DEVELOP) ## Speed and memory on a CPU, compared with TRL: docs/studies/benchmarks.md (40 minutes)

@@ -222,7 +222,7 @@ def check(folder: Path, text: str, *options: str) -> str:
     assert sorted(folder.rglob("*")) == before
     if done.code == 2:
         assert done.out == ""
-        if done.error.startswith("Usage: "):  # typer's own, of an option's type or name
+        if done.error.endswith("--help`.\n"):  # typer's own, of an option's type or name
             return "usage"
         lines = done.error.removesuffix("\n")
         assert lines.startswith("error: "), done.error

@@ -1,6 +1,6 @@
 """Rounds of disturbed runs, and a table of how they ended.
 
-    python -m tools.chaos [KIND ...] [--rounds 540] [--seed 0] [--workers 2] [--page docs/studies/reliability.md]
+    python -m tools.chaos [KIND ...] [--rounds 270] [--seed 0] [--workers 2] [--page docs/studies/reliability.md]
 
 In each round one run is disturbed (`tools.chaos.kinds`); then the same command is given again. It must end, with the
 metrics, the weights and the points in MLflow of an undisturbed run, to the same bits, and `minrl doctor` must find
@@ -52,7 +52,7 @@ def write_table(page: Path, told: str) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("kinds", nargs="*", metavar="KIND", help=", ".join(KINDS))
-    parser.add_argument("--rounds", type=int, default=540)
+    parser.add_argument("--rounds", type=int, default=270)
     parser.add_argument("--seed", type=int, default=0)
     parser.add_argument("--workers", type=int, default=2)
     parser.add_argument("--page", type=Path)

@@ -51,6 +51,7 @@ class Memory:
     - checkpoint: the rank's copy of weights and moments in the host's memory, while it is written
     - average: the averaged weights, in the host's memory of all ranks together
     - asleep: always 0, because vLLM keeps no weights in the host's memory while it sleeps
+    - backward: the gradients of the values inside one layer. They come after the logits are freed.
     - lent: whether updates can use the generator's memory
     - kept: whether the gradients' memory stays reserved between updates. ZeRO-3 allocates it once, with a bucket to
       reduce them in. DeepSpeed's plain gradients stay until the next ones. The torch engine frees them.
@@ -74,6 +75,7 @@ class Memory:
     kept: bool
     others: float = 0.0
     asleep: float = 0.0
+    backward: float = 0.0
 
     @property
     def peak(self) -> float:
@@ -84,7 +86,7 @@ class Memory:
         resident = self.process + self.weights + self.optimizer + self.reference + self.others + self.copy
         resident += self.gradients if self.kept else 0
         resident += self.checkpoint + self.average if self.process else 0  # on a GPU, they are not in the GPU's memory
-        updating = self.activations + self.logits + (0 if self.kept else self.gradients)
+        updating = self.activations + max(self.logits, self.backward) + (0 if self.kept else self.gradients)
         working = self.casts + max(self.scoring, updating)
         return resident + (max(working, self.generator) if self.lent else working + self.generator)
 
@@ -214,6 +216,7 @@ def memory_of(
         lent=sleeps(config) or config.rollout.backend is not GeneratorBackend.vllm,
         kept=kept_gradients,
         others=_other_parameters(config) * compute,
+        backward=update.tokens * 2 * compute * shape.intermediate_size,
     )
 
 
