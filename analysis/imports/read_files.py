@@ -25,6 +25,7 @@ from minrl.core.addresses import public
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path, write_atomically
 from minrl.core.terminal import escape_all
+from minrl.core.values import plural
 
 
 def read(sources: Sequence[str], options: ReadOptions, name: str, command: str, progress: Progress | None) -> Reading:
@@ -98,8 +99,18 @@ def _round_trip_message(file: Path, detected: Reading) -> str:
         return f"It needs an edit before {then}: {str(error).removeprefix(f'{file}: ')}."
     expected = _main_curves(detected.study, main_keys(detected))
     if _agree(expected, _main_curves(described.study, headline_keys(described.study))):
-        return f"It gives the same results as minrl's own reading. Check it, then run {then}."
+        left_out = _left_out(detected, described)
+        return f"It gives the same results as minrl's own reading. {left_out}Check it, then run {then}."
     return f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {then}."
+
+
+def _left_out(detected: Reading, described: Reading) -> str:
+    """A sentence on the metrics that detection reads and the study file does not; "" if there are none."""
+    found, kept = ({key for cell in each.study.cells for key in cell.run.metrics} for each in (detected, described))
+    missing = found - kept - set(main_keys(detected))
+    if not missing:
+        return ""
+    return f"It leaves out {plural(len(missing), 'other metric')}: add those that you need under `metrics`. "
 
 
 def _main_curves(study: Imported, main: Sequence[str]) -> dict[str, list[list[float]]]:

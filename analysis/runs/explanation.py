@@ -93,6 +93,8 @@ class Explanation:
         parts = [f"{_make(alike)} nearly the same update as {self.baseline}"] if alike else []
         if different:
             parts.append(f"{_make(different)} another update" + ("" if alike else f" than {self.baseline}"))
+        if self.variants.keys() <= {self.baseline}:
+            return f"No variant can be compared with {self.baseline}."
         if not parts:
             return f"These responses show no clear difference from the update of {self.baseline}."
         return f"At this checkpoint, {', and '.join(parts)}."
