@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import json
 import re
 import subprocess
@@ -204,3 +205,12 @@ def test_git_and_the_linters_see_every_source() -> None:
 def test_nothing_is_left_to_do_in_the_sources() -> None:
     mark = re.compile(r"\b(TODO|FIXME|XXX)\b")
     assert [str(path) for path in sources(*PACKAGES) if mark.search(path.read_text())] == []
+
+
+def test_no_mark_of_a_file_is_inside_a_string() -> None:
+    """conftest.py reads these marks from the text. With such a mark, no layer of tests would run the file."""
+    for path in sources("tests"):
+        text = path.read_text()
+        if re.search("^pytestmark = ", text, re.MULTILINE):
+            assignments = [ast.unparse(node) for node in ast.parse(text).body if isinstance(node, ast.Assign)]
+            assert any(each.startswith("pytestmark = ") for each in assignments), path

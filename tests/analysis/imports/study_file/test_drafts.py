@@ -267,3 +267,10 @@ def test_a_column_that_groups_the_seeds_is_named(tmp_path):
     header, *rows = TIDY.splitlines()
     lines = [f"{header},stage", *(f"{row},{'pilot' if ',0,' in row else 'main'}" for row in rows)]
     assert any("stage" in line for line in opened(write(tmp_path / "files", {"a.csv": "\n".join(lines)})).warnings)
+
+
+def test_a_saved_description_counts_the_metrics_that_it_leaves_out(tmp_path):
+    rows = [f"{method},{seed},0.5{seed},0.3,0.1" for method in ("grpo", "dapo") for seed in range(3)]
+    (tmp_path / "scores.csv").write_text("\n".join(["method,seed,accuracy,entropy,kl", *rows]))
+    _, lines = describe([str(tmp_path)], ReadOptions())
+    assert "2 other metrics" in lines[-1]
