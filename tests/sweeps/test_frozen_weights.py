@@ -125,7 +125,9 @@ def test_no_setting_wins_without_learning(plan, tmp_path):
     variants = {name: variant_for(config, name, value) for name, value in settings.items()}
     assert [name for name, overrides in variants.items() if overrides is None] == [], "add a valid value to VALUES"
     for number, overrides in enumerate(variants.values()):
-        overrides.insert(1, f"optim.lr=1.{number:03}1e-14")  # some settings are not in a trial's id, and ids must differ
+        overrides.insert(
+            1, f"optim.lr=1.{number:03}1e-14"
+        )  # some settings are not in a trial's id, and ids must differ
 
     # A trial is repeatable. So one seed shows which settings change the score at all.
     study, in_doubt = trained(*plan("once", variants), tmp_path / "runs"), {}
