@@ -53,7 +53,7 @@ def method(step):
 """
 
 
-@pytest.mark.parametrize("command", ["sweep", pytest.param("worker", marks=pytest.mark.thorough)])
+@pytest.mark.parametrize("command", ["sweep", pytest.param("work", marks=pytest.mark.thorough)])
 def test_no_step_runs_next_to_the_models_of_a_trunk(command, tmp_path, write_spec, minrl_process, second_long):
     (tmp_path / "census.py").write_text(COUNTS_ENGINES)
     settings = ["model.hidden_size=32", "model.num_heads=1", "rollout=vllm", "trainer.steps=2", "evaluation.every=1"]
