@@ -38,7 +38,7 @@ def draw(folder: Path, figures: Path) -> None:
 
 def figure(found: Found) -> Grid:
     titles = ["A step compared with TRL's", "Where the time goes"]
-    drawn = sheet(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.23, left=250)
+    drawn = sheet(titles, 2, 300, list(PHASES), CAPTION, shared_x=False, horizontal_spacing=0.3, left=250)
     _ratios(drawn, found)
     _phases(drawn, found)
     drawn.update_layout(barmode="stack", hovermode="closest", legend_traceorder="normal")

@@ -168,8 +168,8 @@ def test_a_trial_whose_weights_do_not_arrive_fails_with_one_line_and_goes_on_onc
     assert status is not None
     assert status.state is State.failed
     assert status.reason is not None
-    assert status.reason.startswith("SyncError: the generator's log-probabilities differ from the engine's by ")
-    assert status.reason.endswith("it does not sample from the trained weights")
+    assert status.reason.startswith("SyncError: ")
+    assert "lm_head.weight" in status.reason
     assert not torch.distributed.is_initialized()
 
     record = run(config, path, bases_dir)
