@@ -122,10 +122,10 @@ def test_memory_kill() -> None:
     """Tune raises if Ray's memory monitor kills a trial's process, instead of retrying the trial.
     Workaround: sweeps/ray_tune/tuner.py.
     """
-    from ray.air.execution import FixedResourceManager
     from ray.air.execution._internal.actor_manager import RayActorManager, TrackedActor, TrackedActorTask
 
-    manager, killed = RayActorManager(FixedResourceManager({"CPU": 1})), ray.exceptions.OutOfMemoryError("killed")
+    manager = RayActorManager(resource_manager=None)  # a real one would connect to any Ray on this machine
+    killed = ray.exceptions.OutOfMemoryError("killed")
     with pytest.raises(RuntimeError) as raised:
         manager._actor_task_failed(TrackedActorTask(TrackedActor(0)), killed)
     assert raised.value.__cause__ is killed

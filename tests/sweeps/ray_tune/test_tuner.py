@@ -167,7 +167,6 @@ def test_a_trial_replaces_no_attribute_of_tune() -> None:
 
 
 def test_tune_takes_a_kill_for_lack_of_memory_as_the_death_of_one_process(monkeypatch):
-    from ray.air.execution import FixedResourceManager
     from ray.air.execution._internal.actor_manager import RayActorManager, TrackedActor, TrackedActorTask
     from ray.exceptions import OutOfMemoryError, RayActorError
 
@@ -175,7 +174,7 @@ def test_tune_takes_a_kill_for_lack_of_memory_as_the_death_of_one_process(monkey
 
     errors = []
     actor = TrackedActor(0, on_error=lambda actor, error: errors.append(type(error)))
-    manager = RayActorManager(FixedResourceManager({"CPU": 1}))
+    manager = RayActorManager(resource_manager=None)  # a real one would connect to any Ray on this machine
     monkeypatch.setattr(manager, "_cleanup_actor", lambda tracked_actor: None)  # the actor was never started
     with _memory_kills_as_deaths():
         manager._actor_task_failed(tracked_actor_task=TrackedActorTask(actor), exception=OutOfMemoryError("killed"))
