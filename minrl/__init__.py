@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from minrl.core.errors import ConfigError, MachineError, TrialError
     from minrl.sweeps.studies.rehearsal.results import Rehearsal
     from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses, needs_greedy
-    from minrl.trainer.rollout import Graded, Problem, Verdict
+    from minrl.trainer.rollout import Episode, Graded, PlayedTurn, Problem, ToolCall, ToolError, Verdict
     from minrl.trainer.step.interface import Step
     from minrl.trainer.step.response import Response
 
@@ -36,6 +36,7 @@ __all__ = [
     "ClaimResults",
     "ConfigError",
     "DifferenceTable",
+    "Episode",
     "Evaluation",
     "Explanation",
     "Gate",
@@ -44,11 +45,14 @@ __all__ = [
     "MachineError",
     "OpenStep",
     "PairedDifference",
+    "PlayedTurn",
     "Problem",
     "Rehearsal",
     "Response",
     "Step",
     "Study",
+    "ToolCall",
+    "ToolError",
     "Trial",
     "TrialError",
     "Tuning",
@@ -83,7 +87,7 @@ _MODULES = {
     "analysis.compare.gate": ("Gate",),
     "analysis.compare.comparisons": ("PairedDifference",),
     "core.errors": ("ConfigError", "MachineError", "TrialError"),
-    "trainer.rollout": ("Problem", "Verdict", "Graded"),
+    "trainer.rollout": ("Problem", "Verdict", "Graded", "Episode", "PlayedTurn", "ToolCall", "ToolError"),
     "trainer.algorithm": ("AdvantageInputs", "LossInputs", "compares_responses", "needs_greedy"),
     "trainer.step.interface": ("Step",),
     "trainer.step.response": ("Response",),

@@ -43,12 +43,16 @@ def names_in(value: str) -> list[str]:
     return [name.strip(" '\"") for name in value.strip(" '\"").removeprefix("[").removesuffix("]").split(",")]
 
 
-def reward_names(task: TaskConfig) -> list[tuple[str, str]]:
-    """Each setting with the ``module:name`` of a function that grades responses."""
-    if not task.reward:
-        return []
-    deciding = [("task.correct_by", task.correct_by)] if task.correct_by and ":" in task.correct_by else []
-    return [*(("task.reward", name) for name in names_in(task.reward)), *deciding]
+def task_functions(task: TaskConfig) -> list[tuple[str, str]]:
+    """Each setting with the ``module:name`` of a function that grades responses, or of a tool."""
+    named = []
+    if task.reward:
+        named += [("task.reward", name) for name in names_in(task.reward)]
+        if task.correct_by and ":" in task.correct_by:
+            named.append(("task.correct_by", task.correct_by))
+    if task.tools:
+        named += [("task.tools", name) for name in names_in(task.tools)]
+    return named
 
 
 def is_file_name(module: str) -> bool:

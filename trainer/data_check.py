@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,6 +20,8 @@ from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks import CleaningTask, Task, data_parameters
 from minrl.trainer.tasks.overlap import refuse_overlap
 from minrl.trainer.tasks.sample import evaluated_in_training, fixed_sample, split
+from minrl.trainer.turns.check import check_prefixes, dialogue_of, notes_on_model, notes_on_task
+from minrl.trainer.turns.tools import has_turns
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -58,12 +60,13 @@ def check_data(config: TrialConfig, task: Task, base: Path | None = None) -> Che
     refuse_overlap(config.task.name, training, heldout)
     if isinstance(task, CleaningTask):
         notes += task.data_notes()
+    notes += notes_on_task(task, config.task)
     evaluated = _evaluated(config, task, heldout)
     files, prompts = base or model_files(config.model), None
     if files is None and is_given(config.model):
         notes.append("the lengths of the prompts are not checked yet, because the model's tokenizer is not available")
     else:
-        prompts = _check_prompts(config, files, training, evaluated)
+        prompts = _check_prompts(config, task, files, training, evaluated)
         training = prompts.training
         notes += prompts.notes
     _refuse_too_few(config, task, len(training))
@@ -97,19 +100,28 @@ def _evaluated(config: TrialConfig, task: Task, heldout: Sequence[Problem]) -> l
 
 
 def _check_prompts(
-    config: TrialConfig, files: Path | None, training: Sequence[Problem], evaluated: Sequence[Problem]
+    config: TrialConfig, task: Task, files: Path | None, training: Sequence[Problem], evaluated: Sequence[Problem]
 ) -> Fitting:
     """files: None for a toy model that is not trained yet."""
+    problems = [*training, *evaluated]
     if files is None:
+        check_prefixes(config, None, problems)
         return fit_prompts(None, prompt_room(config.rollout, config.model.max_positions, TOY), training, evaluated)
-    from minrl.trainer.policy.model import load_shape, load_tokenizer  # only here, because it brings torch
+    # Imported only here, because they bring torch.
+    from minrl.trainer.policy.ends import ends_of, read_generation
+    from minrl.trainer.policy.model import load_shape, load_tokenizer
 
     shape = load_shape(files)
     tokenizer = load_tokenizer(files, config.model.chat_template_kwargs)
     room = prompt_room(config.rollout, positions_of(shape), "the model" if is_given(config.model) else TOY)
+    check_prefixes(config, tokenizer, problems)
+    notes = []
+    if has_turns(task, config.task):
+        ends = ends_of(read_generation(files, shape), shape, tokenizer)
+        notes = notes_on_model(dialogue_of(task, config.task, tokenizer, ends), problems)
     prompts = fit_prompts(tokenizer, room, training, evaluated)
     _refuse_unknown_tokens(tokenizer, shape.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated])
-    return prompts
+    return replace(prompts, notes=[*notes, *prompts.notes])
 
 
 def _refuse_unknown_tokens(tokenizer: PreTrainedTokenizerBase, embeddings: int, problems: Sequence[Problem]) -> None:

@@ -1,4 +1,4 @@
-"""Defines problems, sampled responses and groups of responses.
+"""Defines problems, sampled responses with their turns, and groups of responses.
 
 Letters for dimensions in the whole package: P problems in a step, n responses per problem (a group), G = P * n
 responses, L tokens in a padded row, T tokens in one response, V entries in the vocabulary.
@@ -6,10 +6,12 @@ responses, L tokens in a padded row, T tokens in one response, V entries in the 
 
 from __future__ import annotations
 
+import random
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from enum import Flag, StrEnum, auto
-from typing import TYPE_CHECKING, NamedTuple, Self
+from functools import cached_property
+from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from minrl.core.errors import ConfigError, nearest
 
@@ -63,6 +65,12 @@ class Turn(NamedTuple):
     content: str
 
 
+def _unpickle(record: Any, values: Sequence[Any]) -> None:
+    """Checkpoints of earlier releases lack the newer fields, which get their defaults."""
+    for place, each in enumerate(fields(record)):
+        object.__setattr__(record, each.name, values[place] if place < len(values) else each.default)
+
+
 @dataclass(frozen=True, slots=True)
 class Problem:
     """One question with its reference answer.
@@ -74,6 +82,10 @@ class Problem:
     - `expects`, `tolerance`: see `trainer.answers.Reference`, for an answer checker that uses them
     - `turns`: the earlier messages of a chat as (role, content), between `system` and `prompt`
     - `thinking_tag`: set by samplers if the whole prompt ends with a tag such as ``<think>``, so that responses lack it
+    - `prefix`: a forced beginning of the response, as text or as token ids. It is graded, but not trained on.
+    - `hidden`: what only the task's tools and replies reveal, such as a secret word. Problems that differ in it are
+      different problems, even with the same prompt.
+    - `draw`: set by minrl, so that two requests for one problem get different random numbers
     """
 
     id: str
@@ -87,11 +99,16 @@ class Problem:
     tolerance: str = ""
     turns: tuple[Turn, ...] = ()
     thinking_tag: str = field(default="", compare=False)
+    prefix: str | tuple[int, ...] = ""
+    hidden: str = ""
+    draw: str = field(default="", compare=False, repr=False)
+
+    __setstate__ = _unpickle
 
     @property
-    def asked(self) -> tuple[str | None, tuple[Turn, ...], str]:
-        """Everything that the model reads. It is equal for two problems that ask the same."""
-        return self.system, tuple(self.turns), self.prompt
+    def asked(self) -> tuple[str | None, tuple[Turn, ...], str, str]:
+        """The question with its context. It is equal for two problems that ask the same."""
+        return self.system, tuple(self.turns), self.prompt, self.hidden
 
     @property
     def messages(self) -> list[dict[str, str]]:
@@ -101,16 +118,103 @@ class Problem:
 
 
 @dataclass(frozen=True, slots=True)
+class Continuation(Problem):
+    """Asks a generator for at most `limit` tokens after `tokens`, which take the place of a prompt."""
+
+    tokens: tuple[int, ...] = ()
+    limit: int = 0
+
+
+class ToolError(Exception):
+    """Raise it in a tool to report a mistake of the model. The model reads the text, and the episode continues."""
+
+
+class CallError(StrEnum):
+    """Why a call of a tool has no result."""
+
+    malformed = "malformed"  # it cannot be read, names an unknown tool, or has wrong arguments
+    rejected = "rejected"  # the tool raised `ToolError`
+    crashed = "crashed"  # it raised anything else
+    timed_out = "timed_out"
+
+
+@dataclass(frozen=True, slots=True)
+class ToolCall:
+    """One call of a tool by the model.
+
+    - `name`: empty if the call cannot be read, or if no tool has that name
+    - `result`: the text that the model reads next, also after an error
+    - `error`: None, or "malformed", "rejected" (by `ToolError`), "crashed" or "timed_out"
+    """
+
+    name: str
+    arguments: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    result: str | None = None
+    error: CallError | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PlayedTurn:
+    """One message of the model, and what it got back.
+
+    - `text`: what the model wrote, including its `forced` beginning if the problem has a `prefix`
+    - `calls`: the calls of tools in it, with their results
+    - `reply`: what the task's `reply` returned for it
+    """
+
+    text: str
+    calls: tuple[ToolCall, ...] = ()
+    reply: str | None = None
+    forced: str = ""
+
+
+@dataclass(eq=False)
+class Episode:
+    """One attempt at a problem. A task's `reply` and `verify`, its tools and reward functions can all get it.
+
+    - `turns`: the turns so far
+    - `state`: a dictionary for your values. It starts empty in each episode.
+    - `seed`: follows from the trial's seed, the step, the problem and the response's number in its group
+    """
+
+    problem: Problem
+    turns: tuple[PlayedTurn, ...] = ()
+    state: dict[Any, Any] = field(default_factory=dict)
+    seed: int = 0
+    is_over: bool = False
+
+    @cached_property
+    def rng(self) -> random.Random:
+        """Random numbers from `seed`. Unlike the global ones, they do not depend on other episodes."""
+        return random.Random(self.seed)
+
+    def end(self) -> None:
+        """Makes the current turn the last one. Call it in a tool that submits the answer, for example."""
+        self.is_over = True
+
+
+class Inserted(NamedTuple):
+    """Tokens that the policy has read, and not sampled. Its token number `at` follows, and belongs to `turn`."""
+
+    at: int
+    tokens: tuple[int, ...]
+    turn: int
+
+
+@dataclass(frozen=True, slots=True)
 class Rollout:
     """One sampled response, as the generator returns it.
 
     - prompt_ids, response_ids: token ids without padding. If finish_reason is "stop", response_ids ends with one of the
-      model's end-of-sequence tokens (`trainer.policy.ends`). If it is "length", there are as many as allowed.
-    - response: the text, without the end-of-sequence token
+      model's end-of-sequence tokens (`trainer.policy.ends`). If it is "length", the limit on tokens was reached, and if
+      it is "turns", that on turns. response_ids are only the tokens that the policy has sampled, in all its turns.
+    - response: the text of the last turn, without the end-of-sequence token
     - logprobs: log-probability of each response token under the policy, from generators that return it (vLLM and
       `native`)
     - entropies: entropy in nats of the distribution that each token was sampled from. Only from generators that compute
       exactly what the engine would, with the same float32 weights. The engine then uses these values (`Scores.told`).
+    - inserted: a forced beginning and the replies between turns, in order
+    - episode: None for a single turn without a forced beginning
     """
 
     problem: Problem
@@ -121,6 +225,39 @@ class Rollout:
     finish_reason: str
     logprobs: tuple[float, ...] | None = None
     entropies: tuple[float, ...] | None = None
+    inserted: tuple[Inserted, ...] = ()
+    episode: Episode | None = field(default=None, compare=False)
+
+    __setstate__ = _unpickle
+
+    @property
+    def num_tokens(self) -> int:
+        """The length of `sequence`."""
+        count = len(self.prompt_ids) + len(self.response_ids)
+        for each in self.inserted:
+            count += len(each.tokens)
+        return count
+
+    @property
+    def sequence(self) -> tuple[int, ...]:
+        """All tokens in the order in which the model reads them."""
+        tokens, start = self.prompt_ids, 0
+        for each in self.inserted:
+            tokens += self.response_ids[start : each.at] + each.tokens
+            start = each.at
+        return tokens + self.response_ids[start:]
+
+    @property
+    def token_turns(self) -> list[int]:
+        """For each of `response_ids`, the number of its turn, from 0."""
+        turns = [0] * len(self.response_ids)
+        for each in self.inserted:
+            turns[each.at :] = [each.turn] * (len(turns) - each.at)
+        return turns
+
+    def as_episode(self) -> Episode:
+        """Its episode, or else a new one with its only turn."""
+        return self.episode or Episode(self.problem, (PlayedTurn(self.response),))
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,11 +30,11 @@ from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.evaluation import average_power
 from minrl.trainer.config.trunks import NO_FORKS, Forks
 from minrl.trainer.custom_code import custom_errors
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.loop import train_step
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.assemble import build_parts, close_parts
-from minrl.trainer.policy.model import load_tokenizer
 from minrl.trainer.policy.prompts import recorded_frame
 from minrl.trainer.ranks.launch import Launcher, LocalLauncher
 from minrl.trainer.record.base import describe_base
@@ -305,7 +305,8 @@ class _Trial:
             parts = self._on_parts(parts)
         self._saver = Saver(parts, self._record, self._base, self._average)
         # The record includes what the model's template adds by itself, because no sample shows it.
-        self._tokenizer = load_tokenizer(self._base, self._config.model.chat_template_kwargs)
+        assert parts.frozen is not None
+        self._tokenizer = parts.frozen.tokenizer
         frame = recorded_frame(self._tokenizer, parts.order.batch(1)[0])
         found = with_commit(self._record.environment(), self._config) | describe_base(self._record, self._base)
         if found.get("code_hash") == code_hash() and not self._record.metric_lines():
@@ -400,7 +401,8 @@ class _Trial:
             seed = derive(self._config.seed, "evaluate", step)
             seed_generators(self._config, "evaluate", step)
             sampler = evaluating(parts.generator, self._config, self._tokenizer, to_score(heldout, parts.config))
-            if step == 0:
+            are_episodes = isinstance(parts.generator, Episodes) and parts.generator.plays(heldout)
+            if step == 0 and not are_episodes:  # an episode has state, which no cache can hold
                 sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
             result = evaluate(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)
         rollouts = [rollout for group in result.scored for rollout in group.rollouts]

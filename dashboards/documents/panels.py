@@ -27,6 +27,17 @@ LENGTHS = (
     Panel(keys.VERIFY_UNPARSABLE, "Responses without an answer", "share of responses"),
     Panel(keys.VERIFY_TIMEOUT, "Checks that ran out of time", "share of responses"),
 )
+EPISODES = (
+    Panel(keys.EPISODE_TURNS, "Turns", "in an episode"),
+    Panel(keys.EPISODE_TOOL_CALLS, "Calls of tools", "in an episode"),
+    Panel(keys.EPISODE_MALFORMED_CALLS, "Malformed calls", "in an episode"),
+)
+EPISODE_FAULTS = (
+    Panel(keys.EPISODE_OUT_OF_TURNS, "Episodes out of turns", "share of episodes"),
+    Panel(keys.EPISODE_REJECTED_CALLS, "Calls that a tool rejected", "in an episode"),
+    Panel(keys.EPISODE_TOOL_CRASHES, "Crashes of tools", "in an episode"),
+    Panel(keys.EPISODE_TOOL_TIMEOUTS, "Calls that ran out of time", "in an episode"),
+)
 UPDATES = (
     GRADIENT,
     CLIPPED,
@@ -54,7 +65,7 @@ Sections = Mapping[str, Sequence[Panel | None]]
 
 
 def sections(runs: Runs, logged: Collection[str]) -> list[dict[str, Any]]:
-    """Twelve panels, starting with those that compare variants. Imported runs have the metrics of their table."""
+    """The panels that compare variants come first. Imported runs have the metrics of their table."""
     if is_imported(runs):
         first = [] if runs.has_one_step else compared(runs)
         others = [panel for panel in studied_panels(runs) if first and panel not in first]
@@ -74,6 +85,7 @@ def sections(runs: Runs, logged: Collection[str]) -> list[dict[str, Any]]:
         {
             "Accuracy": (held_out(runs), ACCURACY, _pass_at(logged)),
             "Entropy and divergence": (ENTROPY, KL_K1 if KL_K1.key in logged else KL, LENGTH),
+            "Episodes": EPISODES,
             "Groups": GROUPS,
             "Health": (GRADIENT, CLIPPED, CUT_OFF),
         },
@@ -90,6 +102,7 @@ def health(logged: Collection[str]) -> list[dict[str, Any]]:
         "Parts of the reward": [Panel(key, key.removeprefix(keys.reward(keys.PART)), "mean score") for key in parts],
         "Updates": UPDATES,
         "Responses": LENGTHS,
+        "Episodes": EPISODE_FAULTS,
         "Sampler and trainer": GAP,
         "Time and memory": [*times, *MACHINE],
     }

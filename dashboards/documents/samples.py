@@ -34,7 +34,7 @@ def samples(shown: Session, step: str | None = None, seed: str | None = None) ->
     responses.
     A response has text, verdict, reward, advantage, kept, finish, score, and parts (of the score, by name). It also has
     the lists pieces (the text of each token), logprobs, entropies and ref_logprobs (nats), which are empty in files of
-    earlier versions.
+    earlier versions. An episode also has turns, each with text, forced, tokens (their number), calls and reply.
     """
     seen = shown.seen()
     seeds = sorted({int(each) for each in seen.runs.runs["seed"]})
@@ -121,6 +121,7 @@ def _response(row: Mapping[Any, Any]) -> dict[str, Any]:
     """row: from `_rounded`."""
     pieces = _listed(row.get("pieces"))
     told = list(map(str, pieces)) if len(pieces) == len(row["logprobs"]) else []
+    turns = _turns(row.get("turns"))
     return {
         "text": row["response"],
         "verdict": row["verdict"],
@@ -131,6 +132,31 @@ def _response(row: Mapping[Any, Any]) -> dict[str, Any]:
         "score": numbers([row["score"]])[0] if row.get("score") is not None else None,
         "parts": {name: numbers([value])[0] for name, value in keys.parts_in(row).items()},
         **{name: row.get(name, []) if told else [] for name in LISTS},
+        **({"turns": turns} if turns else {}),
+    }
+
+
+def _turns(recorded: object) -> list[dict[str, Any]]:
+    """Empty for a response with one turn. An archive can contain anything, which is then shown as text."""
+    if not isinstance(recorded, str):
+        return []
+    try:
+        return [_turn(turn) for turn in json.loads(recorded)]
+    except (ValueError, TypeError, KeyError, OverflowError, RecursionError):
+        return [{"text": recorded, "forced": "", "tokens": 0, "calls": [], "reply": None}]
+
+
+def _turn(turn: Mapping[str, Any]) -> dict[str, Any]:
+    calls = [
+        {"name": str(call["name"]), "result": str(call["result"]), "error": str(call["error"] or "")}
+        for call in turn["calls"]
+    ]
+    return {
+        "text": str(turn["text"]),
+        "forced": str(turn["forced"]),
+        "tokens": int(turn["tokens"]),
+        "calls": calls,
+        "reply": None if turn["reply"] is None else str(turn["reply"]),
     }
 
 

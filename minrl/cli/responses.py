@@ -14,6 +14,7 @@ from minrl.trainer.rollout import Group, Rollout, Verdict
 
 LONGEST = 600  # characters of the longest text that is shown completely
 COLOURS = {Verdict.correct: "green", Verdict.wrong: "red"}
+ENDINGS = {"stop": "", "turns": ", out of turns"}  # by finish reason
 
 
 def show_responses(console: Console, plan: EvaluationPlan, found: EvaluationResult, count: int) -> None:
@@ -23,7 +24,7 @@ def show_responses(console: Console, plan: EvaluationPlan, found: EvaluationResu
         parts = {id(r): named for group in groups for r, named in zip(group.rollouts, group.parts, strict=False)}
         for rollout, verdict in chosen(groups, count):
             problem = rollout.problem
-            ended = "" if rollout.finish_reason == "stop" else ", cut off"
+            ended = ENDINGS.get(rollout.finish_reason, ", cut off")
             head = Text(f"\n{subject.name}  {problem.id} [{rollout.sample_index}]  ")
             head.append(str(verdict), COLOURS.get(verdict, "yellow"))
             for name, value in parts.get(id(rollout), {}).items():
@@ -35,7 +36,16 @@ def show_responses(console: Console, plan: EvaluationPlan, found: EvaluationResu
             for role, content in problem.turns:
                 console.print(Text(shortened(f"{role}: {content}"), "dim"))
             console.print(Text(shortened(problem.prompt), "dim"))
-            console.print(Text(shortened(rollout.response)))
+            _show_turns(console, rollout)
+
+
+def _show_turns(console: Console, rollout: Rollout) -> None:
+    for turn in rollout.as_episode().turns:
+        console.print(Text(shortened(turn.text)))
+        for call in turn.calls:
+            console.print(Text(shortened(f"{call.name or 'tool'}: {call.result}"), "dim"))
+        if turn.reply is not None:
+            console.print(Text(shortened(f"task: {turn.reply}"), "dim"))
 
 
 def chosen(groups: Sequence[Group], count: int) -> list[tuple[Rollout, Verdict]]:

@@ -43,7 +43,7 @@ class RankDiedError(RuntimeError):
 
 
 class ServiceError(MachineError):
-    """A service that a reward needs has failed for a long time. A sweep restarts the trial (`retries`)."""
+    """A service has failed for a long time, or a tool does not return. A sweep restarts the trial (`retries`)."""
 
 
 class NewProcessError(RuntimeError):

@@ -17,7 +17,8 @@ SECTIONS = {
     "reward": "All sampled responses of the step, before any filter.",
     "group": "All groups of the step. A group has the `rollout.n` responses to one problem.",
     "verify": "All sampled responses of the step.",
-    "response_length": "Tokens of all sampled responses, with the end of sequence.",
+    "response_length": "Tokens of all sampled responses, with the end of sequence. Replies between turns do not count.",
+    "episode": "With tools or several turns: means over all sampled episodes of the step.",
     "val": "Held-out problems, every `evaluation.every` steps. `<set>` is `all`, a set of the task, or "
     "`level_<difficulty>`, which has `average_at_<k>` only.",
     "final": "Held-out problems after training, with more responses than in `val`: `evaluation.final_k`, or "
@@ -84,6 +85,23 @@ RESPONSE_LENGTH_CORRECT = "response_length/correct"
 """{} over correct responses."""
 RESPONSE_LENGTH_WRONG = "response_length/wrong"
 """{} over all other responses."""
+
+EPISODE_TURNS = "episode/turns"
+"""Messages of the model."""
+EPISODE_OUT_OF_TURNS = "episode/out_of_turns_frac"
+"""Share of episodes that were stopped at `task.max_turns`."""
+EPISODE_REPLY_TOKENS = "episode/reply_tokens"
+"""Tokens after the prompt that the model read, and did not sample."""
+EPISODE_TOOL_CALLS = "episode/tool_calls"
+"""Calls of tools, including those with one of the following errors."""
+EPISODE_MALFORMED_CALLS = "episode/malformed_calls"
+"""Calls that cannot be read, name an unknown tool, or have wrong arguments."""
+EPISODE_REJECTED_CALLS = "episode/rejected_calls"
+"""Calls for which the tool raised `minrl.ToolError`."""
+EPISODE_TOOL_CRASHES = "episode/tool_crashes"
+"""Calls for which the tool raised another error (`task.tool_errors=reply`)."""
+EPISODE_TOOL_TIMEOUTS = "episode/tool_timeouts"
+"""Calls that took longer than `task.tool_timeout_s`."""
 
 SYNC_LOGPROB_DIFF_MEAN = "sync/logprob_diff/mean"
 """Mean over tokens of |log pi_sampler - log pi_trainer| before any update, in nats."""
@@ -165,6 +183,7 @@ HELDOUT = {  # val/<set>/<name>
     "evaluations sample in another way than training.",
     "kl_k3": "As `rollout/kl_k3`, on the same problems.",
     UNCLOSED_THINKING: "As `verify/unclosed_thinking_frac`.",
+    "episode/<name>": "As `episode/<name>`, for the set `all`.",
     SCORE: "Mean score, for tasks that return scores.",
     "score_<part>": "Mean of a named part of the score, before its weight.",
 }

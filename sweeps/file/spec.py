@@ -92,6 +92,7 @@ NAME_CODE = (
     "task.name",
     "task.reward",
     "task.correct_by",
+    "task.tools",
     "algorithm.step",
     "algorithm.advantage",
     "algorithm.loss",

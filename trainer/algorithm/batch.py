@@ -28,7 +28,7 @@ class Sample:
 
     @property
     def num_tokens(self) -> int:
-        return len(self.rollout.prompt_ids) + len(self.rollout.response_ids)
+        return self.rollout.num_tokens
 
 
 @dataclass(frozen=True, slots=True)

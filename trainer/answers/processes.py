@@ -143,7 +143,7 @@ class _Process:
 
     def reply(self) -> str | None:
         """The reply to `request`; None if the process died or is starting. Call it after output or the deadline."""
-        line = os.read(self.fileno(), 4096) if self._has_output() else b""
+        line = self._line() if self._has_output() else b""
         if not self.started:
             self._start(line.decode().strip())
             return None
@@ -158,6 +158,13 @@ class _Process:
         self.request = None
         self._process.kill()
         self._process.communicate()
+
+    def _line(self) -> bytes:
+        """The line that the process has begun to write. Empty if it ends before the line does."""
+        parts = [os.read(self.fileno(), 65536)]
+        while parts[-1] and not parts[-1].endswith(b"\n"):
+            parts.append(os.read(self.fileno(), 65536))
+        return b"".join(parts) if parts[-1] else b""
 
     def _has_output(self) -> bool:
         with selectors.DefaultSelector() as selector:

@@ -27,11 +27,13 @@ from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.generators import Generator
 from minrl.trainer.generators.decoding.network import refusal
+from minrl.trainer.generators.episodes import Episodes, Rules
 from minrl.trainer.generators.native_generator import NativeGenerator
 from minrl.trainer.generators.transformers_generator import TransformersGenerator, sampling_settings
 from minrl.trainer.policy.attention import resolved
 from minrl.trainer.policy.model import character_tokenizer, load_policy, load_tokenizer, load_trained
 from minrl.trainer.policy.packing import pack
+from minrl.trainer.policy.prompts import offer_tools
 from minrl.trainer.policy.saving import copy_settings, save_model
 from minrl.trainer.record.identity import base_hash
 from minrl.trainer.rollout import Group, Problem
@@ -40,6 +42,7 @@ from minrl.trainer.tasks.accuracy import accuracy
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 from minrl.trainer.tasks.sample import evaluated_in_training
 from minrl.trainer.tasks.verify import close, verify
+from minrl.trainer.turns.tools import schemas_of
 
 REPORT_PROBLEMS = 32  # for given models, whose responses are long; toy models answer all problems
 
@@ -95,14 +98,14 @@ def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -
     else:
         model = load_policy(twin, torch.float32).to(pick_device(config))
         tokenizer = character_tokenizer()
-    report = base_report(model, tokenizer, task, task.heldout(), config)
-    if key is not None:
-        report[TRAINING] = key
     # These settings are only for sampling here, because a toy model has no others.
     model.generation_config = sampling_settings(config.rollout, [tokenizer.eos_token_id], tokenizer.pad_token_id)
     save_model(model, folder)
     with disk_errors(folder):
         tokenizer.save_pretrained(folder)
+    report = base_report(model, tokenizer, folder, task, task.heldout(), config)
+    if key is not None:
+        report[TRAINING] = key
     return report
 
 
@@ -111,12 +114,12 @@ def _fine_tune(config: TrialConfig, given: Path, task: Task, folder: Path, on_st
     shown = examples(task, config.task.name, config.model.base_seed)
     device = pick_device(config)
     tokenizer = load_tokenizer(given, config.model.chat_template_kwargs)
+    offer_tools(tokenizer, schemas_of(task, config.task))
     model = load_trained(given, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(device)
     fine_tune(model, tokenizer, shown, config.model.sft, on_step)
-    report = base_report(model, tokenizer, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
     save_model(model, folder)
     copy_settings(given, folder)
-    return report
+    return base_report(model, tokenizer, folder, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
 
 
 # --- sft --------------------------------------------------------------------------------------------------------------
@@ -176,12 +179,17 @@ Report = dict[str, object]
 def base_report(
     model: PreTrainedModel,
     tokenizer: PreTrainedTokenizerBase,
+    folder: Path,
     task: Task,
     problems: Sequence[Problem],
     config: TrialConfig,
 ) -> Report:
-    """The content of report.json: the number of parameters, and a summary of "all" problems and of each difficulty."""
-    sampled = _generator(model, tokenizer, config).sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
+    """The content of report.json: the number of parameters, and a summary of "all" problems and of each difficulty.
+
+    folder: where the model is saved.
+    """
+    generator = Episodes(_generator(model, tokenizer, config), Rules(config, task, folder))
+    sampled = generator.sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
     groups = verify(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:

@@ -34,7 +34,7 @@ def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem,
 
 def lengths(batch: Sequence[Rollout]) -> list[int]:
     """The length of each example in tokens, including its prompt."""
-    return [len(rollout.prompt_ids) + len(rollout.response_ids) for rollout in batch]
+    return [rollout.num_tokens for rollout in batch]
 
 
 def differentiate(

@@ -37,6 +37,15 @@ class Rejected(StrEnum):
     """sample other problems instead of rejected groups (DAPO's dynamic sampling)"""
 
 
+class ToolErrors(StrEnum):
+    """What happens if a tool crashes."""
+
+    stop = "stop"
+    """the trial ends, and names the line"""
+    reply = "reply"
+    """the model reads the error, as in TRL; minrl counts it and warns"""
+
+
 class Objective(StrEnum):
     """The loss."""
 

@@ -233,7 +233,7 @@ def _apply(content: Any, text: str) -> None:
         value = override.value()
         if override.key_or_group == BASE_SEED and value is None:
             value = "${seed}"  # resolved to the trial's seed later
-        if override.key_or_group == REWARD and isinstance(value, list):
+        if override.key_or_group in (REWARD, "task.tools") and isinstance(value, list):
             value = ",".join(map(str, value))
         if type(value) is int and value not in (0, 1) and isinstance(defaults().get(override.key_or_group), bool):
             raise ConfigError(f"override {text!r}: {override.key_or_group} is true or false")

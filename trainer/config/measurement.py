@@ -33,7 +33,7 @@ _PATTERNS = {
     Role.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
     "evaluation.max_response_length",
     Role.grading: "task.params.instruction task.params.system task.params.chat task.params.take task.params.expects "
-    "task.params.tolerance task.params.checker model.chat_template_kwargs.*",
+    "task.params.tolerance task.params.checker task.tools model.chat_template_kwargs.*",
     Role.reward: "task.reward* task.correct_*",
     Role.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
     "task.params.largest evaluation.tuning",

@@ -177,7 +177,7 @@ def _heldout(known: Mapping[str, Any]) -> int | None:
     there = known.get("task.params.heldout_problems")
     if known.get("task.name") == "reasoning_gym" and bound is not None and there is not None:
         return min(int(bound), int(there))
-    if known.get("task.name") != "arithmetic" or bound is None or there is None:
+    if known.get("task.name") not in ("arithmetic", "calculator") or bound is None or there is None:
         return None
     levels = {key.split(".")[3] for key in known if key.startswith("task.params.levels.")}
     return int(bound) if levels and int(bound) <= int(there) - len(levels) else None

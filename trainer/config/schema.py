@@ -31,6 +31,7 @@ from minrl.trainer.config.choices import (
     Reward,
     Schedule,
     Sign,
+    ToolErrors,
 )
 from minrl.trainer.config.evaluation import EvaluationConfig
 from minrl.trainer.config.model import BaseRecipe, ModelConfig, SftRecipe, at_step
@@ -171,7 +172,8 @@ class TaskConfig:
     params: dict[str, Any] = field(default_factory=dict)
     """Arguments of the task, as `task.params.<argument>`."""
     concurrency: int = field(default=128, metadata=OPERATIONAL)
-    """Calls of a reward function or a custom `verify` at the same time, if it is `async` or `threaded`."""
+    """Most calls at the same time: of tools and `reply`, and of a reward function or `verify` that is `async` or
+    `threaded`."""
     timeout_s: float = field(default=60.0, metadata=OPERATIONAL)
     """Time limit of one such call, in seconds."""
     retries: int = field(default=8, metadata=OPERATIONAL)
@@ -187,6 +189,15 @@ class TaskConfig:
     `file.py:function`, or `task` for the task's answer checker; null for `acc` if returned, else `score`."""
     correct_from: float = 1.0
     """A response is correct if that value is at least this."""
+    tools: str | None = None
+    """Functions that the model can call, as `file.py:function`, or several with commas. They add to the task's own."""
+    max_turns: int = 10
+    """Most messages of the model in an episode, for tasks with tools or a `reply`."""
+    tool_errors: ToolErrors = ToolErrors.stop
+    """What happens if a tool raises anything but `minrl.ToolError`."""
+    tool_timeout_s: float | None = None
+    """After so many seconds, the model reads that its call took too long. With null, a call that exceeds
+    `task.timeout_s` ends the trial."""
     clean: bool = False
     """Clean data files as `minrl data prepare` does, unless there is a reward function. `task=math` sets it."""
     data: dict[str, Any] = field(default_factory=dict, metadata=OPERATIONAL)
@@ -195,6 +206,7 @@ class TaskConfig:
 
 
 REWARD_SETTINGS = ("reward", "reward_weights", "reward_params", "correct_by", "correct_from")  # of `TaskConfig`
+EPISODE_LIMITS = ("max_turns", "tool_errors", "tool_timeout_s")
 
 
 @dataclass
@@ -212,7 +224,7 @@ class RolloutConfig:
     refresh_every: int | None = 1
     """Sample for this many steps at once. 1 is on-policy; null samples from the base model only (offline)."""
     max_response_length: int = 64
-    """Most tokens of a response. Longer ones are cut off."""
+    """Most tokens of a response, with all its turns and the replies between them. Longer ones are cut off."""
     max_tokens_in_flight: int = field(default=65536, metadata=OPERATIONAL)
     """Most tokens that are sampled at once, with padding. Lower it to save memory."""
     max_prompt_length: int = 1024

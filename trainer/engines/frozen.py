@@ -22,8 +22,9 @@ from minrl.trainer.policy.attention import attend_by, compute_dtype
 from minrl.trainer.policy.fused import MODEL_TYPES, fuse
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
 from minrl.trainer.policy.model import load_policy, load_shape, load_tokenizer
-from minrl.trainer.policy.prompts import with_thinking_tags
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.policy.prompts import encode_prefix, with_thinking_tags
+from minrl.trainer.rollout import Inserted, Problem, Rollout
+from minrl.trainer.turns.check import refuse_long_prefix
 
 
 def load_frozen(path: Path, config: TrialConfig, device: torch.device) -> PreTrainedModel:
@@ -87,16 +88,24 @@ class FrozenModels:
         return self._passes.score_alone(self._models[name], rollouts)
 
     def after_prompts(self, responses: Sequence[Rollout | str], problems: Sequence[Problem]) -> list[Rollout]:
-        """Each response after the prompt of its problem. A text gets an end of sequence."""
+        """Each response after the prompt and the prefix of its problem. A text gets an end of sequence."""
         room = prompt_room(self._config.rollout, self._positions, str(self._base))
         prompts = encode_within(self.tokenizer, room, problems)
-        rows = zip(responses, with_thinking_tags(self.tokenizer, problems, prompts), prompts, strict=True)
-        return [
-            replace(
-                self._written(it, problem) if isinstance(it, str) else it, problem=problem, prompt_ids=tuple(prompt)
-            )
-            for it, problem, prompt in rows
-        ]
+        asked = with_thinking_tags(self.tokenizer, problems, prompts)
+        rollouts = []
+        for response, problem, prompt in zip(responses, asked, prompts, strict=True):
+            rollout = self._written(response, problem) if isinstance(response, str) else response
+            rollouts.append(replace(self._after_prefix(rollout, problem), problem=problem, prompt_ids=tuple(prompt)))
+        return rollouts
+
+    def _after_prefix(self, rollout: Rollout, problem: Problem) -> Rollout:
+        """The replies between its turns stay. So do those within a prefix that does not change."""
+        if problem.prefix == rollout.problem.prefix:
+            return rollout
+        between = [each for each in rollout.inserted if each.at > 0]
+        first = Inserted(0, encode_prefix(self.tokenizer, problem), rollout.token_turns[0])
+        refuse_long_prefix(problem, len(first.tokens), self._config.rollout.max_response_length)
+        return replace(rollout, inserted=(first, *between))
 
     @cached_property
     def _positions(self) -> int | None:
@@ -109,7 +118,11 @@ class FrozenModels:
                 f"the text for problem {problem.id} has {len(tokens)} tokens, and rollout.max_response_length is "
                 f"{most}: raise it, or leave the text out"
             )
-        return Rollout(problem, 0, (), tokens, text, "stop")
+        forced = encode_prefix(self.tokenizer, problem)
+        if not forced:
+            return Rollout(problem, 0, (), tokens, text, "stop")
+        whole = str(self.tokenizer.decode(forced)) + text
+        return Rollout(problem, 0, (), tokens, whole, "stop", inserted=(Inserted(0, forced, 0),))
 
     # --- the reference ------------------------------------------------------------------------------------------------
 

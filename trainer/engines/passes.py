@@ -394,7 +394,7 @@ def _rows(found: Mapping[int, Tensor], rows: Sequence[int]) -> list[Tensor]:
 
 
 def num_tokens(rollout: Rollout) -> int:
-    return len(rollout.prompt_ids) + len(rollout.response_ids)
+    return rollout.num_tokens
 
 
 # --- whole loss -------------------------------------------------------------------------------------------------------

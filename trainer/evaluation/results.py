@@ -21,9 +21,10 @@ from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
 from minrl.trainer.evaluation.subject import Subject
 from minrl.trainer.policy.prompts import frame_of
 from minrl.trainer.record.environment import environment
-from minrl.trainer.record.samples import EARLIER, earlier_messages
+from minrl.trainer.record.samples import EARLIER, TURNS, earlier_messages
 from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks.prepared import read_manifest
+from minrl.trainer.turns.measure import episode_metrics, recorded_turns
 
 RESPONSES, SUMMARY = "responses.parquet", "summary.json"
 SCHEMA = pa.schema(
@@ -50,6 +51,8 @@ def write_results(out: Path, plan: EvaluationPlan, found: EvaluationResult) -> N
             )
         if any(problem.turns for problem in plan.problems):
             table = table.append_column(EARLIER, pa.array([row[EARLIER] for row in rows], pa.string()))
+        if any(turns := [row[TURNS] for row in rows]):
+            table = table.append_column(TURNS, pa.array(turns, pa.string()))
         pq.write_table(table, temporary / RESPONSES, compression="zstd")
         write_json(temporary / SUMMARY, summary(plan, found))
 
@@ -60,8 +63,8 @@ def summary(plan: EvaluationPlan, found: EvaluationResult) -> dict[str, Any]:
     return {
         "kind": "minrl evaluation",
         "models": [
-            {**_model(subject, plan.problems[0]), "measures": _plain(measures)}
-            for subject, measures in zip(plan.subjects, found.measures, strict=True)
+            {**_model(subject, plan.problems[0]), "measures": _plain(measures), **episode_metrics(groups)}
+            for subject, measures, groups in zip(plan.subjects, found.measures, found.groups, strict=True)
         ],
         "comparison": None if found.comparison is None else _plain(found.comparison),
         "level": LEVEL,
@@ -96,6 +99,7 @@ def _rows(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[dict[str, A
                     EARLIER: earlier_messages(problem),
                     "prompt": problem.prompt,
                     "response": rollout.response,
+                    TURNS: recorded_turns(rollout),
                     "reference": problem.answer,
                     "verdict": str(verdict),
                     "score": score,
@@ -118,7 +122,7 @@ def _model(subject: Subject, problem: Problem) -> dict[str, Any]:
 
 def _problems_hash(plan: EvaluationPlan) -> str:
     """A hash of ids, prompts and answers. If it is equal for two evaluations, they used the same problems."""
-    rows = ((each.id, each.system or "", *chain(*each.turns), each.prompt, each.answer) for each in plan.problems)
+    rows = ((it.id, it.system or "", *chain(*it.turns), it.prompt, it.answer + it.hidden) for it in plan.problems)
     texts = chain.from_iterable(rows)
     return hashlib.sha256("\x1f".join(texts).encode(errors="replace")).hexdigest()
 

@@ -25,7 +25,7 @@ from minrl.trainer.evaluation.settings import (
     with_sampling,
 )
 from minrl.trainer.evaluation.subject import Subject, find_subject, refuse_same
-from minrl.trainer.policy.prompts import encode_prompts
+from minrl.trainer.policy.prompts import encode_prompts, offer_tools
 from minrl.trainer.record.inputs import changed_grading
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.tasks import Task, load_task
@@ -33,6 +33,7 @@ from minrl.trainer.tasks.overlap import overlap
 from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.sample import fixed_sample
 from minrl.trainer.tasks.verify import close
+from minrl.trainer.turns.tools import schemas_of
 
 PHRASING = ("instruction", "system", "chat", "take")  # parameters of tasks that only phrase a question differently
 
@@ -116,6 +117,8 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
     problems = fixed_sample(heldout, asked.problems)
     if not problems:
         raise ConfigError(f"task {config.task.name} has no held-out problems: there is nothing to evaluate on")
+    for each in subjects:
+        offer_tools(each.tokenizer, schemas_of(task, config.task))
     prompts = [list(map(len, encode_prompts(each.tokenizer, problems))) for each in subjects]
     limit, length_from = _length(asked, config, subjects, problems, prompts)
     longest = max(max(lengths) for lengths in prompts)

@@ -14,6 +14,7 @@ from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.sampling import PROBLEMS, problems_in_a_call
 from minrl.trainer.generators import Sampler
 from minrl.trainer.generators.build import build_generator
+from minrl.trainer.generators.episodes import Episodes, Rules
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.generators.transformers_generator import TransformersGenerator
 from minrl.trainer.policy.model import load_tokenizer
@@ -56,9 +57,10 @@ def respond(
     response depends on the other problems in its chunk, as in training. With the other samplers each response has its
     own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
+    rules = Rules(config, task, place, max(prompts))
     generator = build_generator(_sized(config, len(problems), k), place, None, pick_device(config), max(prompts))
     tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(place)
-    sampler = evaluating(generator, config, tokenizer)
+    sampler = evaluating(Episodes(generator, rules), config, tokenizer)
     judged = dict[int, Group]()
 
     def tell(doing: str) -> None:

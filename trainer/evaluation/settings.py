@@ -20,7 +20,7 @@ from minrl.trainer.tasks.prepared import PROBLEMS
 
 LONGEST = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
 MATH = "trainer.tasks.math"  # the module of the task that reads prepared sets
-_NAME_CODE = ("task.name", "task.reward", "task.correct_by")
+_NAME_CODE = ("task.name", "task.reward", "task.correct_by", "task.tools")
 
 
 def configure(

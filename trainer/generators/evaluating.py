@@ -11,6 +11,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.sampling import Sampling, evaluation_sampling, training_sampling
 from minrl.trainer.generators import Generator, Sampler
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.policy.ends import decode_response
 from minrl.trainer.rollout import Problem, Rollout
 
@@ -74,13 +75,15 @@ def evaluating(
     scored: the problems whose responses the engine will score. vLLM returns log-probabilities only for these.
     """
     sampling = evaluation_sampling(config)
+    limit = config.evaluation.max_response_length
+    if isinstance(generator, Episodes):  # an episode cannot be shortened afterwards, because its state has moved on
+        generator = replace(generator, limit=limit)
     sampler: Sampler = generator
     if sampling != training_sampling(config):
         sampler = _Evaluating(generator, replace(sampling, logprobs_of=frozenset()))
     elif config.rollout.backend is GeneratorBackend.vllm:
         ids = frozenset(problem.id for problem in scored)
         sampler = _WithFewLogprobs(generator, replace(sampling, logprobs_of=ids))
-    limit = config.evaluation.max_response_length
     if limit is None or limit >= config.rollout.max_response_length:
         return sampler
     if tokenizer is None:

@@ -61,7 +61,8 @@ class NativeGenerator:
             return []
         prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
-        longest = max(len(prompt) + self._room.response_limit(len(prompt)) for prompt in prompts)
+        limits = list(map(self._room.limit_of, problems, prompts))
+        longest = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
         ends = self._ends if sampling is None or sampling.stops else ()
         network = Network(self._policy, self._dtype, longest)
         at_once = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // longest))
@@ -76,8 +77,8 @@ class NativeGenerator:
             sampling=sampling or Sampling(self._config.temperature),
         )
         groups = [
-            [Response(i, prompt, derive(seed, problem.id, i)) for i in range(n)]
-            for problem, prompt in zip(problems, prompts, strict=True)
+            [Response(i, prompt, derive(seed, problem.id + problem.draw, i), limit) for i in range(n)]
+            for problem, prompt, limit in zip(problems, prompts, limits, strict=True)
         ]
         decoding.run(groups)
         return [

@@ -53,8 +53,9 @@ class TransformersGenerator:
         prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         sampled: dict[int, list[Rollout]] = {}
-        for number, rows in enumerate(self._chunks(prompts, n)):
-            settings.max_new_tokens = self._room.response_limit(len(prompts[rows[0]]))
+        limits = list(map(self._room.limit_of, problems, prompts))
+        for number, rows in enumerate(self._chunks(prompts, limits, n)):
+            settings.max_new_tokens = limits[rows[0]]
             if not how.stops:
                 settings.min_new_tokens = settings.max_new_tokens
             responses = self._generate([prompts[row] for row in rows], n, derive(seed, "chunk", number), settings)
@@ -72,13 +73,13 @@ class TransformersGenerator:
     def close(self) -> None:
         """There is nothing to release."""
 
-    def _chunks(self, prompts: Sequence[tuple[int, ...]], n: int) -> Iterator[list[int]]:
+    def _chunks(self, prompts: Sequence[tuple[int, ...]], limits: Sequence[int], n: int) -> Iterator[list[int]]:
         """The rows that are sampled together. They have the same limit on the length of responses."""
         room = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
         for rows in pack(room, self._config.max_tokens_in_flight):
             by_limit: dict[int, list[int]] = {}
             for row in sorted(rows):
-                by_limit.setdefault(self._room.response_limit(len(prompts[row])), []).append(row)
+                by_limit.setdefault(limits[row], []).append(row)
             yield from by_limit.values()
 
     @torch.no_grad()

@@ -145,7 +145,7 @@ class VllmGenerator:
         requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
         how = sampling or Sampling(self._config.temperature)
         params = [
-            self._params(derive(seed, problem.id, i), how, len(prompt), problem)
+            self._params(derive(seed, problem.id + problem.draw, i), how, prompt, problem)
             for problem, prompt in zip(problems, prompts, strict=True)
             for i in range(n)
         ]
@@ -191,7 +191,7 @@ class VllmGenerator:
             del self._llm
             cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
 
-    def _params(self, seed: int, how: Sampling, prompt_tokens: int, problem: Problem) -> SamplingParams:
+    def _params(self, seed: int, how: Sampling, prompt: Sequence[int], problem: Problem) -> SamplingParams:
         from vllm import SamplingParams
 
         needs_logprobs = how.logprobs_of is None or problem.id in how.logprobs_of
@@ -199,7 +199,7 @@ class VllmGenerator:
             temperature=how.temperature,
             top_p=how.top_p,
             top_k=0,
-            max_tokens=self._room.response_limit(prompt_tokens),
+            max_tokens=self._room.limit_of(problem, prompt),
             stop_token_ids=list(self._ends) if how.stops else [],
             ignore_eos=not how.stops,
             seed=seed,

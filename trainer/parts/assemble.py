@@ -20,6 +20,7 @@ from minrl.trainer.data_check import check_data
 from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.generators.build import build_generator
+from minrl.trainer.generators.episodes import Episodes, Rules
 from minrl.trainer.generators.reloading import Reloading
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.unread import unread_settings
@@ -50,7 +51,13 @@ def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Map
         if isinstance(parts.engine, TorchEngine):
             for line in parts.engine.warnings:
                 parts.effects.warn(line)
-        return replace(parts, frozen=_frozen_models(parts, base, others))
+        frozen = _frozen_models(parts, base, others)
+        assert parts.data is not None
+        assert parts.data.prompts is not None
+        rules = Rules(config, parts.task, base, parts.data.prompts.longest, parts.effects.warn)
+        if rules.has_turns:
+            frozen.tokenizer = rules.tokenizer  # so that its prompts describe the tools, too
+        return replace(parts, generator=Episodes(parts.generator, rules), frozen=frozen)
     except BaseException:
         close_parts(parts)
         raise

@@ -74,8 +74,8 @@ def collate_for(model: PreTrainedModel, rollouts: Sequence[Rollout], device: tor
 
 def collate_shared(rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
     """The batch of responses as a prefix tree. A response's last token predicts nothing, so it is no input."""
-    tree = tree_of([(r.prompt_ids + r.response_ids)[:-1] for r in rollouts])
-    before = np.concatenate([path[len(r.prompt_ids) - 1 :] for r, path in zip(rollouts, tree.paths, strict=True)])
+    tree = tree_of([r.sequence[:-1] for r in rollouts])
+    before = np.concatenate([path[predictors(r)] for r, path in zip(rollouts, tree.paths, strict=True)])
     tokens = np.concatenate([r.response_ids for r in rollouts])
     _, first, picks = np.unique(before * (tokens.max() + 1) + tokens, return_index=True, return_inverse=True)
 
@@ -89,13 +89,12 @@ def collate_shared(rollouts: Sequence[Rollout], device: torch.device) -> TokenBa
 
 def collate(rollouts: Sequence[Rollout], device: torch.device, packed: bool = False) -> TokenBatch:
     """The batch of responses, padded or `packed`. Padding is token 0, but its states are never read."""
-    sequences = [torch.tensor(r.prompt_ids + r.response_ids) for r in rollouts]
+    sequences = [torch.tensor(r.sequence) for r in rollouts]
     lengths = [len(sequence) for sequence in sequences]
     ends = torch.tensor([0, *lengths]).cumsum(0)
     starts = ends[:-1] if packed else torch.arange(len(rollouts)) * max(lengths)
-    responses = [len(r.response_ids) for r in rollouts]
-    first = starts + torch.tensor([len(r.prompt_ids) - 1 for r in rollouts])
-    positions = torch.cat([torch.arange(n) + at for n, at in zip(responses, first.tolist(), strict=True)])
+    places = [predictors(r) + start for r, start in zip(rollouts, starts.tolist(), strict=True)]
+    positions = torch.from_numpy(np.concatenate(places))
     targets = torch.tensor([token for r in rollouts for token in r.response_ids])
     packing = None
     if packed:
@@ -106,6 +105,18 @@ def collate(rollouts: Sequence[Rollout], device: torch.device, packed: bool = Fa
         input_ids = torch.nn.utils.rnn.pad_sequence(sequences, batch_first=True)
     mask = _mask(rollouts)
     return TokenBatch(input_ids.to(device), mask.to(device), targets.to(device), positions.to(device), packing)
+
+
+def predictors(rollout: Rollout) -> Numbers:
+    """[T]: for each sampled token, the place in `rollout.sequence` before it. The state there predicts it.
+
+    Inserted tokens have no entry. So no loss, average or metric needs a mask for them.
+    """
+    before = len(rollout.prompt_ids) - 1
+    places = np.arange(before, before + len(rollout.response_ids))
+    for each in rollout.inserted:
+        places[each.at :] += len(each.tokens)
+    return places
 
 
 def _mask(rollouts: Sequence[Rollout]) -> Tensor:

@@ -12,7 +12,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import RolloutConfig, TrialConfig, every_rank_samples
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.policy.prompts import TEXTS_AT_ONCE, encode_prompts, one_of_each_kind, prompt_texts
-from minrl.trainer.rollout import Problem
+from minrl.trainer.rollout import Continuation, Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedConfig, PreTrainedTokenizerBase
@@ -41,6 +41,10 @@ class PromptRoom:
         if self.positions is None:
             return self.response
         return min(self.response, self.positions - prompt_tokens)
+
+    def limit_of(self, problem: Problem, prompt: Sequence[int]) -> int:
+        """The most tokens that a generator may sample for this problem, whose encoded prompt is `prompt`."""
+        return problem.limit if isinstance(problem, Continuation) else self.response_limit(len(prompt))
 
 
 def prompt_room(config: RolloutConfig, positions: int | None, model: str, longest: int = 0) -> PromptRoom:
@@ -97,7 +101,12 @@ def tokens_at_once(config: TrialConfig, prompt_tokens: int) -> int:
 
 
 def encode_within(tokenizer: PreTrainedTokenizerBase, room: PromptRoom, problems: Sequence[Problem]) -> list[list[int]]:
-    """`encode_prompts`, but raises `ConfigError` if a prompt is longer than `room` allows."""
+    """`encode_prompts`, but raises `ConfigError` if a prompt is longer than `room` allows.
+
+    Continuations have their tokens already. A call has only those, or none.
+    """
+    if continued := [list(problem.tokens) for problem in problems if isinstance(problem, Continuation)]:
+        return continued
     encoded = encode_prompts(tokenizer, problems)
     _refuse_longer(room, "problems", [len(prompt) for prompt in encoded], problems)
     return encoded

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -25,6 +26,11 @@ TEXTS_AT_ONCE = 4096  # bounds the memory of a batch; a larger one is no faster
 TAIL = 64  # last tokens of a prompt, which are searched for a tag that opens the thinking
 SETTING = "model.chat_template_kwargs"
 _KWARGS = "minrl_template_kwargs"  # the attribute of a tokenizer that holds them; it is not saved
+_TOOLS = "minrl_tools"  # the same for the JSON schemas of the task's tools
+TOOLS_IN_WORDS = (  # for chat templates without tools
+    "You can call these tools:\n{tools}\n\nTo call one, write:\n"
+    '<tool_call>{{"name": "NAME", "arguments": {{"ARGUMENT": VALUE}}}}</tool_call>\n\n'
+)
 _GIVEN = frozenset(("messages", "add_generation_prompt"))  # the template's variables that minrl sets
 _PLAIN = f"{SETTING} is set, but the task's prompts are plain text: leave it out, or set task.params.chat=true"
 
@@ -41,9 +47,41 @@ def set_template_kwargs(tokenizer: PreTrainedTokenizerBase, kwargs: Mapping[str,
 
     Raises `ConfigError` for an argument that the template never reads.
     """
-    text = str(tokenizer.get_chat_template()) if _has_template(tokenizer) else None
+    text = str(tokenizer.get_chat_template()) if has_chat_template(tokenizer) else None
     check_template_kwargs(text, kwargs, tokenizer.name_or_path or "the model")
     setattr(tokenizer, _KWARGS, dict(kwargs))
+
+
+def offer_tools(tokenizer: PreTrainedTokenizerBase, schemas: Sequence[Mapping[str, Any]]) -> None:
+    """Describes these tools in all chat prompts that this tokenizer encodes here."""
+    if schemas and "tools" in getattr(tokenizer, _KWARGS, {}):
+        raise ConfigError(f"{SETTING}.tools cannot be set, because the task has tools: leave it out")
+    setattr(tokenizer, _TOOLS, list(schemas))
+
+
+def template_takes_tools(tokenizer: PreTrainedTokenizerBase) -> bool:
+    """Whether the chat template describes the offered tools by itself."""
+    tools = getattr(tokenizer, _TOOLS, None)
+    return bool(tools) and "tools" in (names_read(str(tokenizer.get_chat_template(tools=tools))) or ())
+
+
+def render_chat(tokenizer: PreTrainedTokenizerBase, messages: Sequence[Mapping[str, Any]]) -> str:
+    """The text that the chat template makes of messages, up to the start of the model's next one.
+
+    Raises jinja's `TemplateError` if the template rejects them.
+    """
+    tools = getattr(tokenizer, _TOOLS, None) or None
+    template = _with_fixed_date(str(tokenizer.get_chat_template(tools=tools)))
+    how: dict[str, Any] = {"chat_template": template, "add_generation_prompt": True, "tokenize": False}
+    messages = list(messages)
+    if template_takes_tools(tokenizer):
+        how["tools"] = tools
+    elif tools:
+        first = next(place for place, message in enumerate(messages) if message["role"] == "user")
+        described = "\n".join(json.dumps(tool["function"], ensure_ascii=False) for tool in tools)
+        content = TOOLS_IN_WORDS.format(tools=described) + messages[first]["content"]
+        messages[first] = {"role": "user", "content": content}
+    return str(tokenizer.apply_chat_template(messages, **getattr(tokenizer, _KWARGS, {}) | how))
 
 
 def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: str) -> None:
@@ -62,8 +100,26 @@ def with_thinking_tags(
     tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem], prompts: Sequence[Sequence[int]]
 ) -> list[Problem]:
     """The problems, with a `thinking_tag` where the encoded prompt opens the thinking."""
-    tags = (tag_at_end(str(tokenizer.decode(prompt[-TAIL:], skip_special_tokens=False))) for prompt in prompts)
+    tags = (thinking_tag_of(tokenizer, prompt) for prompt in prompts)
     return [replace(each, thinking_tag=tag) if tag else each for each, tag in zip(problems, tags, strict=True)]
+
+
+def thinking_tag_of(tokenizer: PreTrainedTokenizerBase, prompt: Sequence[int]) -> str:
+    """The tag with which these tokens open the thinking; empty if they do not."""
+    return tag_at_end(str(tokenizer.decode(prompt[-TAIL:], skip_special_tokens=False)))
+
+
+def encode_prefix(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> tuple[int, ...]:
+    """The tokens of a problem's forced beginning. Raises `ConfigError` if it is neither text nor token ids."""
+    prefix = problem.prefix
+    if isinstance(prefix, str):
+        return tuple(tokenizer(prefix, add_special_tokens=False)["input_ids"]) if prefix else ()
+    size = len(tokenizer)
+    if not isinstance(prefix, tuple) or not all(isinstance(token, int) and 0 <= token < size for token in prefix):
+        raise ConfigError(
+            f"the prefix of problem {problem.id} must be a text, or a tuple of token ids such as response.tokens[:8]"
+        )
+    return prefix
 
 
 def encode_prompt(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> list[int]:
@@ -83,7 +139,7 @@ def encode_prompts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Proble
 
 def prompt_texts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[PromptText]:
     """The text of each problem for the tokenizer. Raises `ConfigError` like `encode_prompts`."""
-    has_template = _has_template(tokenizer)
+    has_template = has_chat_template(tokenizer)
     model = tokenizer.name_or_path or "the model"
     framed = [is_framed(problem, has_template, model) for problem in problems]
     if problems and not any(framed) and getattr(tokenizer, _KWARGS, None):
@@ -193,9 +249,7 @@ def _frame(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> 
     from jinja2 import TemplateError
 
     try:
-        template = _with_fixed_date(str(tokenizer.get_chat_template()))
-        how = {"chat_template": template, "add_generation_prompt": True, "tokenize": False}
-        return str(tokenizer.apply_chat_template(problem.messages, **getattr(tokenizer, _KWARGS, {}) | how))
+        return render_chat(tokenizer, problem.messages)
     except TemplateError as error:
         raise _refused(problem, model, str(error)) from error
 
@@ -237,6 +291,6 @@ def _refused(problem: Problem, model: str, said: str) -> ConfigError:
     )
 
 
-def _has_template(tokenizer: PreTrainedTokenizerBase) -> bool:
+def has_chat_template(tokenizer: PreTrainedTokenizerBase) -> bool:
     held = tokenizer.chat_template
     return "default" in held if isinstance(held, dict) else held is not None

@@ -35,7 +35,7 @@ def share_prompts(rollouts: Sequence[Rollout], token_budget: int) -> list[tuple[
         by_prompt.setdefault(rollout.prompt_ids, []).append(position)
     parts: list[tuple[int, ...]] = []
     for positions in by_prompt.values():
-        positions.sort(key=lambda i: (-len(rollouts[i].response_ids), i))
+        positions.sort(key=lambda i: (-rollouts[i].num_tokens, i))
         for count in range(1, len(positions) + 1):
             dealt = [tuple(positions[first::count]) for first in range(count)]
             if all(shared_tokens(rollouts, part) <= token_budget for part in dealt):
@@ -46,4 +46,5 @@ def share_prompts(rollouts: Sequence[Rollout], token_budget: int) -> list[tuple[
 
 def shared_tokens(rollouts: Sequence[Rollout], together: Sequence[int]) -> int:
     """The number of tokens of responses to one prompt, with the prompt counted once."""
-    return len(rollouts[together[0]].prompt_ids) + sum(len(rollouts[position].response_ids) for position in together)
+    prompt = len(rollouts[together[0]].prompt_ids)
+    return prompt + sum(rollouts[position].num_tokens - prompt for position in together)

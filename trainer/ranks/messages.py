@@ -15,7 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from minrl.trainer.rollout import Scores
+from minrl.trainer.rollout import Episode, Scores
 
 
 def packed(message: Any) -> bytes:
@@ -28,6 +28,8 @@ class _Pickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if _is_plain(value):
             return torch.from_numpy, (value.numpy(),)
+        if type(value) is Episode:  # no rank reads it, and its state may be anything
+            return type(None), ()
         if type(value) is Scores:
             rows = value.logprobs, value.entropies, value.ref_logprobs, value.values
             return Scores, (*(_Rows(each) if each and all(map(_is_plain, each)) else each for each in rows), value.told)

@@ -18,7 +18,7 @@ from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.machine import model_folder, named_as_other
 from minrl.trainer.config.pretrained import COPIES, COPY_RECORD
 from minrl.trainer.config.program import scripts
-from minrl.trainer.config.schema import REWARD_SETTINGS, START_FROM, defaults, operational_settings
+from minrl.trainer.config.schema import EPISODE_LIMITS, REWARD_SETTINGS, START_FROM, defaults, operational_settings
 from minrl.trainer.config.trunks import trunks_of
 from minrl.trainer.custom_code import names_in
 from minrl.trainer.record.chats import once_dropped
@@ -30,9 +30,10 @@ from minrl.trainer.record.task_sources import (
     algorithm_code,
     foreign_source_hash,
     has_custom_code,
-    reward_code,
+    task_function_code,
     task_packages,
     task_source_hash,
+    tool_texts,
 )
 from minrl.trainer.tasks import (
     CleaningTask,
@@ -151,9 +152,8 @@ def ids_of(config: TrialConfig) -> Ids:
     base = _base_hash(config, content)
     if functions := algorithm_code(config):
         source["algorithm_source"] = functions
-    if code := reward_code(config.task):  # hashes replace the names of files, which may move
-        named = (name.partition(":") for name in names_in(config.task.reward or ""))
-        content["task"]["reward"] = [f"{code.get(module, module)}:{function}" for module, _, function in named]
+    if config.task.reward and (code := task_function_code(config.task)):
+        content["task"]["reward"] = _by_hashes(config.task.reward, code)
         module, _, function = (config.task.correct_by or "").partition(":")
         if function:
             content["task"]["correct_by"] = f"{code.get(module, module)}:{function}"
@@ -168,6 +168,12 @@ def ids_of(config: TrialConfig) -> Ids:
     plain = digest({"schema": SCHEMA_VERSION, "base": base, "config": content, **source, **_device(config)})
     further = further_inputs(config)
     return Ids(digest([plain, further]) if further else plain, base, plain)
+
+
+def _by_hashes(names: str, code: Mapping[str, str]) -> list[str]:
+    """The functions in a setting. Hashes replace the names of their files, which may move."""
+    named = (name.partition(":") for name in names_in(names))
+    return [f"{code.get(module, module)}:{function}" for module, _, function in named]
 
 
 def further_inputs(config: TrialConfig) -> dict[str, str]:
@@ -217,7 +223,7 @@ def base_hash(config: TrialConfig) -> str:
 def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
     given = given_hash(config.model)
     module = module_of(config.task.name)
-    task = {key: value for key, value in content["task"].items() if key not in REWARD_SETTINGS}
+    task = {key: value for key, value in content["task"].items() if key not in (*REWARD_SETTINGS, *EPISODE_LIMITS)}
     task["params"] = base_parameters(config.task.name, task["params"])
     if given is None:
         model = {
@@ -255,12 +261,18 @@ def _device(config: TrialConfig) -> dict[str, str]:
 def _task_source(config: TrialConfig) -> dict[str, Any]:
     """What ids include of a task's code outside the trainer: its module, others that it runs, package versions.
 
-    Also whether its prompts differ from those of earlier releases.
+    Also the descriptions of its tools, and whether its prompts differ from those of earlier releases.
     """
     own = task_source_hash(config.task.name)
     foreign = {module: foreign_source_hash(module, file) for module, file in foreign_modules(config.task).items()}
     packages = task_packages(config.task.name)
-    found = {"task_source": own, "task_foreign": foreign, "task_packages": packages, "chats": once_dropped(config)}
+    found = {
+        "task_source": own,
+        "task_foreign": foreign,
+        "task_packages": packages,
+        "chats": once_dropped(config),
+        "tool_texts": tool_texts(config.task),
+    }
     return {name: value for name, value in found.items() if value}
 
 
@@ -286,6 +298,8 @@ def _content(config: TrialConfig) -> dict[str, Any]:
     task = content["task"]
     task.pop("clean", None)
     task["name"] = one_name(config.task.name)
+    if config.task.tools:
+        task["tools"] = _by_hashes(config.task.tools, task_function_code(config.task))
     for name in data_parameters(config.task.name):
         if name in task["params"]:
             task["params"][name] = _with_contents(task["params"][name], f"task.params.{name}")

@@ -13,8 +13,8 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_atomically
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.custom_code import is_file_name, module_file, reward_names, searched_folders
-from minrl.trainer.record.task_sources import foreign_source_hash, reward_code, task_source_hash
+from minrl.trainer.custom_code import is_file_name, module_file, searched_folders, task_functions
+from minrl.trainer.record.task_sources import foreign_source_hash, task_function_code, task_source_hash
 from minrl.trainer.tasks import foreign_modules, module_of
 
 CODE, FOLDER = "task_code", "task_code_folder"
@@ -25,7 +25,7 @@ def code_of(task: TaskConfig) -> dict[str, str]:
     """The hash of each module outside the trainer that a task runs. Imports the task's module."""
     own = task_source_hash(task.name)
     found = {} if own is None else {str(module_of(task.name)): own}
-    found |= reward_code(task)
+    found |= task_function_code(task)
     return found | {module: foreign_source_hash(module, file) for module, file in foreign_modules(task).items()}
 
 
@@ -37,8 +37,8 @@ def noted_folder(task: TaskConfig, trial: Path) -> dict[str, str]:
 
 
 def code_names(task: TaskConfig) -> list[str]:
-    """The ``module:name`` of a custom task and of the functions that grade responses."""
-    return [name for name in (task.name, *(name for _, name in reward_names(task))) if ":" in name]
+    """The ``module:name`` of a custom task and of the functions that its settings name."""
+    return [name for name in (task.name, *(name for _, name in task_functions(task))) if ":" in name]
 
 
 def is_found_in(folder: Path, module: str) -> bool:

@@ -16,7 +16,7 @@ from minrl.core.errors import damaged
 from minrl.core.files import atomic_path
 from minrl.trainer.rollout import Problem
 
-EARLIER = "earlier_messages"
+EARLIER, TURNS = "earlier_messages", "turns"
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,6 +32,7 @@ class SampleRow:
     - `ref_logprobs`: log-probabilities under the base model. Files of earlier versions lack these and `pieces`.
     - `parts`: the named parts of the score. In the file, each is a column, like `score_judge`.
     - `earlier_messages`: the messages before `prompt`, as JSON. The file has this column only if a row has any.
+    - `turns`: an episode's turns as JSON (`trainer.turns.measure`), in the same way. `response` is its last message.
     """
 
     step: int
@@ -53,6 +54,7 @@ class SampleRow:
     ref_logprobs: tuple[float, ...] = ()
     parts: Mapping[str, float] = field(default_factory=dict)
     earlier_messages: str | None = None
+    turns: str | None = None
 
 
 def earlier_messages(problem: Problem) -> str | None:
@@ -102,8 +104,9 @@ def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
             column.append(getattr(row, name))
     with atomic_path(path) as temporary:
         table = pa.table(columns, schema=SCHEMA)
-        if any(row.earlier_messages for row in rows):
-            table = table.append_column(EARLIER, pa.array([row.earlier_messages for row in rows], pa.string()))
+        for name in (EARLIER, TURNS):
+            if any(texts := [getattr(row, name) for row in rows]):
+                table = table.append_column(name, pa.array(texts, pa.string()))
         for name in names:
             table = table.append_column(keys.PART + name, pa.array([row.parts.get(name) for row in rows], pa.float32()))
         pq.write_table(table, temporary, compression="zstd", write_page_checksum=True)

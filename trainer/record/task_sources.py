@@ -9,23 +9,29 @@ from __future__ import annotations
 
 import ast
 import hashlib
+import json
+import re
 import sys
 import sysconfig
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
+from typing import Any
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.installation import install_command
 from minrl.core.moved import OWN, PACKAGES, own_module
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.schema import custom_functions
-from minrl.trainer.custom_code import custom_file, import_name, import_root, is_file_name, module_file, reward_names
+from minrl.trainer.custom_code import custom_file, import_name, import_root, is_file_name, module_file, task_functions
 from minrl.trainer.record.sources import modules_hash, parsed
-from minrl.trainer.tasks import foreign_modules, module_of, one_name, task_class
+from minrl.trainer.tasks import foreign_modules, load_task, module_of, one_name, task_class
+from minrl.trainer.tasks.verify import close
+from minrl.trainer.turns.tools import own_tools, tools_of
 
 INSTALLED = ("purelib", "platlib", "stdlib", "platstdlib")  # names of `sysconfig` paths
+_TOOLS = re.compile(rb"\btools\b")
 
 
 @cache
@@ -77,9 +83,36 @@ def algorithm_code(config: TrialConfig) -> dict[str, str]:
     return _code(custom_functions(config).values())
 
 
-def reward_code(task: TaskConfig) -> dict[str, str]:
-    """`algorithm_code` for the functions that grade responses."""
-    return _code(name for _, name in reward_names(task))
+def task_function_code(task: TaskConfig) -> dict[str, str]:
+    """`algorithm_code` for the functions that grade responses, and for those of `task.tools`."""
+    return _code(name for _, name in task_functions(task))
+
+
+def tool_texts(task: TaskConfig) -> list[str]:
+    """The docstrings of custom tools. The model reads them, but the hashes of sources leave them out.
+
+    A task is created for this only if its sources mention tools.
+    """
+    file = task_file(task.name)
+    own: Sequence[Any] = ()
+    if file is not None and _mentions_tools(module_of(task.name) or "", file):
+        own = _own_tools(task_class(task.name), task.name, json.dumps(task.params))
+    return [str(function.__doc__) for function in (*own, *(tool.function for tool in tools_of(None, task)))]
+
+
+def _mentions_tools(module: str, file: Path) -> bool:
+    return any(_TOOLS.search(each.read_bytes()) for each in reached(import_name(module, file), file).values())
+
+
+@cache
+def _own_tools(kind: type, name: str, params: str) -> Sequence[Any]:
+    """kind: the task's class, which is another one after its file was reloaded."""
+    try:
+        task = load_task(TaskConfig(name, json.loads(params)))
+    except ConfigError:  # no trial can start, and the check of the task reports why
+        return ()
+    close(task)
+    return own_tools(task)
 
 
 def _code(names: Iterable[str]) -> dict[str, str]:
@@ -93,7 +126,7 @@ def _is_custom(name: str) -> bool:
 def custom_settings(config: TrialConfig) -> list[tuple[str, str]]:
     """Each setting with the ``module:name`` of code outside the trainer. Imports nothing."""
     task_name = one_name(config.task.name)
-    named = [*reward_names(config.task), *custom_functions(config).items()]
+    named = [*task_functions(config.task), *custom_functions(config).items()]
     if ":" in task_name:
         named.insert(0, ("task.name", task_name))
     return [(setting, name) for setting, name in named if _is_custom(name)]
@@ -173,5 +206,6 @@ def _with_docstrings(files: dict[str, Path]) -> list[str]:
 
     In other files, docstrings do not count.
     """
+    signs = (b"__doc__", b"getdoc", b"Toolset")  # verifiers describes the tools of a Toolset by their docstrings
     texts = [file.read_bytes() for file in files.values()]
-    return [hashlib.sha256(text).hexdigest() for text in texts if b"__doc__" in text or b"getdoc" in text]
+    return [hashlib.sha256(text).hexdigest() for text in texts if any(sign in text for sign in signs)]

@@ -15,17 +15,17 @@ from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.sampling import PROBLEMS, training_sampling
 from minrl.trainer.forecast.work import evaluated
 from minrl.trainer.generators import Generator
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.loop import train_step
 from minrl.trainer.parts import Parts
-from minrl.trainer.policy.ends import ends_of, read_generation
 from minrl.trainer.policy.lengths import positions_of, prompt_room
-from minrl.trainer.policy.model import load_shape, load_tokenizer
+from minrl.trainer.policy.model import load_shape
 from minrl.trainer.policy.prompts import encode_prompt
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.task_sources import has_custom_code
 from minrl.trainer.rehearsal.job import Events, RehearsalJob
-from minrl.trainer.rehearsal.staged import SHORT, Regrade, StagedSampler, all_correct, all_wrong, mixed
+from minrl.trainer.rehearsal.staged import SHORT, FixedSampler, Regrade, StagedSampler, all_correct, all_wrong, mixed
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.step.state import load_method_state, method_state
 from minrl.trainer.step.sync_check import check_sync
@@ -83,9 +83,11 @@ class Drills:
         self._parts = replace(parts, config=_for_drills(parts.config, job.real_steps), ahead={})
         self._small = with_small_batch(self._parts)
         self._number = job.config.trainer.steps
-        self._tokenizer = load_tokenizer(base, parts.config.model.chat_template_kwargs)
+        assert isinstance(parts.generator, Episodes)
+        self._rules = parts.generator.rules
+        self._tokenizer = self._rules.tokenizer
         shape = load_shape(base)
-        ends = ends_of(read_generation(base, shape), shape, self._tokenizer)
+        ends = self._rules.ends
         tokens = [token for sample in samples for token in sample.response_ids if token not in ends]
         room = prompt_room(parts.config.rollout, positions_of(shape), str(job.config.model.path or "the model"))
         self._staged = partial(
@@ -115,7 +117,7 @@ class Drills:
         rollouts = [rollout for group in groups for rollout in group]
         check_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
         verify(parts.task, groups, parts.config.task, TrainerState.at_end(parts.config))
-        longest = max(len(rollout.prompt_ids) + len(rollout.response_ids) for rollout in rollouts)
+        longest = max(rollout.num_tokens for rollout in rollouts)
         self._events.measured(longest_sampled_tokens=longest)
 
     def fill_sampler(self) -> None:
@@ -197,15 +199,23 @@ class Drills:
         for problem in problems:
             group = []
             for index, text in enumerate([*texts, f"\\boxed{{{problem.answer}}}"]):
-                group.append(replace(self._samples[0], problem=problem, sample_index=index, response=text))
+                group.append(replace(self._with_text(problem, text), sample_index=index))
             groups.append(group)
         verify(self._parts.task, groups, self._parts.config.task, TrainerState.at_end(self._parts.config))
+
+    def _with_text(self, problem: Problem, text: str) -> Rollout:
+        """A response with this text. If the task has turns, it is a real episode with this text in each of them."""
+        if not self._rules.has_turns:
+            return replace(self._samples[0], problem=problem, response=text, episode=None)
+        tokens = self._tokenizer(text, add_special_tokens=False)["input_ids"]
+        [[rollout]] = Episodes(FixedSampler(tokens, self._rules.ends[0]), self._rules).sample([problem], 1, seed=0)
+        return rollout
 
     def _step(self, parts: Parts, sampler: Generator, regrade: Regrade) -> None:
         """Takes the next step. A step function's state must then survive a checkpoint."""
         self._number = min(self._number + 1, self._job.real_steps)
         seed_generators(parts.config, "step", self._number)
-        staged = replace(parts, generator=sampler, regrade=regrade)
+        staged = replace(parts, generator=Episodes(sampler, self._rules), regrade=regrade)
         train_step(self._number, staged, TrialProgress(step=self._number - 1), lambda phase: None)
         load_method_state(parts, method_state(parts))
         memory.peak(parts.config)  # a GPU's peak is the largest of these readings

@@ -21,6 +21,7 @@ from minrl.trainer.config.choices import Baseline
 from minrl.trainer.config.device import on_gpu
 from minrl.trainer.config.machine import ADAPTER
 from minrl.trainer.parts import Parts
+from minrl.trainer.policy.collate import predictors
 from minrl.trainer.policy.model import load_tokenizer
 from minrl.trainer.rehearsal.job import RehearsalError
 from minrl.trainer.rollout import Rollout
@@ -44,9 +45,7 @@ class Computed:
 
 def by_engine(parts: Parts, samples: Sequence[Rollout]) -> Computed:
     """What the engine computes for the beginnings of these responses. Its weights do not change."""
-    rollouts = [
-        replace(each, response_ids=each.response_ids[:TOKENS], logprobs=None, entropies=None) for each in samples
-    ]
+    rollouts = list(map(_beginning, samples))
     scores, norm = parts.engine.score(rollouts), None
     if parts.config.algorithm.baseline is not Baseline.critic:
         batch = MiniBatch(
@@ -55,6 +54,12 @@ def by_engine(parts: Parts, samples: Sequence[Rollout]) -> Computed:
         )
         norm = parts.engine.update(batch, scores, AlgorithmConfig(kl_loss_coef=0.0), lr=0.0)[keys.ACTOR_GRAD_NORM]
     return Computed(rollouts, torch.cat(list(scores.logprobs)), norm, parts.dtype)
+
+
+def _beginning(rollout: Rollout) -> Rollout:
+    inserted = tuple(each for each in rollout.inserted if each.at < TOKENS)
+    tokens = rollout.response_ids[:TOKENS]
+    return replace(rollout, response_ids=tokens, inserted=inserted, logprobs=None, entropies=None, episode=None)
 
 
 def compare_with_saved(engine: Computed, policy: Path, base: Path, config: TrialConfig) -> dict[str, float]:
@@ -99,10 +104,10 @@ def _plainly(model: torch.nn.Module, rollouts: Sequence[Rollout], config: TrialC
     model.to(device).eval()
     logprobs = []
     for rollout in rollouts:
-        tokens = torch.tensor([rollout.prompt_ids + rollout.response_ids], device=device)
-        first = len(rollout.prompt_ids)
-        logits = model(input_ids=tokens).logits[0, first - 1 : -1] / config.rollout.temperature
-        own = logits.log_softmax(-1).gather(-1, tokens[0, first:, None])[:, 0]
+        tokens = torch.tensor([rollout.sequence], device=device)
+        before = torch.from_numpy(predictors(rollout)).to(device)
+        logits = model(input_ids=tokens).logits[0, before] / config.rollout.temperature
+        own = logits.log_softmax(-1).gather(-1, tokens[0, before + 1, None])[:, 0]
         if own.requires_grad:
             (own.mean() / len(rollouts)).backward()
         logprobs.append(own.detach().cpu())

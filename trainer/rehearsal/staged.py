@@ -14,7 +14,7 @@ from minrl.trainer.parts import Parts
 from minrl.trainer.policy.ends import decode_response
 from minrl.trainer.policy.lengths import PromptRoom, encode_within
 from minrl.trainer.policy.prompts import with_thinking_tags
-from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.trainer.rollout import Continuation, Group, Problem, Rollout, Verdict
 
 Regrade = Callable[[list[Group]], list[Group]]
 SHORT = 8  # tokens of a response whose length does not matter
@@ -38,6 +38,30 @@ def _graded(group: Group, correct: Sequence[bool]) -> Group:
     verdicts = tuple(Verdict.correct if each else Verdict.wrong for each in correct)
     scores = None if group.scores is None else tuple(map(float, correct))
     return replace(group, verdicts=verdicts, scores=scores, unscored=frozenset(), undecided=frozenset())
+
+
+class FixedSampler:
+    """A `Generator` for the turns of episodes, which always writes the same tokens."""
+
+    def __init__(self, tokens: Sequence[int], end: int) -> None:
+        self._tokens = tokens
+        self._end = end
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        groups = []
+        for problem in problems:
+            assert isinstance(problem, Continuation)
+            tokens = (*self._tokens[: problem.limit - 1], self._end)
+            groups.append([Rollout(problem, index, problem.tokens, tokens, "", "stop") for index in range(n)])
+        return groups
+
+    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+        """It has no weights."""
+
+    def close(self) -> None:
+        """There is nothing to release."""
 
 
 class StagedSampler:
@@ -84,11 +108,12 @@ class StagedSampler:
 
     def _rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, place: int) -> Rollout:
         tokens = islice(cycle(self._tokens), place, None)  # the engine would compute equal beginnings only once
+        limit = self._room.limit_of(problem, prompt)
         if place < self._longest:
-            response = tuple(islice(tokens, self._room.response))
+            response = tuple(islice(tokens, limit))
             reason = "length"
         else:
-            length = max(0, self._short - place % 3)
+            length = max(0, min(self._short, limit - 1) - place % 3)
             response, reason = (*islice(tokens, length), self._end), "stop"
         return Rollout(
             problem, index, prompt, response, decode_response(self._tokenizer, response, [self._end]), reason

@@ -149,7 +149,7 @@ class Collector:
         if self.is_stale:
             self.refresh()
         sampled: dict[int, list[Rollout]] = {}
-        distinct = _with_distinct_ids(problems)
+        distinct = _with_own_draws(problems)
         sampling = sampling or self._with_few_logprobs()
         how = () if sampling is None else (sampling,)
         with self.clock("sample"):
@@ -158,7 +158,7 @@ class Collector:
                 own_seed = derive(seed, n) if number else seed
                 found = self._parts.generator.sample([distinct[place] for place in places], n, own_seed, *how)
                 sampled |= zip(places, found, strict=True)
-        groups = [_with_id(sampled[place], problem.id) for place, problem in enumerate(problems)]
+        groups = [sampled[place] for place in range(len(problems))]
         self.responses += sum(sizes)
         self.tokens += sum(len(rollout.response_ids) for group in groups for rollout in group)
         return self.checked(groups)
@@ -251,16 +251,11 @@ def _first_groups(calls: Sequence[MeasuredSamples], batch: Sequence[Problem]) ->
     return _of_places(MeasuredSamples(groups, scores, [rewards for call in calls for rewards in call.rewards]), places)
 
 
-def _with_distinct_ids(problems: Sequence[Problem]) -> list[Problem]:
+def _with_own_draws(problems: Sequence[Problem]) -> list[Problem]:
     """A response's random numbers follow from its problem's id. A problem that is named twice must get other ones."""
     seen, distinct = Counter[str](), []
     for problem in problems:
-        distinct.append(replace(problem, id=f"{problem.id}#{seen[problem.id]}") if seen[problem.id] else problem)
+        draw = f"#{seen[problem.id]}" if seen[problem.id] else ""
+        distinct.append(problem if problem.draw == draw else replace(problem, draw=draw))
         seen[problem.id] += 1
     return distinct
-
-
-def _with_id(rollouts: list[Rollout], name: str) -> list[Rollout]:
-    if rollouts[0].problem.id == name:
-        return rollouts
-    return [replace(each, problem=replace(each.problem, id=name)) for each in rollouts]

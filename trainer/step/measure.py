@@ -23,6 +23,7 @@ from minrl.trainer.record.samples import SampleRow, earlier_messages
 from minrl.trainer.rollout import Group, Scores, Verdict, is_scored
 from minrl.trainer.step.varied import varied_shares
 from minrl.trainer.tasks.accuracy import mean_scores, unclosed_thinking
+from minrl.trainer.turns.measure import episode_metrics, recorded_turns
 
 Pieces = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
 
@@ -75,7 +76,7 @@ def _weights(of_group: Mapping[str, float]) -> dict[str, float]:
     length = of_group[keys.RESPONSE_LENGTH_MEAN]
     accuracy = of_group[keys.REWARD_ACCURACY]
     return {
-        **{key: 1.0 for key in of_group if key.startswith(("reward/", "verify/"))},
+        **{key: 1.0 for key in of_group if key.startswith(("reward/", "verify/", "episode/"))},
         **{key: length for key in of_group if key.startswith("rollout/")},
         keys.RESPONSE_LENGTH_MEAN: 1.0,
         keys.RESPONSE_LENGTH_CLIP_RATIO: 1.0,
@@ -111,6 +112,7 @@ def _over_responses(groups: Sequence[Group], credits: Sequence[Credit], scores: 
         keys.RESPONSE_LENGTH_CLIP_RATIO: _mean([rollout.finish_reason == "length" for rollout in rollouts]),
         **_spread(keys.RESPONSE_LENGTH_CORRECT, right),
         **_spread(keys.RESPONSE_LENGTH_WRONG, wrong),
+        **episode_metrics(groups),
         keys.BATCH_KEPT: _mean([kept for credit in credits for kept in credit.kept]),
         **({keys.BATCH_ADVANTAGE_MAX: max(worth), keys.BATCH_ADVANTAGE_MIN: min(worth)} if worth else {}),
     }
@@ -200,6 +202,7 @@ def sample_rows(
                     prompt=group.problem.prompt,
                     earlier_messages=earlier_messages(group.problem),
                     response=rollout.response,
+                    turns=recorded_turns(rollout),
                     answer=group.problem.answer,
                     verdict=group.verdicts[i],
                     score=None if group.scores is None else group.scores[i],

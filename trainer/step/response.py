@@ -13,7 +13,7 @@ from torch import Tensor
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.advantage import Credit, TokenCredit, rewards_of
 from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
+from minrl.trainer.rollout import Episode, Group, PlayedTurn, Problem, Rollout, Scores, Verdict
 
 
 @dataclass(eq=False, repr=False, slots=True)
@@ -48,12 +48,28 @@ class Response:
 
     @property
     def text(self) -> str:
+        """That of the last turn, including a forced beginning."""
         return self.rollout.response
 
     @property
     def tokens(self) -> tuple[int, ...]:
-        """The token ids, including the end of sequence."""
+        """The ids of the tokens that the policy has sampled in all turns, including each end of sequence."""
         return self.rollout.response_ids
+
+    @property
+    def turn(self) -> Tensor:
+        """int64 [T]: for each token, the place of its turn in `turns`."""
+        return torch.tensor(self.rollout.token_turns)
+
+    @property
+    def turns(self) -> tuple[PlayedTurn, ...]:
+        """The model's messages, each with its calls of tools or the task's reply."""
+        return self.episode.turns
+
+    @property
+    def episode(self) -> Episode:
+        """Its `state` has what the task and its tools have stored."""
+        return self.rollout.as_episode()
 
     @property
     def sampler_logprobs(self) -> Tensor | None:

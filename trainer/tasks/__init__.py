@@ -21,7 +21,7 @@ Some attributes of the class affect the ids of its trials:
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cache
 from importlib.metadata import EntryPoint, entry_points
 from pathlib import Path
@@ -37,6 +37,7 @@ from minrl.trainer.rollout import Graded, Problem, Verdict
 ENTRY_POINTS = "minrl.tasks"
 DATA_TASK = EntryPoint("data", "minrl.trainer.tasks.data:DataTask", ENTRY_POINTS)  # works without installing again
 METHODS = ("train", "heldout", "verify")  # every task has these
+EPISODE = "episode"  # a parameter of custom code with this name gets the `Episode`
 
 
 @runtime_checkable
@@ -47,6 +48,9 @@ class Task(Protocol):
 
     A `verify` that waits for a service can be `async`, or a plain method of a class with ``threaded = True``. It is
     then called for many responses at the same time, and again after network errors (`trainer.tasks.waiting`).
+
+    A task has several turns if it has a list of functions `tools`, or a method ``reply(problem, episode)``
+    (`trainer.turns`). `verify` then gets the text of the last turn, and the episode if it has a parameter `episode`.
 
     If `heldout` is already a random mix of sets and difficulties, the class can set ``heldout_is_mixed = True``. A
     trial that uses only some of the problems then takes the first ones. Otherwise it takes a fixed random sample
@@ -124,6 +128,14 @@ class CleaningTask(Protocol):
     def data_notes(self) -> list[str]: ...
 
     def cleaned_away(self) -> list[list[str]]: ...
+
+
+def takes(function: Callable[..., Any], parameter: str) -> bool:
+    """Whether a function has a parameter with this name."""
+    try:
+        return parameter in inspect.signature(function).parameters
+    except ValueError:  # some built-in functions have no signature
+        return False
 
 
 def cleans_files(config: TaskConfig) -> bool:

@@ -130,6 +130,11 @@ class ArithmeticTask:
 
         `direct_share` of the responses skip the steps.
         """
+        for numbers, is_direct in self._sums_to_show(seed, direct_share):
+            yield prompt_of(numbers), f"#{sum(numbers)}" if is_direct else response_of(numbers)
+
+    def _sums_to_show(self, seed: int, direct_share: float) -> Iterator[tuple[tuple[int, ...], bool]]:
+        """Endless sums within reach that are not held out, each with whether its answer comes at once."""
         rng = random.Random(derive(seed, "demonstrations"))
         levels = {name: level for name, level in self._levels.items() if level.within_reach}
         names = list(levels)
@@ -138,7 +143,7 @@ class ArithmeticTask:
             numbers = _numbers(rng, levels[rng.choices(names, shares)[0]])
             direct = rng.random() < direct_share
             if not is_held_out(prompt_of(numbers)):
-                yield prompt_of(numbers), f"#{sum(numbers)}" if direct else response_of(numbers)
+                yield numbers, direct
 
     def verify(self, problem: Problem, response: str) -> Verdict:
         """Compares the text after the last ``#`` with the answer.

@@ -19,7 +19,10 @@ def refuse_overlap(task: str, train: Sequence[Problem], heldout: Sequence[Proble
     """Raises `ConfigError` if a problem of `task` is both held out and trained on."""
     shared = overlap(train, heldout)
     if shared:
+        remedy = "leave them out of train()"
+        if len({problem.prompt for problem in heldout}) < len({problem.answer for problem in heldout}):
+            remedy = "if problems differ only in what the model finds out later, give that as Problem(hidden=...)"
         raise ConfigError(
             f"{len(shared)} of the {len(heldout)} held-out problems of task {task} are training problems too, e.g. "
-            f"{shared[0].id!r}: leave them out of train()"
+            f"{shared[0].id!r}: {remedy}"
         )

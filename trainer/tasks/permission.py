@@ -24,7 +24,7 @@ from minrl.trainer.custom_code import (
     module_file,
     on_pythonpath,
     pythonpath,
-    reward_names,
+    task_functions,
 )
 from minrl.trainer.tasks import foreign_modules, module_of, offered_modules
 
@@ -41,7 +41,7 @@ def check_code(task: TaskConfig, allowed: Collection[str], folder: Path | None =
     module = module_of(task.name)
     if module is not None and module not in offered_modules():
         _permit(module, f"task.name={task.name}", allowed, folder)
-    for setting, name in reward_names(task):
+    for setting, name in task_functions(task):
         _permit(name.partition(":")[0], f"{setting}={name}", allowed, folder)
     for module in foreign_modules(task):
         _permit(module, f"the task {task.name} runs code that task.params name", allowed, folder)

@@ -22,13 +22,14 @@ from typing import Any, Protocol, runtime_checkable
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.former import hint
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.rollout import Episode, Problem, Rollout
+from minrl.trainer.tasks import EPISODE
 
 TEXTS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
 OF_TRL = ("prompts", "completions", "completion_ids")
 OF_VERL = ("data_source", "solution_str", "ground_truth", "extra_info")
 OF_BATCH = tuple(f"{name}s" for name in OF_VERL)
-TURNS = 2  # verl's `num_turns` for one question and one response
+TURNS = 2  # verl's `num_turns` counts the model's messages and those before them
 OPENRLHF = (
     "OpenRLHF's form, whose `queries` begin with the prompt. minrl passes responses alone: rename `queries` to "
     "`completions` and `labels` to the column of answers, and return a list of numbers (docs/reference/rewards.md)"
@@ -150,6 +151,8 @@ class RewardFunction:
             Form.plain: [*columns, "prompt"],
         }[form]
         known = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]
+        if EPISODE in self.named and self.named[EPISODE].default is inspect.Parameter.empty:
+            known.append(EPISODE)
         for name, parameter in self.named.items():
             if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
                 raise ConfigError(f"{self.given} has {OPENRLHF}")
@@ -178,7 +181,7 @@ class RewardFunction:
 
 
 def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
-    """One response's value of an argument. It is a copy, because a function may change it."""
+    """One response's value of an argument. Cells and messages are copies, because a function may change them."""
     if form is Form.verl_batch and name in OF_BATCH:
         name = name.removesuffix("s")
     if name == "response" and form is Form.plain:
@@ -186,18 +189,37 @@ def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
     if name == "solution_str" or (form is Form.plain and name in TEXTS):
         return rollout.response
     if name == "completions":
-        return rollout.response if isinstance(row.prompt, str) else [{"role": "assistant", "content": rollout.response}]
+        return rollout.response if isinstance(row.prompt, str) else _as_messages(rollout.as_episode())
+    if name == EPISODE and name not in row.columns:
+        return rollout.as_episode()
     if name == "completion_ids":
         return list(rollout.response_ids)
     if name in ("prompt", "prompts"):
         return deepcopy(row.prompt)
     if name == "extra_info" and form in (Form.verl, Form.verl_batch):
         info = row.extra_info or {}
-        added = {"rollout_reward_scores": {}, **({"num_turns": TURNS} if form is Form.verl else {})}  # as verl does
+        turns = TURNS * len(rollout.as_episode().turns)
+        added = {"rollout_reward_scores": {}, **({"num_turns": turns} if form is Form.verl else {})}  # as verl does
         return deepcopy(added | info if isinstance(info, dict) else info)
     if name == "ground_truth" and (form is not Form.trl or name not in row.columns):
         return deepcopy(_ground_truth(row))
     return deepcopy(row.columns.get(name, row.source if name == "data_source" else None))
+
+
+def _as_messages(episode: Episode) -> list[dict[str, Any]]:
+    """The model's messages with the results and replies between them, as TRL's functions get them."""
+    messages: list[dict[str, Any]] = []
+    for turn in episode.turns:
+        messages.append({"role": "assistant", "content": turn.text})
+        if turn.calls:
+            functions = [{"name": call.name, "arguments": deepcopy(call.arguments)} for call in turn.calls]
+            messages[-1]["tool_calls"] = [{"type": "function", "function": each} for each in functions]
+            messages += [{"role": "tool", "name": call.name, "content": call.result} for call in turn.calls]
+        elif turn.reply is not None:
+            messages.append({"role": "user", "content": turn.reply})
+    while messages[-1]["role"] != "assistant":  # functions expect the model's message last
+        messages.pop()
+    return messages
 
 
 def _ground_truth(row: Row) -> Any:

@@ -9,7 +9,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code import failure, place_of
 from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
-from minrl.trainer.tasks import BatchVerifier, GradingTask, Task
+from minrl.trainer.tasks import EPISODE, BatchVerifier, GradingTask, Task, takes
 from minrl.trainer.tasks.rewards import TrainerState, grade, is_decided_by_task
 from minrl.trainer.tasks.scores import as_number, is_finite, shortened
 from minrl.trainer.tasks.waiting import (
@@ -66,10 +66,12 @@ def _with_undecided(group: Group) -> Group:
 
 
 def _by_task(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[Graded]:
-    pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
-    found = _verify_all(task, pairs, config) if isinstance(task, BatchVerifier) else _verify_each(task, pairs, config)
+    if isinstance(task, BatchVerifier):
+        found = _verify_all(task, rollouts, config)
+    else:
+        found = _verify_each(task, rollouts, config)
     grades = isinstance(task, GradingTask)
-    return [_checked(task, problem, answer, grades) for (problem, _), answer in zip(pairs, found, strict=True)]
+    return [_checked(task, rollout.problem, answer, grades) for rollout, answer in zip(rollouts, found, strict=True)]
 
 
 def _group(rollouts: Sequence[Rollout], found: Sequence[Graded | None], with_scores: bool) -> Group:
@@ -93,9 +95,12 @@ def _waits(task: Task) -> bool:
     return is_async(task.verify) or bool(getattr(task, "threaded", False))
 
 
-def _verify_each(task: Task, pairs: Sequence[tuple[Problem, str]], config: TaskConfig) -> Sequence[object]:
+def _verify_each(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
+    pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
+    takes_episode = takes(task.verify, EPISODE)
+    named = [{EPISODE: rollout.as_episode()} if takes_episode else {} for rollout in rollouts]
     try:
-        return results(task.verify, [(pair, {}) for pair in pairs], config, _waits(task))
+        return results(task.verify, list(zip(pairs, named, strict=True)), config, _waits(task))
     except FailedCallError as failed:
         at, hint = "", "return a Verdict whatever the response is"
         if failed.place is not None:
@@ -106,7 +111,9 @@ def _verify_each(task: Task, pairs: Sequence[tuple[Problem, str]], config: TaskC
         raise failure(f"{_name(task)}.verify", failed.error, hint, at) from failed.error
 
 
-def _verify_all(task: BatchVerifier, pairs: Sequence[tuple[Problem, str]], config: TaskConfig) -> Sequence[object]:
+def _verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
+    pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
+    named = {"episodes": [each.as_episode() for each in rollouts]} if takes(task.verify_all, "episodes") else {}
     who = f"{_name(task)}.verify_all"
     if is_async(task.verify_all):
         raise ConfigError(
@@ -114,7 +121,7 @@ def _verify_all(task: BatchVerifier, pairs: Sequence[tuple[Problem, str]], confi
             "same time"
         )
     try:
-        [found] = results(task.verify_all, [([pairs], {})], config)
+        [found] = results(task.verify_all, [([pairs], named)], config)
     except FailedCallError as failed:
         error = failed.error
         if isinstance(error, TypeError) and "NoneType" in str(error):  # TRL's functions may return None

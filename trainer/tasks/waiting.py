@@ -1,4 +1,4 @@
-"""Calls a reward function or a task's `verify` if it waits for a service, such as a judge model.
+"""Calls custom code that may wait for a service: tools, and a reward function or `verify` with a judge model.
 
 Many calls run at the same time, and they are repeated after network errors. All calls of a process share one event
 loop, because an HTTP client keeps connections that belong to the loop in which it was first used. The loop runs in the
@@ -229,12 +229,12 @@ async def _persistently(call: Call, config: TaskConfig, timeout_s: float | None,
             told = " ".join(f"{type(error).__name__}: {error}".split()).rstrip(": ")
             if attempt == config.retries:
                 raise ServiceError(
-                    f"a reward's service has failed {attempt + 1} times in a row ({told}): check the service, then run "
-                    "the same command again to resume"
+                    f"the service of a reward or tool has failed {attempt + 1} times in a row ({told}): check the "
+                    "service, then run the same command again to resume"
                 ) from error
             if not warned.is_set():
                 warned.set()
-                log.warning("a reward's service has failed, and is called again (%s)", told)
+                log.warning("the service of a reward or tool has failed, and is called again (%s)", told)
             pause = _pause(error, attempt)
         await asyncio.sleep(pause)
     raise AssertionError("the last attempt returns or raises")

@@ -22,6 +22,7 @@ from minrl.trainer.step.measure import divergence, sample_rows
 from minrl.trainer.tasks import Task
 from minrl.trainer.tasks.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve, unclosed_thinking
 from minrl.trainer.tasks.verify import TrainerState, verify
+from minrl.trainer.turns.measure import episode_metrics
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -65,6 +66,7 @@ def evaluate(
     of_policy = evaluation_sampling(config) == training_sampling(config)
     diverged = _divergences(scored, scores, k) if of_policy else {}
     metrics = _accuracies(groups, k) | diverged
+    metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in episode_metrics(groups).items()}
     if config.evaluation.mean_of_sets:
         metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in mean_of_sets(groups, k).items()}
     if count < min(len(groups), config.evaluation.record_problems):  # recorded samples need scores, too

@@ -22,11 +22,12 @@ const FILTERS = {
   better: ["solved more often than by the base", (groups) => groups.some((group) => share(group) > (group.before ?? 1))],
   worse: ["solved less often than by the base", (groups) => groups.some((group) => share(group) < (group.before ?? 0))],
   cut: ["cut off", any((each) => each.finish === "length")],
+  errors: ["with a failed call of a tool", any((each) => each.turns?.some((turn) => turn.calls.some((call) => call.error)))],
   unparsable: ["without an answer", any((each) => each.verdict === "unparsable")],
 };
 const mean = (groups) => groups.reduce((sum, group) => sum + share(group), 0) / groups.length;
 const gap = (groups) => Math.max(...groups.map(share)) - Math.min(...groups.map(share));
-const longest = (groups) => Math.max(...groups.flatMap((group) => group.responses.map((each) => each.text.length)));
+const longest = (groups) => Math.max(...groups.flatMap((group) => group.responses.map((each) => said(each).join("").length)));
 const ORDERS = {
   recorded: ["as recorded", () => 0],
   hardest: ["hardest first", mean],
@@ -39,6 +40,7 @@ const VERDICTS = {
   incorrect: ["not correct", (each) => each.verdict !== "correct"],
 };
 const SIGNS = { correct: "✓", wrong: "✗" };
+const ENDINGS = { length: "cut off", turns: "out of turns" };
 const SHADES = { entropy: "entropy", logprob: "log-probability", moved: "how far from the base", none: "nothing" };
 
 export function show(place) {
@@ -93,7 +95,7 @@ async function options(told) {
     await legend(),
     h("label", {}, `step ${told.step} `, slider),
     choice("seed", told.seeds.map((seed) => [String(seed), String(seed)]), String(told.seed), (value) => set({ seed: value })),
-    choice("show", labels(FILTERS), filter, (value) => set({ filter: value === "all" ? "" : value })),
+    choice("show", labels(FILTERS).filter(([name]) => name !== "errors" || hasTurns(told)), filter, (value) => set({ filter: value === "all" ? "" : value })),
     choice("sort", labels(ORDERS), order, (value) => set({ order: value === "recorded" ? "" : value })),
     choice("responses", labels(VERDICTS), verdict, (value) => set({ verdict: value === "all" ? "" : value })),
     choice("colour by", Object.entries(SHADES), shade, (value) => set({ shade: value })),
@@ -103,7 +105,17 @@ async function options(told) {
 
 /** All texts that the search covers. */
 function texts(problem) {
-  return [problem.prompt, problem.answer, ...problem.groups.flatMap((group) => group.responses.map((each) => each.text))];
+  return [problem.prompt, problem.answer, ...problem.groups.flatMap((group) => group.responses.flatMap(said))];
+}
+
+/** The text of a response, or all messages of an episode. */
+function said(response) {
+  if (!response.turns) return [response.text];
+  return response.turns.flatMap((turn) => [turn.text, ...turn.calls.map((call) => call.result), turn.reply ?? ""]);
+}
+
+function hasTurns(told) {
+  return told.problems.some((problem) => any((each) => each.turns)(problem.groups));
 }
 
 /** `text` with marked search results. */
@@ -178,20 +190,44 @@ function column(group, point) {
 function response(each) {
   const worth = each.advantage === null ? "rejected" : `advantage ${number(each.advantage, 2)}`;
   const parts = Object.entries(each.parts ?? {}).map(([name, value]) => `${name} ${number(value, 2)}`);
-  const facts = [`reward ${number(each.reward, 1)}`, ...parts, worth, each.finish === "length" ? "cut off" : ""].filter(Boolean);
+  const facts = [`reward ${number(each.reward, 1)}`, ...parts, worth, ENDINGS[each.finish]].filter(Boolean);
   return h(
     "div",
     { class: `response ${each.verdict}` },
     h("p", {}, h("b", {}, `${SIGNS[each.verdict] ?? "?"} ${each.verdict.replace("_", " ")}`), ` · ${facts.join(" · ")}`),
-    h("pre", { class: "tokens", tabIndex: 0 }, each.pieces.length ? tokens(each) : searched(each.text)),
+    each.turns ? conversation(each) : written(each.pieces.length ? tokens(each, 0, each.pieces.length) : searched(each.text)),
   );
 }
 
-/** The tokens of a response. A search result may extend over several of them. */
-function tokens(each) {
-  const hits = hitsIn(each.pieces.join(""), state().search ?? "");
+function written(content) {
+  return h("pre", { class: "tokens", tabIndex: 0 }, content);
+}
+
+/** An episode, message by message. Only the tokens that the model has sampled have colours. */
+function conversation(each) {
+  const messages = [];
+  const add = (who, content) => messages.push(h("dt", {}, who), h("dd", {}, content));
+  const given = (text) => h("pre", { class: "given" }, searched(text));
+  let first = 0;
+  for (const turn of each.turns) {
+    const hasTokens = turn.tokens > 0 && each.pieces.length > 0;
+    if (turn.forced) add("forced", given(turn.forced));
+    if (hasTokens) add("model", written(tokens(each, first, first + turn.tokens)));
+    else if (turn.text !== turn.forced) add("model", written(searched(turn.text)));
+    first += turn.tokens;
+    for (const call of turn.calls) add([call.name, call.error.replace("_", " ")].filter(Boolean).join(", "), given(call.result));
+    if (turn.reply !== null) add("task", given(turn.reply));
+  }
+  return h("dl", { class: "conversation" }, messages);
+}
+
+/** The tokens of a response from `first` to before `end`. A search result may extend over several of them. */
+function tokens(each, first, end) {
+  const pieces = each.pieces.slice(first, end);
+  const hits = hitsIn(pieces.join(""), state().search ?? "");
   let start = 0;
-  return each.pieces.map((piece, at) => {
+  return pieces.map((piece, place) => {
+    const at = first + place;
     const text = marked(piece, hits, start);
     start += piece.length;
     return tokenOf(piece, text, each.entropies[at], each.logprobs[at], each.ref_logprobs[at]);

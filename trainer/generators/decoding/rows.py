@@ -22,11 +22,15 @@ LOGITS = 2**24  # logits at once; with their float64 sums about 300 MiB
 
 @dataclass(slots=True)
 class Response:
-    """One response that is being sampled: number `index` of its problem. `slot` holds its random numbers."""
+    """One response that is being sampled: number `index` of its problem, of at most `limit` tokens.
+
+    `slot` holds its random numbers.
+    """
 
     index: int
     prompt: tuple[int, ...]
     seed: int
+    limit: int
     tokens: list[int] = field(default_factory=list)
     logprobs: list[float] = field(default_factory=list)
     entropies: list[float] = field(default_factory=list)
@@ -57,7 +61,6 @@ class Decoding:
         self._ends = frozenset(ends)
         self._at_once = at_once
         self._length = length
-        self._positions = positions
         self._device = device
         self._entropies = entropies
         self._sampling = sampling
@@ -122,13 +125,12 @@ class Decoding:
         drawn = zip(rows, *self._draw(states, rows), strict=True)
         for number, (row, tokens, logprobs, *entropies) in enumerate(drawn, first):
             by_token: dict[int, list[Response]] = {}
-            limit = min(self._length, self._positions - len(row[0].prompt))
             for response, token, logprob in zip(row, tokens, logprobs, strict=False):  # shorter rows are padded
                 response.tokens.append(token)
                 response.logprobs.append(logprob)
                 if entropies:
                     response.entropies.append(entropies[0][0])
-                if token in self._ends or len(response.tokens) == limit:
+                if token in self._ends or len(response.tokens) == response.limit:
                     self._free.append(response.slot)
                 else:
                     by_token.setdefault(token, []).append(response)

@@ -1,10 +1,10 @@
-"""Single-reply environments of the package `verifiers` (0.4, its v1 interface).
+"""Environments of the package `verifiers` (0.4, its v1 interface).
 
     task=verifiers task.params.environment=reverse-text task.params.heldout_problems=100
 
 An environment has problems, and the score is the weighted sum of its rewards. Its code runs in separate processes: one
-loads the rows, and others score replies with limits on time and memory, and without the network. `verifiers_plugin`
-rejects environments that need more. Nothing here imports verifiers.
+loads the rows, and others answer turns and score episodes, with limits on time and memory, and without the network.
+`verifiers_plugin` rejects environments that need more. Nothing here imports verifiers.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import math
 import random
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import asdict, replace
 from functools import cached_property
 from importlib.metadata import Distribution, distributions
 from pathlib import Path
@@ -25,13 +26,14 @@ from minrl.core.installation import install_command
 from minrl.core.seeds import derive
 from minrl.trainer.answers.processes import ProcessPool, Worker
 from minrl.trainer.custom_code import make_importable, module_file
-from minrl.trainer.rollout import Graded, Problem, Turn, Verdict
+from minrl.trainer.rollout import CallError, Episode, Graded, PlayedTurn, Problem, ToolCall, Turn, Verdict
 from minrl.trainer.tasks.environments import SAME_EVERYWHERE
-from minrl.trainer.tasks.environments.verifiers_rows import Row, RowRequest, load_rows
+from minrl.trainer.tasks.environments.verifiers_rows import Row, RowRequest, Schemas, load_rows, load_tools
 from minrl.trainer.tasks.environments.verifiers_score import ASKED
 
 SCORE = Path(__file__).with_name("verifiers_score.py")
 ANSWER = "{answer}"
+GRADED = "graded"  # in the state of an episode that the environment has ended
 
 
 class VerifiersTask:
@@ -68,7 +70,8 @@ class VerifiersTask:
         - `failed_score`: the score of a reply for which a reward raises; it counts as unparsable. Without it, the trial
           ends.
         - `demonstration`: the form of a right reply, with a place for the row's answer
-        - `time_limit_s`: processor time to score a reply, in one of `processes` processes
+        - `time_limit_s`: processor time to score a reply, or to play an episode up to a turn, in one of `processes`
+          processes
 
         Raises `MissingError` for missing packages, and `ConfigError` for invalid parameters.
         """
@@ -121,12 +124,50 @@ class VerifiersTask:
     def verify(self, problem: Problem, response: str) -> Graded:
         return self.verify_all([(problem, response)])[0]
 
-    def verify_all(self, pairs: Sequence[tuple[Problem, str]]) -> list[Graded]:
+    def verify_all(self, pairs: Sequence[tuple[Problem, str]], episodes: Sequence[Episode] = ()) -> list[Graded]:
         """Raises `ConfigError` for a score that is not finite, and if a reward raises or needs the network."""
-        rows = [self._by_id[problem.id] for problem, _ in pairs]
-        requests = [json.dumps([row.number, row.data, pair[1]]) for row, pair in zip(rows, pairs, strict=True)]
-        replies = self._pool.ask(requests)
-        return [self._graded(problem, reply) for (problem, _), reply in zip(pairs, replies, strict=True)]
+        if not self.has_turns:
+            answers = self._ask(pairs)
+            return [self._graded(problem, said) for (problem, _), said in zip(pairs, answers, strict=True)]
+        episodes = episodes or [Episode(problem, (PlayedTurn(text),)) for problem, text in pairs]
+        self._play([episode for episode in episodes if GRADED not in episode.state], is_over=True)
+        return [episode.state[GRADED] for episode in episodes]
+
+    @property
+    def has_turns(self) -> bool:
+        return load_tools(self._asked) is not None
+
+    @property
+    def tool_schemas(self) -> Schemas:
+        return load_tools(self._asked) or ()
+
+    def continue_all(self, episodes: Sequence[Episode]) -> None:
+        """Adds the environment's reply, or the results of its tools, to the last turn of each episode."""
+        self._play(episodes, is_over=False)
+
+    def _play(self, episodes: Sequence[Episode], is_over: bool) -> None:
+        """Episodes that end get their grade. is_over: all of them end, because the model has no more turns."""
+        replies = [{"turns": list(map(asdict, episode.turns)), "is_over": is_over} for episode in episodes]
+        answers = self._ask([(episode.problem, reply) for episode, reply in zip(episodes, replies, strict=True)])
+        for episode, said in zip(episodes, answers, strict=True):
+            if "beyond" in said and self._failed_score is None:
+                raise ConfigError(
+                    f"{self._asked.told} exceeded its limit on time or memory in problem {episode.problem.id}: raise "
+                    "task.params.time_limit_s or memory_limit_gib, or set task.params.failed_score=<number>"
+                )
+            if "turn" in said and not is_over:
+                calls = tuple(map(_as_call, said["turn"]["calls"]))
+                last = replace(episode.turns[-1], calls=calls, reply=said["turn"]["reply"])
+                episode.turns = (*episode.turns[:-1], last)
+            if "turn" not in said or said["score"] is not None:
+                episode.state[GRADED] = self._graded(episode.problem, said)
+                episode.end()
+
+    def _ask(self, replies: Sequence[tuple[Problem, object]]) -> list[dict[str, Any]]:
+        """What `verifiers_score` answers for each problem and reply."""
+        rows = [self._by_id[problem.id] for problem, _ in replies]
+        requests = [json.dumps([row.number, row.data, each[1]]) for row, each in zip(rows, replies, strict=True)]
+        return [{"beyond": True} if line is None else json.loads(line) for line in self._pool.ask(requests)]
 
     def demonstrations(self, seed: int, direct_share: float) -> Iterator[tuple[str, str]]:
         """The prompts and responses of `supervision`. `direct_share` has no effect."""
@@ -170,11 +211,13 @@ class VerifiersTask:
             system=row.system if self._chat else None,
             chat=self._chat,
             turns=tuple(Turn(*turn) for turn in row.turns),
+            hidden=row.hidden,
         )
 
-    def _graded(self, problem: Problem, reply: str | None) -> Graded:
+    def _graded(self, problem: Problem, said: Mapping[str, Any]) -> Graded:
         """The graded reply. It counts as timed out if its process died or it exceeded a limit."""
-        said = {"beyond": True} if reply is None else json.loads(reply)
+        if "refused" in said:
+            raise ConfigError(f"{self._asked.told} {said['refused']}")
         if "beyond" in said:
             return Graded(Verdict.timed_out, self._lost_score)
         if "network" in said:
@@ -183,7 +226,7 @@ class VerifiersTask:
             if self._failed_score is not None:
                 return Graded(Verdict.unparsable, self._failed_score)
             raise ConfigError(
-                f"{self._asked.told}: a reward raised over a reply to problem {problem.id} ({said['raised']}): "
+                f"{self._asked.told}: its code raised over a reply to problem {problem.id} ({said['raised']}): "
                 "fix it, or set task.params.failed_score=<number> to score such replies"
             )
         score = float(said["score"])
@@ -192,6 +235,10 @@ class VerifiersTask:
                 f"{self._asked.told} scored a reply to problem {problem.id} as {score}: it must be finite"
             )
         return Graded(Verdict.correct if score >= self.threshold else Verdict.wrong, score)
+
+
+def _as_call(call: Mapping[str, Any]) -> ToolCall:
+    return ToolCall(call["name"], call["arguments"], call["result"], call["error"] and CallError(call["error"]))
 
 
 def _fields(name: str, value: object) -> Mapping[str, Any]:

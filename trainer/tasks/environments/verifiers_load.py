@@ -1,15 +1,14 @@
 """The script that loads the rows of a `verifiers` environment. `trainer.tasks.environments.verifiers_env` starts it.
 
 Its caller fixes the hash seed. The input is ``{"environment": <name>, "sets": [{"arguments": {...}, "most": <number or
-null>}, ...]}``, and the output ``{"sets": [[<row>, ...], ...]}`` or ``{"refused": <why>}``. A row has the parts of a
-problem, and the task's own data, from which another process rebuilds the task. The trainer and verifiers are imported
-after `main` has set the path.
+null>}, ...]}``, and the output ``{"sets": [[<row>, ...], ...], "tools": [<schema>, ...]}`` or ``{"refused": <why>}``.
+The tools are null for an environment with one turn. A row has the parts of a problem, and the task's own data, from
+which another process rebuilds the task. The trainer and verifiers are imported after `main` has set the path.
 """
 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import hashlib
 import json
 import logging
@@ -24,6 +23,7 @@ import numpy as np
 
 if TYPE_CHECKING:
     from minrl.trainer.tasks.environments.verifiers_plugin import Environment
+    from minrl.trainer.tasks.environments.verifiers_replay import Replayer
 
 ROOT = str(Path(__file__).absolute().parents[4])
 
@@ -46,11 +46,12 @@ def load(asked: Mapping[str, Any]) -> dict[str, Any]:
             raise RefusedError(f"does not load: {one_line(error)}") from error
         if expected not in (None, _digest(sets)):
             raise RefusedError("gives other problems each time that it is loaded")
-        for environment, rows in zip(found, sets, strict=True):
-            _probe(environment, rows)
+        tools = [_probe(environment, rows) for environment, rows in zip(found, sets, strict=True)]
+        if any(each != tools[0] for each in tools):
+            raise RefusedError("has other tools for its held-out problems")
     except RefusedError as error:
         return {"refused": str(error)}
-    return {"sets": sets}
+    return {"sets": sets, "tools": tools[0]}
 
 
 def _sets(found: Sequence[Environment], most: Sequence[int | None]) -> list[list[Row]]:
@@ -61,33 +62,66 @@ def _sets(found: Sequence[Environment], most: Sequence[int | None]) -> list[list
 
 
 def _rows(environment: Environment, most: int | None) -> list[Row]:
-    from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, messages, refuse_misfit
+    from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, checked_opening, refuse_misfit, text_of
 
     taskset = environment.taskset(environment.config)
     if most is not None:
         taskset = taskset.take(most)
     elif not taskset.bounded:
         raise RefusedError("has no end: set how many of its problems to use")
+    tasks = list(taskset)
+    if tasks:
+        refuse_misfit(environment, tasks[0])
     rows = []
-    for number, task in enumerate(taskset):
-        if number == 0:
-            refuse_misfit(environment, task)
+    for number, (task, opening) in enumerate(zip(tasks, asyncio.run(_openings(environment, tasks)), strict=True)):
         data = task.data.model_dump(mode="json")
         if environment.rebuilt(data).data != task.data:
             raise RefusedError(f"has a row, {number}, that changes when it is saved")
-        *turns, question = messages(task.data)
+        *turns, question = checked_opening(opening)
         system = turns.pop(0) if turns and turns[0].role == "system" else None
         rows.append(
             {
-                "prompt": _text(question.content),
-                "system": None if system is None else _text(system.content),
-                "turns": [[turn.role, _text(turn.content or "")] for turn in turns],
+                "prompt": text_of(question.content),
+                "system": None if system is None else text_of(system.content),
+                "turns": [[turn.role, text_of(turn.content)] for turn in turns],
                 "answer": _plain(data.get("answer")),
                 "difficulty": _plain(data.get("difficulty")),
                 "data": data,
+                "hidden": _hidden(data) if environment.has_turns else "",
             }
         )
     return rows
+
+
+async def _openings(environment: Environment, tasks: Sequence[Any]) -> list[Any]:
+    """The messages before the model's first turn, for each task. An `Env` may write them itself."""
+    from minrl.trainer.tasks.environments.verifiers_plugin import messages
+
+    given = [messages(task.data) for task in tasks]
+    if environment.episodes is None or not tasks:
+        return given
+    replayer = await _started(environment)
+
+    async def opening(task: Any) -> Any:
+        return (await replayer.play(task.data.model_dump(mode="json"), [], is_over=False)).opening
+
+    if await opening(tasks[0]) == given[0]:  # starting a game for each row can take minutes
+        return given
+    return [await opening(task) for task in tasks]
+
+
+async def _started(environment: Environment) -> Replayer:
+    from minrl.trainer.tasks.environments.verifiers_replay import Replayer
+
+    replayer = Replayer(environment)
+    await replayer.start()
+    return replayer
+
+
+def _hidden(data: Mapping[str, Any]) -> str:
+    """Tells apart rows with the same prompt, such as games with different secret words."""
+    content = {name: value for name, value in data.items() if name not in ("idx", "name")}
+    return _digest([[content]])[:16]
 
 
 def _digest_of_a_copy(found: Sequence[Environment], most: Sequence[int | None]) -> str | None:
@@ -106,27 +140,42 @@ def _digest_of_a_copy(found: Sequence[Environment], most: Sequence[int | None]) 
     return said or None
 
 
-def _probe(environment: Environment, rows: Sequence[Row]) -> None:
-    """Raises `RefusedError` if a reward needs the network.
+def _probe(environment: Environment, rows: Sequence[Row]) -> list[dict[str, Any]] | None:
+    """Scores an empty reply, and returns the tools. Raises `RefusedError` if that needs the network.
 
-    Other errors are ignored, because the test reply is empty.
+    Errors of rewards are ignored, because the reply is empty.
     """
-    from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, offline, score
+    from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, offline, one_line, score
 
     if not rows:
         raise RefusedError("has no problems")
-    with offline() as reached, contextlib.suppress(Exception):
-        asyncio.run(score(environment, rows[0]["data"], ""))
+    data, tools = rows[0]["data"], None
+    with asyncio.Runner() as runner:
+        if environment.has_turns:
+            try:
+                replayer = runner.run(_started(environment))
+                tools = runner.run(replayer.play(data, [], is_over=False)).tools
+            except RefusedError:
+                raise
+            except Exception as error:
+                raise RefusedError(f"does not start an episode: {one_line(error)}") from error
+            scoring: Any = replayer.play(data, [{"text": "", "calls": [], "reply": None}], is_over=True)
+        else:
+            scoring = score(environment, data, "")
+        with offline() as reached:
+            try:
+                runner.run(scoring)
+            except RefusedError:
+                raise
+            except Exception as error:
+                logging.debug("the empty reply has no score: %s", error)
     if reached:
         raise RefusedError(f"needs the network to score: it connects to {reached[0]}")
+    return tools
 
 
 def _digest(sets: Sequence[Sequence[Row]]) -> str:
     return hashlib.sha256(json.dumps(sets, sort_keys=True).encode()).hexdigest()
-
-
-def _text(content: Any) -> str:
-    return content if isinstance(content, str) else "\n".join(part.text for part in content)
 
 
 def _plain(value: object) -> str:

@@ -1,9 +1,9 @@
 """Runs a `verifiers` environment in the process that has imported it: finds it, checks it, and scores replies.
 
 This uses the package's v1 interface. An environment is a `Taskset`, which yields a `Task` for each row. The task has
-the data, and its reward functions read the trace of an episode. Here an episode is a single reply to the row's prompt,
-without tools or a runtime, as in verifiers' "null" harness. Environments that need more are rejected: `Task.score`
-silently skips rewards that need a runtime, and the others would look like the full score.
+the data, and its reward functions read the trace of an episode. Here an episode is a plain conversation without a
+runtime, as in verifiers' "null" harness. Environments that need more are rejected: `Task.score` silently skips rewards
+that need a runtime, and the others would look like the full score. `verifiers_replay` plays those with several turns.
 
 This module imports verifiers and nothing of the trainer, because only scripts import it.
 """
@@ -30,6 +30,7 @@ from verifiers.v1.utils.loaders import import_taskset, taskset_class
 UNKNOWN_OF_A_TRACE = ("num_input_tokens", "num_output_tokens", "num_total_tokens", "usage", "is_truncated")
 LIFE = ("setup", "finalize")  # methods that a task may run before and after an episode
 OF_A_CONTAINER = ("image", "workdir", "agent_user", "skills", "artifacts")
+ONE_CONTEXT = "minrl trains on one conversation, in which earlier messages never change"
 
 
 class RefusedError(Exception):
@@ -38,10 +39,15 @@ class RefusedError(Exception):
 
 @dataclass(frozen=True)
 class Environment:
-    """A taskset with its configuration."""
+    """A taskset with its configuration. `episodes` is the package's own `Env`, which plays the user, if it has one."""
 
     taskset: type[vf.Taskset]
     config: vf.TasksetConfig
+    episodes: type[vf.Env] | None = None
+
+    @property
+    def has_turns(self) -> bool:
+        return bool(self.episodes or self.taskset.toolsets(self.config) or self.task.toolsets(self.config.task))
 
     @property
     def task(self) -> type[vf.Task]:
@@ -56,8 +62,7 @@ class Environment:
 def find_environment(name: str, arguments: Mapping[str, Any]) -> Environment:
     """The environment of an installed package, or a taskset class as ``module:Class``.
 
-    Raises `RefusedError` if it is not an environment, for unknown arguments, and for one with its own kind of episode:
-    several turns, several agents, or anything but a plain conversation.
+    Raises `RefusedError` if it is not an environment, for unknown arguments, and for one with its own harness.
     """
     module_name, _, attribute = name.partition(":")
     try:
@@ -74,19 +79,15 @@ def find_environment(name: str, arguments: Mapping[str, Any]) -> Environment:
         raise RefusedError(
             f"is no environment: {attribute} of {module_name} is no Taskset (its own: {', '.join(those) or 'none'})"
         )
-    for exported in (getattr(module, each, None) for each in getattr(module, "__all__", ())):
-        if (
-            isinstance(exported, type)
-            and issubclass(exported, vf.Env | vf.Harness)
-            and exported is not vf.SingleAgentEnv
-        ):
-            what = "episodes" if issubclass(exported, vf.Env) else "program that plays"
-            raise RefusedError(
-                f"brings {what} of its own ({exported.__name__}): one reply of text to each prompt can be trained on"
-            )
+    exported = [getattr(module, each, None) for each in getattr(module, "__all__", ())]
+    classes = [each for each in exported if isinstance(each, type) and each is not vf.SingleAgentEnv]
+    for each in classes:
+        if issubclass(each, vf.Harness):
+            raise RefusedError(f"has its own harness ({each.__name__}), which may rewrite the context: {ONE_CONTEXT}")
+    episodes = next((each for each in classes if issubclass(each, vf.Env)), None)
     kind = concrete_type(taskset, vf.TasksetConfig, origin=vf.Taskset) or vf.TasksetConfig
     try:
-        return Environment(taskset, kind.model_validate({**arguments, "id": name}))
+        return Environment(taskset, kind.model_validate({**arguments, "id": name}), episodes)
     except ValidationError as error:
         first = error.errors(include_url=False)[0]
         where = ".".join(str(part) for part in first["loc"])
@@ -96,13 +97,13 @@ def find_environment(name: str, arguments: Mapping[str, Any]) -> Environment:
 
 
 def refuse_misfit(environment: Environment, task: vf.Task) -> None:
-    """Raises `RefusedError` for a row that needs more than one text reply, or cannot be scored in this process."""
+    """Raises `RefusedError` for a row that needs more than a conversation, or cannot be scored in this process."""
     why = next(_misfits(environment, task), None)
     if why is not None:
-        raise RefusedError(f"{why}: only one reply of text to each prompt can be trained on")
+        raise RefusedError(why)
     rewards = task.hooks("reward")
     metrics = task.hooks("metric")
-    if not rewards:
+    if not rewards and environment.episodes is None:  # an Env can record rewards itself
         raise RefusedError("has no reward: its task has no function under @vf.reward")
     metrics_count = any("metrics" in _names(function) for function in rewards)
     for function in [*rewards, *metrics]:
@@ -125,8 +126,6 @@ def _misfits(environment: Environment, task: vf.Task) -> Iterator[str]:
     data, config = task.data, environment.config
     if type(task) is not environment.task:
         yield f"yields a {type(task).__name__} where it declares a {environment.task.__name__}"
-    if environment.taskset.toolsets(config) or environment.task.toolsets(config.task):
-        yield "has tools"
     if config.task.judges or _has_client(config.task):
         yield "calls a judge model over the network"
     lacking = [name for name in OF_A_CONTAINER if getattr(data, name)]
@@ -136,17 +135,21 @@ def _misfits(environment: Environment, task: vf.Task) -> Iterator[str]:
         if _is_own(task, name) and _needs_runtime(getattr(task, name)):
             yield f"needs a runtime: its task's {name}() prepares it"
     if discover_decorated(task, "intercept"):
-        yield "rewrites messages (@vf.intercept)"
-    if data.prompt is None:
-        yield "has rows without a prompt, in which a user starts the conversation"
+        yield f"rewrites messages (@vf.intercept): {ONE_CONTEXT}"
+    if data.prompt is None and environment.episodes is None:
+        yield "has rows without a prompt, and no Env that starts the conversation"
 
 
-def messages(data: vf.TaskData) -> list[vf.SystemMessage | vf.UserMessage | vf.AssistantMessage | vf.ToolMessage]:
-    """The conversation before the reply. Raises `RefusedError` unless it is text that ends with a user's message."""
+def messages(data: vf.TaskData) -> list[vf.Message]:
+    """The messages of a row."""
     prompt = data.prompt or []
     system = [] if data.system_prompt is None else [vf.SystemMessage(content=data.system_prompt)]
     turns = [vf.UserMessage(content=prompt)] if isinstance(prompt, str) else prompt
-    conversation = [*system, *turns]
+    return [*system, *turns]
+
+
+def checked_opening(conversation: list[vf.Message]) -> list[vf.Message]:
+    """The messages before the first reply. Raises `RefusedError` unless they are text, and the last is the user's."""
     for message in conversation:
         if isinstance(message.content, list) and any(part.type != "text" for part in message.content):
             raise RefusedError("has images in its prompts")
@@ -161,25 +164,50 @@ def messages(data: vf.TaskData) -> list[vf.SystemMessage | vf.UserMessage | vf.A
 async def score(environment: Environment, data: Mapping[str, Any], reply: str) -> float:
     """The environment's weighted score for `reply`. Raises what the rewards raise, wrapped by verifiers."""
     task = environment.rebuilt(data)
-    nodes = [
-        vf.MessageNode(parent=number - 1 if number else None, message=message)
-        for number, message in enumerate(messages(task.data))
-    ]
-    answer = vf.MessageNode(parent=len(nodes) - 1, message=vf.AssistantMessage(content=reply), sampled=True)
+    trace = new_trace(task)
+    add_message(trace, vf.AssistantMessage(content=reply), is_sampled=True)
+    await run_hook(task, "setup", trace)
+    await finish(task, trace, "agent_completed")
+    return float(trace.reward)
+
+
+def new_trace(task: vf.Task) -> vf.Trace:
+    """A trace with the messages of the task's row."""
     trace = vf.Trace(
         task=TraceTask(type=type(task).__name__, data=task.data, key=task.key, hash=task.hash),
         state=state_cls(type(task))(),
         agent=AgentInfo(config=vf.AgentConfig()),
-        nodes=[*nodes, answer],
-        stop_condition="agent_completed",
-        is_completed=True,
         ok=True,
     )
-    for name in LIFE:
-        if _is_own(task, name):
-            await invoke(getattr(task, name), {"trace": trace})
+    for message in messages(task.data):
+        add_message(trace, message)
+    return trace
+
+
+def add_message(trace: vf.Trace, message: vf.Message, is_sampled: bool = False) -> None:
+    parent = len(trace.nodes) - 1 if trace.nodes else None
+    trace.nodes.append(vf.MessageNode(parent=parent, message=message, sampled=is_sampled))
+
+
+async def run_hook(task: vf.Task, name: str, trace: vf.Trace) -> None:
+    if _is_own(task, name):
+        await invoke(getattr(task, name), {"trace": trace})
+
+
+async def finish(task: vf.Task, trace: vf.Trace, reason: str) -> None:
+    """Ends the trace, unless it has another reason already, and adds the task's rewards to it."""
+    trace.stop(reason)
+    await run_hook(task, "finalize", trace)
     await task.score(trace)
-    return float(trace.reward)
+
+
+def text_of(content: Any) -> str:
+    """The text of a message. Raises `RefusedError` for an image."""
+    if content is None or isinstance(content, str):
+        return content or ""
+    if any(part.type != "text" for part in content):
+        raise RefusedError("has images in its messages")
+    return "\n".join(part.text for part in content)
 
 
 _reached: list[str] = []

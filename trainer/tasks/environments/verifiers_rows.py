@@ -19,6 +19,7 @@ from minrl.core.seeds import derive
 from minrl.trainer.tasks.environments import SAME_EVERYWHERE
 
 LOAD = Path(__file__).with_name("verifiers_load.py")
+Schemas = Sequence[Mapping[str, Any]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,10 +34,11 @@ class Row:
     difficulty: str
     data: Mapping[str, Any]
     turns: Sequence[Sequence[str]] = ()  # role and content
+    hidden: str = ""  # as in `Problem`
 
     @property
     def asked(self) -> tuple[object, ...]:
-        return self.system, *map(tuple, self.turns), self.prompt
+        return self.system, *map(tuple, self.turns), self.prompt, self.hidden
 
 
 @dataclass(frozen=True)
@@ -72,7 +74,7 @@ class RowRequest:
 
 def load_rows(asked: RowRequest) -> tuple[list[Row], list[Row]]:
     """Training and held-out rows. Raises `ConfigError` if the environment is rejected or has too few rows."""
-    sets = _loaded(asked.as_json(), asked.told)
+    sets, _ = _loaded(asked.as_json(), asked.told)
     if not asked.splits:
         train, heldout = sets
         _enough(asked, "train_problems", len(train), asked.train_problems)
@@ -82,6 +84,11 @@ def load_rows(asked: RowRequest) -> tuple[list[Row], list[Row]]:
     wanted = asked.heldout_problems or 0
     _enough(asked, "train_problems and heldout_problems", len(rows), wanted + (asked.train_problems or 1))
     return _parted(asked, rows, wanted)
+
+
+def load_tools(asked: RowRequest) -> Schemas | None:
+    """The JSON schemas of the environment's tools; None if its episodes have one turn."""
+    return _loaded(asked.as_json(), asked.told)[1]
 
 
 def _parted(asked: RowRequest, rows: Sequence[Row], wanted: int) -> tuple[list[Row], list[Row]]:
@@ -102,8 +109,8 @@ def _enough(asked: RowRequest, what: str, there: int, wanted: int | None) -> Non
 
 
 @cache  # a task is created several times during a trial
-def _loaded(request: str, told: str) -> list[list[Row]]:
-    """The rows of each set, in the environment's order.
+def _loaded(request: str, told: str) -> tuple[list[list[Row]], Schemas | None]:
+    """The rows of each set, in the environment's order, and its tools.
 
     The process's standard error is shown, because it may have progress.
     """
@@ -119,7 +126,8 @@ def _loaded(request: str, told: str) -> list[list[Row]]:
     said = json.loads(done.stdout)
     if "refused" in said:
         raise ConfigError(f"{told} {said['refused']}")
-    return [
+    sets = [
         [Row(id=str(position), number=number, **row) for position, row in enumerate(rows)]
         for number, rows in enumerate(said["sets"])
     ]
+    return sets, said["tools"]

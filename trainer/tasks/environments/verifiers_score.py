@@ -2,8 +2,11 @@
 
 The variable named by `ASKED` has the environment, as JSON. For each line ``[<set>, <the task's data>, <reply>]`` it
 writes ``{"score": <number>}``, ``{"raised": <error>}`` if a reward raises, ``{"network": <host>}`` if one needs the
-network, or ``{"beyond": true}`` if it exceeds a limit. `trainer.answers.guard` enforces the limits. The trainer and
-verifiers are imported after `main` has set the path.
+network, or ``{"beyond": true}`` if it exceeds a limit. `trainer.answers.guard` enforces the limits.
+
+With several turns, the reply is ``{"turns": [...], "is_over": <truth>}`` (`verifiers_replay`). The answer then also has
+the last ``turn``, with its reply or results, and the score is null while the episode continues. ``{"refused": <why>}``
+rejects the environment. The trainer and verifiers are imported after `main` has set the path.
 """
 
 from __future__ import annotations
@@ -13,10 +16,11 @@ import json
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from minrl.trainer.tasks.environments.verifiers_plugin import Environment
+    from minrl.trainer.tasks.environments.verifiers_replay import Replayer
 
 ROOT = str(Path(__file__).absolute().parents[4])
 ASKED = "MINRL_VERIFIERS"
@@ -30,6 +34,8 @@ def main() -> None:
     make_importable()
 
     found: list[Environment] = []
+    replayers: list[Replayer] = []
+    runner = asyncio.Runner()  # tools may keep objects that belong to one event loop
 
     def fault() -> str | None:
         from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, find_environment
@@ -37,17 +43,34 @@ def main() -> None:
         asked = json.loads(os.environ[ASKED])
         try:
             found.extend(find_environment(asked["environment"], each["arguments"]) for each in asked["sets"])
+            if found[0].has_turns:
+                from minrl.trainer.tasks.environments.verifiers_replay import Replayer
+
+                replayers.extend(map(Replayer, found))
+            for replayer in replayers:
+                runner.run(replayer.start())
         except RefusedError as error:
             return f"it {error}"
         return None
 
-    def answer(line: str) -> str:
-        from minrl.trainer.tasks.environments.verifiers_plugin import offline, one_line, score
+    async def played(number: int, data: Any, reply: Any) -> dict[str, object]:
+        from minrl.trainer.tasks.environments.verifiers_plugin import score
 
-        number, data, reply = json.loads(line)
+        if not replayers:
+            return {"score": await score(found[number], data, reply)}
+        result = await replayers[number].play(data, reply["turns"], reply["is_over"])
+        return {"score": result.score, "turn": reply["turns"][-1]}
+
+    def answer(line: str) -> str:
+        from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, offline, one_line
+
         with offline() as reached:
             try:
-                said: dict[str, object] = {"score": asyncio.run(score(found[number], data, reply))}
+                said = runner.run(played(*json.loads(line)))
+            except RefusedError as error:
+                said = {"refused": str(error)}
+            except (MemoryError, RecursionError):
+                raise
             except Exception as error:
                 if isinstance(error.__cause__, MemoryError | RecursionError):  # verifiers wraps all errors of rewards
                     raise error.__cause__ from error

@@ -1,4 +1,4 @@
-# Single-reply environments of the package verifiers (extra `verifiers`).
+# Environments of the package verifiers (extra `verifiers`).
 #
 #   task=verifiers task.params.environment=reverse-text
 #   'task.params.arguments={split: train}' 'task.params.eval_arguments={split: test}' task.params.heldout_problems=null
