@@ -37,8 +37,8 @@ def _template(**calls: Any) -> ResponseTemplate:
 # Few tokenizers bring a response template. These are for the others.
 JSON_IN_TAGS = _template(open="<tool_call>", close="</tool_call>", content="json")  # Qwen2.5, Qwen3, Hermes
 XML_IN_TAGS = _template(  # Qwen3-Coder, Qwen3.5, Nemotron
-    open_pattern=r"<tool_call>\s*<function=(?P<name>[^>\n]+)>",
-    close_pattern=r"</function>\s*</tool_call>",
+    open_pattern=r"<tool_call>\s*(?:<function=(?P<name>[^>\n]+)>)?",
+    close_pattern=r"(?:</function>\s*)?</tool_call>",
     content="xml-inline",
     content_args={"tag_pattern": r"<parameter=(?P<key>[^>\n]+)>\n?(?P<value>.*?)\n?</parameter>"},
     transform={"name": "{name}", "arguments": "{content}"},

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
+from os.path import commonprefix
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError, MissingError
@@ -33,6 +34,7 @@ MARK = "MarkOfTheModelsTurn"
 BREAK = "\ue000"  # a private character. Inside the text of a special token, it keeps that text from becoming the token
 CLOSING = TURN_ENDS | {"<|eom_id|>", "<|end|>", "<|return|>", "<turn|>"}  # any of these can stand for another
 QUESTION = Problem("example", "A question", "", "", "")
+REPLY = "A reply"
 Message = Mapping[str, Any]
 
 
@@ -75,22 +77,23 @@ class Dialogue:
 
     @cached_property
     def _response_template(self) -> ResponseTemplate:
-        """The task's, or else the first one that reads back a call as the chat template writes it."""
+        """The task's, the tokenizer's, or else a known one that reads back a call as the chat template writes it."""
         if not hasattr(self._tokenizer, "get_response_parser"):
             raise MissingError("tools in a chat need transformers 5.13 or later: upgrade it")
-        if self._own_template is not None:
-            return self._own_template
+        if given := self._own_template or getattr(self._tokenizer, "response_template", None):
+            return dict(given)
         if not template_takes_tools(self._tokenizer):
             return JSON_IN_TAGS
         name = self._schemas[0]["function"]["name"]
         text = self._render([*QUESTION.messages, *self._messages(PlayedTurn("", (ToolCall(name, result="1"),)))])
         prompt = self._render(QUESTION.messages)
         end = self._ends.search(text, text.find(MARK))
-        written = text[_common_length(prompt, text) : end.end() if end else None]
-        for template in filter(None, [getattr(self._tokenizer, "response_template", None), *KNOWN_TEMPLATES]):
+        shared = commonprefix([prompt.removesuffix("<think>\n"), text])  # noqa: RUF071
+        written = text[len(shared) : end.end() if end else None]
+        for template in KNOWN_TEMPLATES:
             try:
                 if parse_calls(self._tokenizer, template, written) == [(name, {"text": MARK})]:
-                    return dict(template)
+                    return template
             except ValueError:
                 continue
         raise ConfigError(
@@ -124,14 +127,20 @@ class Dialogue:
         """The template's text after the model's message, without a closing token that the model has `sampled`."""
         _, mark, rest = self._render([*problem.messages, *self._messages(turn)]).rpartition(MARK)
         closing = self._ends.search(rest)
-        is_call = bool(turn.calls) and template_takes_tools(self._tokenizer)
-        if not mark or (is_call and closing is None):
+        is_closed = closing is not None and self._closes_turns
+        if not mark or (not is_closed and turn.calls and template_takes_tools(self._tokenizer)):
             raise ConfigError(f"the chat template of {self._model} has no end for the model's turn: use another model")
-        if closing is None or (rest[: closing.start()].strip() and not is_call):  # that is the end of a later message
+        if closing is None or not is_closed:
             return rest
         if closing[0] == sampled or {closing[0], sampled} <= CLOSING:
             return rest[closing.end() :]
         return rest[closing.start() :]
+
+    @cached_property
+    def _closes_turns(self) -> bool:
+        """Whether the template writes an end token between the model's message and the next one."""
+        text = self._render([*QUESTION.messages, *self._messages(PlayedTurn("", reply=REPLY))])
+        return self._ends.search(text, text.find(MARK), text.find(REPLY)) is not None
 
     def _messages(self, turn: PlayedTurn) -> list[Message]:
         """The model's message, which ends with `MARK`, and the messages that answer it."""
@@ -182,14 +191,14 @@ class Dialogue:
         """Tries the template, and says what the user should know. Raises `ConfigError` if it cannot be used."""
         if not self.is_chat(problem):
             return
-        turns = [PlayedTurn("", reply="A reply")]
+        turns = [PlayedTurn("", reply=REPLY)]
         if self._schemas:
             _ = self._response_template
-            turns.append(PlayedTurn("", (ToolCall(self._schemas[0]["function"]["name"], result="A reply"),)))
+            turns.append(PlayedTurn("", (ToolCall(self._schemas[0]["function"]["name"], result=REPLY),)))
             if not template_takes_tools(self._tokenizer):
                 yield "the model's chat template has no tools, so minrl describes them in the first message of the user"
         for turn in turns:
-            if "A reply" not in self._after_turn(problem, turn, ""):
+            if REPLY not in self._after_turn(problem, turn, ""):
                 raise ConfigError(f"the chat template of {self._model} leaves replies out: use another model")
         if self._rewrites(problem):
             yield (
@@ -203,16 +212,10 @@ class Dialogue:
         opening = "" if prompt.rstrip().endswith(("<think>", "</think>")) else "<think>\n"
         thinking = "" if prompt.rstrip().endswith("</think>") else "A thought\n</think>\n\n"
         answer = {"role": "assistant", "content": f"{opening}{thinking}An answer"}
-        later = self._render([*problem.messages, answer, {"role": "user", "content": "A reply"}])
+        later = self._render([*problem.messages, answer, {"role": "user", "content": REPLY}])
         return not later.startswith(prompt + answer["content"])
 
 
 def _any_of(texts: set[str]) -> re.Pattern[str]:
     longest_first = sorted(filter(None, texts), key=lambda text: (-len(text), text))
     return re.compile("|".join(map(re.escape, longest_first)) or "(?!)")
-
-
-def _common_length(first: str, second: str) -> int:
-    return next(
-        (place for place, pair in enumerate(zip(first, second, strict=False)) if pair[0] != pair[1]), len(first)
-    )

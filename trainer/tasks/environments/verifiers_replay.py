@@ -23,9 +23,9 @@ from mcp.server.mcpserver import MCPServer
 from mcp.server.mcpserver.exceptions import ToolError
 from verifiers.v1.agent import Agents, Segment
 from verifiers.v1.configs.agent import agent_config_fields
+from verifiers.v1.dialects import parse_message
 from verifiers.v1.episode import EnvInfo
 from verifiers.v1.session import call_hook, hook_boundary
-from verifiers.v1.types import parse_message
 from verifiers.v1.utils import loaders
 from verifiers.v1.utils.generic import concrete_type
 

@@ -1,4 +1,4 @@
-"""In this process, on `verifiers_lab`: what one reply cannot play is refused by name, what it can is scored."""
+"""In this process, on `verifiers_lab`: what minrl cannot play is refused by name, what it can is scored."""
 
 from __future__ import annotations
 
@@ -41,7 +41,6 @@ REFUSED = [
     ("verifiers_lab:Boxed", "needs a container: its rows have image"),
     ("verifiers_lab:Pictured", "has images in its prompts"),
     ("verifiers_lab:Prefilled", "has prompts that do not end with the user's message (user, assistant)"),
-    ("verifiers_lab:Tooled", "has tools"),
     ("verifiers_lab:Judged", "calls a judge model over the network"),
     ("verifiers_lab:Running", "needs a runtime: its reward runs"),
     ("verifiers_lab:Building", "needs a runtime: its task's setup() prepares it"),
@@ -85,12 +84,8 @@ def test_arguments_are_fields_of_the_tasksets_configuration() -> None:
     ("source", "why"),
     [
         (
-            f"{OWN}(vf.SingleAgentEnv): ...\n",
-            "brings episodes",
-        ),
-        (
             f"{OWN}(vf.Harness[vf.HarnessConfig]): ...\n",
-            "brings program that plays of its own (Own)",
+            "has its own harness (Own), which may rewrite the context",
         ),
         ("def load_environment(): ...\n", "(its load_environment is of earlier ones)"),
         ("import nowhere\n", "No module named 'nowhere'"),

@@ -171,19 +171,6 @@ class Prefilled(PlainSet):
     data = {"prompt": [{"role": "user", "content": "1+1"}, {"role": "assistant", "content": "It is"}]}  # noqa: RUF012
 
 
-class Tool(vf.Toolset[vf.ToolsetConfig]):
-    @vf.tool
-    def echo(self, text: str) -> str:
-        """The text."""
-        return text
-
-
-class Tooled(PlainSet):
-    @classmethod
-    def toolsets(cls, config: vf.TasksetConfig) -> list[vf.Toolset]:
-        return [Tool(vf.ToolsetConfig())]
-
-
 class JudgedConfig(vf.TaskConfig):
     judge: vf.JudgeConfig = vf.JudgeConfig()
 
