@@ -1,0 +1,91 @@
+"""Compares minrl's tokens between turns with those of public chat templates.
+
+    python -m benchmarks.chat_templates FOLDER    # with .jinja files, such as chat_templates/ of TRL's package
+
+Each template gets SmolLM2's vocabulary and its own special tokens. So the test covers the template, and not the
+tokenizer of its model.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.policy.model import load_tokenizer
+from minrl.trainer.policy.prompts import render_chat, template_takes_tools
+from minrl.trainer.rollout import PlayedTurn, Problem, ToolCall
+from minrl.trainer.tasks.calculator import add
+from minrl.trainer.turns.check import dialogue_of
+from minrl.trainer.turns.dialogue import CLOSING, Dialogue
+
+VOCABULARY = "HuggingFaceTB/SmolLM2-135M-Instruct"
+LEFT_OUT = re.compile(r"training|_v\d+$|vl|llava|idefics")  # TRL's own variants, further revisions, and images
+SPECIAL = re.compile("<\\|\\w+\\|>|<\\w+_of_turn>|<turn\\|>|<\uff5c[^\uff5c]+\uff5c>|</s>|</assistant>")
+ENDS = re.compile("</s>|</assistant>|end.of.sentence|END_OF_TURN|<\\|eot\\|>|end_sampling")
+PROBLEM = Problem("sum", "What is 1 + 2?", "3", "", "")
+CALL = {"id": "call00000", "type": "function", "function": {"name": "add", "arguments": {"a": 1, "b": 2}}}
+WITH_REPLY = [{"role": "assistant", "content": "It is 3."}, {"role": "user", "content": "Are you sure?"}]
+WITH_RESULT: list[dict[str, Any]] = [
+    {"role": "assistant", "content": "", "tool_calls": [CALL]},
+    {"role": "tool", "tool_call_id": "call00000", "name": "add", "content": "3"},
+]
+
+
+class Template:
+    """One chat template, for a task with or without a tool."""
+
+    def __init__(self, file: Path, tools: list[Any]) -> None:
+        text = file.read_text()
+        self.tokenizer = load_tokenizer(VOCABULARY)
+        self.tokenizer.chat_template = text
+        specials = sorted({*SPECIAL.findall(text), self.tokenizer.eos_token})
+        self.tokenizer.add_special_tokens({"additional_special_tokens": specials})
+        ends = [each for each in specials if each in CLOSING or ENDS.search(each)]
+        if file.stem.startswith("glm"):  # the next role ends its turn
+            ends.append("<|user|>")
+        self.ends = self.tokenizer.convert_tokens_to_ids(ends)
+        self.dialogue: Dialogue = dialogue_of(SimpleNamespace(tools=tools), TaskConfig(), self.tokenizer, self.ends)
+
+    def compare(self, turn: PlayedTurn, messages: list[dict[str, Any]]) -> str:
+        """Whether an end token and minrl's tokens after it are the end of the whole conversation."""
+        whole = self.tokenizer.encode(
+            render_chat(self.tokenizer, [*PROBLEM.messages, *messages]), add_special_tokens=False
+        )
+        for end in self.ends:
+            tokens = [end, *self.dialogue.between(PROBLEM, turn, end)]
+            if whole[-len(tokens) :] == tokens:
+                return "equal"
+        return "differs"
+
+
+def row(file: Path) -> tuple[str, str, str]:
+    """The results after a reply and after a call, and whether the template rewrites earlier turns."""
+    plain, with_tool = Template(file, []), Template(file, [add])
+    after_reply = plain.compare(PlayedTurn("", reply="Are you sure?"), WITH_REPLY)
+    rewrites = "yes" if any("rewrites" in note for note in plain.dialogue.notes(PROBLEM)) else "no"
+    if not template_takes_tools(with_tool.tokenizer):
+        return after_reply, "has no tools", rewrites
+    try:
+        list(with_tool.dialogue.notes(PROBLEM))
+    except ConfigError:
+        return after_reply, "needs a response template", rewrites
+    return after_reply, with_tool.compare(PlayedTurn("", (ToolCall("add", result="3"),)), WITH_RESULT), rewrites
+
+
+def main(folder: str) -> None:
+    names: dict[tuple[str, str, str], list[str]] = {}
+    for file in sorted(Path(folder).glob("*.jinja")):
+        if not LEFT_OUT.search(file.stem):
+            names.setdefault(row(file), []).append(file.stem)
+    print("| After a reply | After a call | Rewrites earlier turns | Templates |\n|---|---|---|---|")
+    for results, templates in sorted(names.items()):
+        print(f"| {' | '.join(results)} | {', '.join(templates)} |")
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
