@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from minrl.analysis.compare.comparisons import PairedDifference
     from minrl.analysis.compare.gate import Gate
     from minrl.analysis.runs.explanation import Explanation
+    from minrl.api.auditing import audit
     from minrl.api.claim_tests import ClaimResults
     from minrl.api.differences import DifferenceTable
     from minrl.api.explaining import explain
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from minrl.api.study import Study
     from minrl.api.training import Evaluation, Trial, Tuning, evaluate, sweep, train, tune
     from minrl.core.errors import ConfigError, MachineError, TrialError
+    from minrl.sweeps.studies.audit.result import Audit
     from minrl.sweeps.studies.rehearsal.results import Rehearsal
     from minrl.trainer.algorithm import AdvantageInputs, LossInputs, compares_responses, needs_greedy
     from minrl.trainer.rollout import Episode, Graded, PlayedTurn, Problem, ToolCall, ToolError, Verdict
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
 
 __all__ = [
     "AdvantageInputs",
+    "Audit",
     "ClaimResults",
     "ConfigError",
     "DifferenceTable",
@@ -57,6 +60,7 @@ __all__ = [
     "TrialError",
     "Tuning",
     "Verdict",
+    "audit",
     "compares_responses",
     "evaluate",
     "explain",
@@ -77,6 +81,8 @@ _MODULES = {
     "api.opening": ("open_study", "import_runs"),
     "api.preparing": ("init", "prepare_data", "rehearse"),
     "sweeps.rehearsal.results": ("Rehearsal",),
+    "api.auditing": ("audit",),
+    "sweeps.studies.audit.result": ("Audit",),
     "api.explaining": ("explain",),
     "analysis.runs.explanation": ("Explanation",),
     "api.study": ("Study",),

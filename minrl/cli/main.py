@@ -33,6 +33,7 @@ COMMANDS = {
     "report": ("report:report_command", _FIRST, "Write the results as one HTML file, to read or send."),
     "dashboard": ("dashboard:dashboard_command", _FIRST, "Follow a running sweep in the browser."),
     "figures": ("figures:figures_command", _FIRST, "Draw figures as PNG, PDF and HTML, with their data."),
+    "audit": ("audit:audit_command", _FIRST, "Find out which algorithm your own trainer computes."),
     "explain": ("explain:explain_command", _RESULTS, "Compare the variants' updates, from one run."),
     "claims": ("claims:claims_command", _RESULTS, "Test the claims of a claims file on your runs."),
     "literature": ("literature:literature_command", _RESULTS, "Test published papers' claims on your runs."),

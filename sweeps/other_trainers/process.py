@@ -8,9 +8,10 @@ import socket
 import subprocess
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import IO
 
 from minrl.core.errors import MachineError
 from minrl.sweeps.planning.commands import OUTPUT, text_of
@@ -49,18 +50,36 @@ def started(config: TrialConfig, variant: str, path: Path, command: str | None) 
     """Runs a command of the trial in the folder `path`. After the block, none of its processes is left."""
     with _own_port() as port:
         text = text_of(command, config, variant, path, port)
-        temporary = tempfile.mkdtemp(prefix="t")
-        arguments = [sys.executable, "-I", "-S", str(GUARD), text, str(path.absolute() / LOCK), temporary]
-        variables = _variables(config, path / OUTPUT, port) | {"TMPDIR": temporary}
-        process = subprocess.Popen(
-            arguments, bufsize=0, cwd=config.program.folder, env=variables, stdin=subprocess.PIPE
-        )
-        try:
-            yield Command(process, text)
-        finally:
-            assert process.stdin is not None
-            process.stdin.close()
-            process.wait()
+        variables = _variables(config, path / OUTPUT, port)
+        with guarded(text, path.absolute() / LOCK, config.program.folder, variables) as running:
+            yield running
+
+
+@contextmanager
+def guarded(
+    text: str, lock: Path, folder: Path | str | None, variables: Mapping[str, str], output: IO[bytes] | None = None
+) -> Iterator[Command]:
+    """Runs a shell command in `folder`. After the block, none of its processes is left.
+
+    output: a file for all that it prints; by default it prints like this process.
+    """
+    temporary = tempfile.mkdtemp(prefix="t")
+    arguments = [sys.executable, "-I", "-S", str(GUARD), text, str(lock), temporary]
+    process = subprocess.Popen(
+        arguments,
+        bufsize=0,
+        cwd=folder,
+        env={**variables, "TMPDIR": temporary},
+        stdin=subprocess.PIPE,
+        stdout=output,
+        stderr=output,
+    )
+    try:
+        yield Command(process, text)
+    finally:
+        assert process.stdin is not None
+        process.stdin.close()
+        process.wait()
 
 
 def wait_for_earlier(path: Path) -> None:

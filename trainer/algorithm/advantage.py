@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 NO_SCORES = "its task returns only verdicts: set algorithm.reward=pm1, or give a custom task a `threshold` for scores"
 VARIANCE_EPSILON = 1e-8
-STD_EPSILON = 1e-6  # as in the released code; a group of equal rewards gets 0 / (0 + eps) = 0
+STD_EPSILON = AlgorithmConfig.std_epsilon  # as in the released code; a group of equal rewards gets 0 / (0 + eps) = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +161,7 @@ def _assign(groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int, pena
         advantages = [[reward - mean for reward in group] for group in rewards]
     if algorithm.normalize is Normalize.whiten and algorithm.baseline is not Baseline.critic:
         advantages = _whiten(groups, advantages, passes)
-    scales = _scales(rewards, advantages, passes, algorithm.normalize)
+    scales = divisors(rewards, advantages, passes, algorithm.normalize, algorithm.std_epsilon)
     return [
         replace(
             _credit(group, group_rewards, [a / scale for a in group_advantages], passed, algorithm),
@@ -235,11 +235,12 @@ def _centre(rewards: Sequence[float], baseline: Baseline) -> list[float]:
             return list(rewards)
 
 
-def _scales(
+def divisors(
     rewards: Sequence[Sequence[float]],
     advantages: Sequence[Sequence[float]],
     passes: Sequence[bool],
     normalize: Normalize,
+    epsilon: float,
 ) -> list[float]:
     """The divisor of each group's advantages.
 
@@ -253,13 +254,13 @@ def _scales(
         case Normalize.none | Normalize.whiten:  # whitening is done already, or waits for a critic's values
             return [1.0] * len(rewards)
         case Normalize.group_std:
-            return [_spread(group) + STD_EPSILON for group in rewards]
+            return [_spread(group) + epsilon for group in rewards]
         case Normalize.group_mean:
-            return [fmean(group) + STD_EPSILON for group in rewards]
+            return [fmean(group) + epsilon for group in rewards]
         case Normalize.batch_std:
-            return [_spread(_flat(advantages, passes)) + STD_EPSILON] * len(rewards)
+            return [_spread(_flat(advantages, passes)) + epsilon] * len(rewards)
         case Normalize.reward_std:
-            return [_spread(_flat(rewards, passes)) + STD_EPSILON] * len(rewards)
+            return [_spread(_flat(rewards, passes)) + epsilon] * len(rewards)
 
 
 def _whiten(

@@ -87,6 +87,8 @@ def token_terms(
     else:
         policy, clipped = custom.loss, torch.zeros_like(mask)
     kl = torch.zeros_like(policy) if ref_logprobs is None else kl_terms(logprobs, ref_logprobs, algorithm.kl_loss_type)
+    if algorithm.kl_loss_type is KlLossType.k3_ratio:
+        kl = kl * log_ratio.exp()
     logged = {} if custom is None else custom.totals
     return TokenTerms(policy=policy, kl=kl, log_ratio=log_ratio.detach(), clipped=clipped, custom=logged)
 
@@ -162,7 +164,7 @@ def kl_terms(logprobs: Tensor, ref_logprobs: Tensor, estimator: KlLossType) -> T
             return -log_ratio
         case KlLossType.k2:
             return log_ratio.square() / 2
-        case KlLossType.k3:
+        case KlLossType.k3 | KlLossType.k3_ratio:  # `token_terms` multiplies by the ratio
             return log_ratio.exp() - log_ratio - 1
         case KlLossType.k3_bounded:
             return (log_ratio.exp() - log_ratio - 1).clamp(max=KL_BOUND)

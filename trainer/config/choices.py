@@ -142,6 +142,8 @@ class KlLossType(StrEnum):
     """ref / pi - (log ref - log pi) - 1"""
     k3_bounded = "k3_bounded"
     """k3, but at most 10 for each token (verl, Minimal-RL)"""
+    k3_ratio = "k3_ratio"
+    """k3 times the token's ratio, which makes its gradient that of the KL (DeepSeek-V3.2, TRL 1.20)"""
 
 
 class Schedule(StrEnum):

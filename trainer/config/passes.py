@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from minrl.trainer.config.choices import Baseline, Objective, Ratio
+from minrl.trainer.config.choices import Baseline, KlLossType, Objective, Ratio
 from minrl.trainer.config.schema import AlgorithmConfig, TrialConfig
 
 
@@ -27,7 +27,8 @@ def spares_passes(config: TrialConfig) -> bool:
 def needs_old_logprobs(algorithm: AlgorithmConfig) -> bool:
     """Whether the loss reads the log-probabilities from before the step's first update."""
     has_ratio = algorithm.objective is Objective.surrogate and algorithm.ratio is not Ratio.none
-    return has_ratio or algorithm.tis_clip is not None
+    is_in_kl = algorithm.kl_loss_type is KlLossType.k3_ratio and algorithm.kl_loss_coef != 0
+    return has_ratio or is_in_kl or algorithm.tis_clip is not None
 
 
 def needs_reference(algorithm: AlgorithmConfig) -> bool:

@@ -109,6 +109,8 @@ class AlgorithmConfig:
     """What to subtract from each reward."""
     normalize: Normalize = Normalize.none
     """What to divide advantages by."""
+    std_epsilon: float = 1e-6
+    """What is added to that divisor, except for `whiten`. TRL adds 1e-4."""
     sign: Sign = Sign.both
     """Which samples to train on."""
     ratio: Ratio = Ratio.token

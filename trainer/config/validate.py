@@ -412,6 +412,11 @@ def _algorithm_errors(a: AlgorithmConfig) -> Sequence[str]:
         "algorithm.kl_loss_type=k1 has no effect, because its mean gradient is zero: set it to k2, whose "
         "gradient is that of the KL, or to k3, the default",
     )
+    refuse(a.std_epsilon <= 0, "algorithm.std_epsilon must be above 0: 1e-6 is usual")
+    refuse(
+        a.std_epsilon != AlgorithmConfig.std_epsilon and a.normalize in (Normalize.none, Normalize.whiten),
+        f"algorithm.std_epsilon has no effect with algorithm.normalize={a.normalize}: leave it out",
+    )
     refuse(a.kl_loss_coef < 0, "algorithm.kl_loss_coef must not be negative: 0 switches the KL loss off")
     refuse(a.kl_reward_coef < 0, "algorithm.kl_reward_coef must not be negative: 0 switches the KL penalty off")
     refuse(

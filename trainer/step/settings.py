@@ -17,6 +17,7 @@ from minrl.trainer.step.response import finite
 OF_ASSIGN = (
     "baseline",
     "normalize",
+    "std_epsilon",
     "sign",
     "keep_all_correct",
     "keep_all_wrong",

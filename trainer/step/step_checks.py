@@ -14,7 +14,8 @@ import torch
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.custom_check import dependence_of
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.choices import Baseline, Normalize, Objective, Ratio, Rejected, Sign
+from minrl.trainer.config.choices import Baseline, Normalize, Objective, Rejected, Sign
+from minrl.trainer.config.passes import needs_old_logprobs
 from minrl.trainer.config.validate import GROUP_BASELINES
 from minrl.trainer.effects import Action, calling_line
 from minrl.trainer.parts import Parts
@@ -213,7 +214,7 @@ def _read_by_assign(algorithm: AlgorithmConfig) -> list[str]:
 
 def _read_by_update(algorithm: AlgorithmConfig) -> list[str]:
     names = ["advantage"]
-    if algorithm.ratio is not Ratio.none or algorithm.tis_clip is not None:
+    if needs_old_logprobs(algorithm):
         names.append("logprobs")
     if algorithm.kl_loss_coef or algorithm.objective is Objective.dpo or algorithm.loss is not None:
         names.append("ref_logprobs")

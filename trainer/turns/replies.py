@@ -25,7 +25,9 @@ from minrl.trainer.tasks.scores import shortened
 from minrl.trainer.tasks.waiting import FailedCallError, alarms_watched, answers, in_thread, is_async
 from minrl.trainer.turns.tools import RemoteTurns, Tool, reply_of, tools_of
 
-AFTER_A_CRASH = "raise minrl.ToolError for the model's mistakes, or set task.tool_errors=reply to show it all errors"
+AFTER_A_CRASH = (
+    "correct the tool, or raise minrl.ToolError if the call was wrong. task.tool_errors=reply allows any error"
+)
 
 
 class _HungError(Exception):

@@ -37,6 +37,7 @@ Loss = dict[int, Tensor]  # the slopes [2, T] of one mini-batch, by the place of
 _SHOWN = (
     *(f"algorithm.{name}" for name in ("objective", "reward", "positive_weight", "keep_", "random_", "baseline")),
     *(f"algorithm.{name}" for name in ("normalize", "sign", "loss_agg_mode", "denominator", "kl_", "entropy_coeff")),
+    "algorithm.std_epsilon",
     *(f"algorithm.{name}" for name in ("dpo_beta", "zero_variance_weight", "advantage", "tis_clip", "rejected")),
     "optim.grad_clip",
     "trainer.shuffle_responses",

@@ -120,7 +120,8 @@ def test_a_service_that_stays_away_ends_the_trial_and_says_how_to_resume() -> No
     with pytest.raises(ServiceError) as error:
         verify(task, sampled("x"), TaskConfig(retries=2))
     assert str(error.value) == (
-        "a reward's service has failed 3 times in a row (ConnectError: All connection attempts failed): check the "
+        "the service of a reward or tool has failed 3 times in a row (ConnectError: All connection attempts failed): "
+        "check the "
         "service, then run the same command again to resume"
     )
 

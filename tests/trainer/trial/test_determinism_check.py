@@ -68,8 +68,9 @@ def test_an_update_that_rounds_otherwise_each_time_is_told(parts: Parts, monkeyp
 def test_a_sampler_that_draws_otherwise_is_told_by_what_it_measures(
     parts: Parts, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    sample, calls = parts.generator.sample, iter(range(100))
-    monkeypatch.setattr(parts.generator, "sample", lambda problems, n, seed: sample(problems, n, seed + next(calls)))
+    kind, calls = type(parts.generator), iter(range(100))
+    sample = kind.sample
+    monkeypatch.setattr(kind, "sample", lambda self, problems, n, seed: sample(self, problems, n, seed + next(calls)))
     assert keys.ROLLOUT_ENTROPY in check_determinism(parts).differs
 
 

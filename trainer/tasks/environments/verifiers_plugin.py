@@ -226,6 +226,11 @@ def offline() -> Iterator[list[str]]:
         _watching = False
 
 
+def forget_connections() -> None:
+    """Empties the list of `offline`. A game may look for newer files when it starts, and do without them."""
+    _reached.clear()
+
+
 def _watch(event: str, arguments: tuple[Any, ...]) -> None:
     if not _watching or event not in ("socket.connect", "socket.getaddrinfo", "socket.sendto"):
         return

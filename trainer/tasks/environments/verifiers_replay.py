@@ -35,6 +35,7 @@ from minrl.trainer.tasks.environments.verifiers_plugin import (
     RefusedError,
     add_message,
     finish,
+    forget_connections,
     new_trace,
     run_hook,
     text_of,
@@ -170,6 +171,7 @@ class _Agent:
             self._add_users(message)
         if not self.opening:
             self.opening = self.trace.messages
+            forget_connections()
         first = len(self.trace.nodes)
         while not await self._is_stopped():
             turn = self._turns[self.taken]

@@ -66,7 +66,9 @@ def decoded(
 ) -> tuple[Watched, list[list[Response]]]:
     """n responses to each prompt of so many tokens; without `ends` all of them are `length` tokens long."""
     network = Watched(model)
-    groups = [[Response(i, (3 + p % 17,) * size, 100 * p + i) for i in range(n)] for p, size in enumerate(prompts)]
+    groups = [
+        [Response(i, (3 + p % 17,) * size, 100 * p + i, length) for i in range(n)] for p, size in enumerate(prompts)
+    ]
     Decoding(network, ends, at_once, POSITIONS, length, CPU, entropies=False).run(groups)
     return network, groups
 

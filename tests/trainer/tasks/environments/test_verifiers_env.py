@@ -141,7 +141,7 @@ def test_without_a_set_of_its_own_the_environment_is_parted(monkeypatch: pytest.
     """A prompt that several rows have is not held out."""
     prompts = ["twice", *"abcdefgh", "twice"]
     loaded = [[verifiers_rows.Row(str(n), 0, p, None, "", "", {}) for n, p in enumerate(prompts)]]
-    monkeypatch.setattr(verifiers_rows, "_loaded", lambda request, told: loaded)
+    monkeypatch.setattr(verifiers_rows, "_loaded", lambda request, told: (loaded, None))
     train, heldout = verifiers_rows.load_rows(asked(None, 3))
     assert (len(train), len(heldout)) == (7, 3)
     assert sorted(row.prompt for row in (*train, *heldout)) == sorted(prompts)

@@ -1,0 +1,98 @@
+"""Does `minrl audit` raise false alarms? Audits sound settings of the newest TRL, and expects what TRL documents.
+
+    python -m benchmarks.audit_alarms
+
+It also compares TRL's gradients with those of minrl's trainer under the settings that the audit prints.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sys
+from pathlib import Path
+
+from benchmarks.audited.releases import NEWEST, Settings, installed, recorded
+from benchmarks.audited.replay import largest_error
+from minrl.sweeps.studies.audit.experiment import formula_of
+from minrl.sweeps.studies.audit.result import SOUND, Audit, Expected
+from minrl.sweeps.studies.audit.run import examine, run_audit
+from minrl.trainer.config.compose import compose
+
+DEFAULT = "algorithm=grpo algorithm.reward=zero_one algorithm.loss_agg_mode=token_mean algorithm.kl_loss_coef=0"
+GRPO, EACH_RESPONSE = {"loss_type": "grpo"}, "loss_agg_mode=seq_mean_token_mean"
+TWICE = {"num_iterations": 2}
+# Arguments of `GRPOConfig`, and the settings of `algorithm` by which they should differ from `DEFAULT`.
+CASES: list[tuple[Settings, str]] = [
+    ({}, ""),
+    (TWICE, ""),
+    ({"temperature": 0.7}, ""),
+    ({"temperature": 1.2, **TWICE}, ""),
+    ({"top_p": 0.9}, ""),
+    ({"lora": True}, ""),
+    ({"lora": True, "beta": 0.04, **TWICE}, "kl_loss_coef=0.04 kl_loss_type=k3_ratio"),
+    ({"gradient_checkpointing": False, "max_grad_norm": 0.01}, ""),
+    ({"gradient_accumulation_steps": 1}, ""),
+    ({"gradient_accumulation_steps": 8, "per_device_train_batch_size": 1}, ""),
+    ({"num_generations": 2}, ""),
+    ({"num_generations": 16}, ""),
+    ({"max_completion_length": 256}, ""),
+    ({"optim": "sgd", "weight_decay": 0.1, "warmup_steps": 100}, ""),
+    ({"beta": 0.001}, "kl_loss_coef=0.001 kl_loss_type=k3_ratio"),
+    ({"beta": 0.1, **TWICE}, "kl_loss_coef=0.1 kl_loss_type=k3_ratio"),
+    ({"beta": 0.1, "use_bias_correction_kl": False, **TWICE}, "kl_loss_coef=0.1"),
+    ({"epsilon_high": 0.28, **TWICE}, "clip_ratio_high=0.28"),
+    ({"epsilon": 0.1, **TWICE}, "clip_ratio_low=0.1 clip_ratio_high=0.1"),
+    ({"delta": 1.4, **TWICE}, "clip_ratio_c=1.4"),
+    ({"scale_rewards": "none"}, "normalize=none"),
+    ({"scale_rewards": "batch", **TWICE}, "normalize=reward_std"),
+    (GRPO, EACH_RESPONSE),
+    ({"steps_per_generation": 8, **GRPO}, EACH_RESPONSE),
+    ({"importance_sampling_level": "sequence", **GRPO, **TWICE}, f"{EACH_RESPONSE} ratio=sequence"),
+    ({"loss_type": "dr_grpo", "scale_rewards": "none", **TWICE}, "loss_agg_mode=constant normalize=none"),
+    ({"entropy_coef": 0.05}, "entropy_coeff=0.05"),
+]
+ON_TWO_PROCESSES: list[tuple[Settings, str]] = [(TWICE, ""), ({"lora": True, **GRPO}, EACH_RESPONSE)]
+
+
+def expected(changes: str) -> Expected:
+    overrides = [*DEFAULT.split(), *(f"algorithm.{change}" for change in changes.split())]
+    formula = formula_of(compose(overrides).algorithm)
+    assert formula is not None
+    return Expected("its documentation", formula, formula.parts() | SOUND, {}, is_preset=False)
+
+
+def on_two_processes(settings: Settings, changes: str) -> Audit:
+    python, trl = installed(NEWEST)
+    launcher = [
+        str(python),
+        "-m",
+        "torch.distributed.run",
+        "--standalone",
+        "--local-addr=127.0.0.1",
+        "--nproc-per-node=2",
+    ]
+    script = Path(__file__).with_name("audited") / "trl_script.py"
+    os.environ["PYTHONPATH"] = str(trl)
+    return run_audit([*launcher, str(script), json.dumps(settings)], expected(changes), timeout_s=300)
+
+
+def show(settings: Settings, audit: Audit, error: str = "") -> None:
+    print(f"| `{json.dumps(settings)}` | {audit.run['processes']} | {audit.outcome} | {error} |", flush=True)
+    if audit.exit_code:
+        print(audit, file=sys.stderr)
+
+
+def main() -> None:
+    print("| Settings | Processes | Outcome | Error of minrl's gradient |\n|---|---|---|---|")
+    recordings = recorded(NEWEST, [settings for settings, _ in CASES])
+    for (settings, changes), recording in zip(CASES, recordings, strict=True):
+        audit = examine(recording, expected(changes))
+        can_replay = audit.settings and not settings.get("lora")
+        show(settings, audit, f"{largest_error(recording, audit.settings):.1e}" if can_replay else "")
+    for settings, changes in ON_TWO_PROCESSES:
+        show(settings, on_two_processes(settings, changes))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,89 @@
+"""What GRPO means in eight releases of TRL, as `minrl audit` finds it: the table in docs/studies/trl_releases.md.
+
+    python -m benchmarks.trl_releases [RELEASE ...]
+
+It installs the releases in the cache folder. Each is audited with its defaults, with a KL term, and with the settings
+under which a bug has been reported, if it has them.
+"""
+
+from __future__ import annotations
+
+import argparse
+from dataclasses import dataclass
+
+from packaging.version import Version
+
+from benchmarks.audited.releases import PACKAGES, Settings, recorded
+from minrl.sweeps.studies.audit.result import SOUND, Audit
+from minrl.sweeps.studies.audit.run import examine
+
+REPORTS = "https://github.com/huggingface/trl/issues"
+
+
+@dataclass(frozen=True)
+class Case:
+    """since: the first release with these settings. report: the number of a bug's report, which concerns `part`."""
+
+    name: str
+    since: str
+    settings: Settings
+    part: str = ""
+    report: int = 0
+
+
+DEFAULT, WITH_KL = Case("default", "0", {}), Case("KL", "0", {"beta": 0.1})
+TWICE = Case("twice", "0.16", {"beta": 0.1, "num_iterations": 2})
+SEQUENCE = {"importance_sampling_level": "sequence", "loss_type": "grpo", "use_bias_correction_kl": True}
+REPORTED = (
+    Case("padded prompts", "0", {}, "context", 2708),
+    Case("`temperature=0.7`", "0", {"temperature": 0.7}, "temperature", 3029),
+    Case("`steps_per_generation=4`", "0.18", {"steps_per_generation": 4}, "scale", 6024),
+    Case("`steps_per_generation=1`", "0.18", {"steps_per_generation": 1}, "scale", 6024),
+    Case("`mask_truncated_completions`", "0.17", {"mask_truncated_completions": True}, "average", 6439),
+    Case("sequence ratio with corrected KL", "0.26", {**TWICE.settings, **SEQUENCE}, "KL loss", 6586),
+)
+
+
+def finding(case: Case, audit: Audit) -> str | None:
+    """What the audit shows of a reported bug; None if the release does not have it."""
+    if audit.unexplained:
+        return f"{case.name}: not explained ({', '.join(audit.unexplained)})"
+    words = str(audit.parts[case.part])
+    is_sound = {
+        "scale": words == "1",
+        "average": "counting" not in words,
+        "KL loss": "response's ratio" not in words,
+    }
+    if is_sound.get(case.part, words == SOUND.get(case.part)):
+        return None
+    return f'{case.name}: {case.part} "{words}" ([report]({REPORTS}/{case.report}))'
+
+
+def row(release: str) -> list[str]:
+    cases = [case for case in (DEFAULT, WITH_KL, TWICE, *REPORTED) if Version(release) >= Version(case.since)]
+    recordings = recorded(release, [case.settings for case in cases])
+    audits = {case.name: examine(recording, None) for case, recording in zip(cases, recordings, strict=True)}
+    default, fullest = audits[DEFAULT.name].parts, audits.get(TWICE.name, audits[WITH_KL.name]).parts
+    findings = [finding(case, audits[case.name]) for case in cases if case.report]
+    return [
+        release,
+        str(default["average"]),
+        str(default["KL loss"]),
+        str(fullest["KL loss"]),
+        fullest["clip"] or "no second pass",
+        "<br>".join(filter(None, findings)) or "none",
+    ]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("releases", nargs="*", metavar="RELEASE", help=f"of {', '.join(PACKAGES)}")
+    releases = parser.parse_args().releases or PACKAGES
+    print("| TRL | Default average | Default KL loss | With `beta=0.1` | Clip | Reported bugs that the audit finds |")
+    print("|---|---|---|---|---|---|")
+    for release in releases:
+        print(f"| {' | '.join(row(release))} |", flush=True)
+
+
+if __name__ == "__main__":
+    main()

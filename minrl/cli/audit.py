@@ -1,0 +1,52 @@
+"""The command `minrl audit`."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+
+def audit_command(
+    command: Annotated[
+        list[str] | None, typer.Argument(help="Your training command, after --.", show_default=False)
+    ] = None,
+    expect: Annotated[
+        str | None, typer.Option(help="A preset such as grpo, or the JSON of an earlier audit.", show_default=False)
+    ] = None,
+    sweep: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Write a sweep file that tests the differences.", show_default=False),
+    ] = None,
+    timeout: Annotated[float, typer.Option(help="Seconds after which the command is stopped.")] = 300.0,
+    as_json: Annotated[bool, typer.Option("--json", help="Print the result as JSON.")] = False,
+) -> None:
+    """Find out which algorithm your own trainer computes.
+
+    [bold]minrl audit -- python train.py[/]                 name each part of its formula
+    [bold]minrl audit --expect grpo -- python train.py[/]   list how it differs from GRPO
+
+    Your script trains a tiny model for a few updates, on a CPU. It needs these lines:
+
+      import minrl_probe as probe
+      probe.MODEL                      the model's folder; also {model} in the command
+      probe.rows()                     rows with a prompt and an answer
+      probe.reward(prompt, response)   the reward; for TRL, reward_funcs=probe.rewards
+
+    Exit codes: 0 it matches, 3 it differs, 4 it is not explained, 2 it did not run.
+    """
+    from minrl.api.auditing import audit
+    from minrl.core.installation import program
+
+    try:
+        result = audit(command or [], expect, sweep=sweep, timeout=timeout)
+    except KeyboardInterrupt:
+        print("stopped: nothing was written", file=sys.stderr)
+        raise typer.Exit(130) from None
+    print(result.to_json() if as_json else result)
+    if sweep is not None and sweep.is_file() and not as_json:
+        print(f"\nTo test whether the differences matter: {program()} sweep {shlex.quote(str(sweep))}")
+    raise typer.Exit(result.exit_code)

@@ -1,0 +1,274 @@
+"""What a formula of a policy gradient consists of, and the words for each part.
+
+The weight of a token in the objective is
+
+    scale * average * advantage * (the ratio, where it is not clipped) + coefficient * average * (the KL term's slope)
+
+Two formulas are compared by their words, part by part. So a number that does not matter is left out of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass
+from typing import Any, Self
+
+from minrl.trainer.algorithm.advantage import STD_EPSILON
+
+Parts = dict[str, str | None]  # the words for each part; None for one that cannot be seen, or has no meaning here
+SMALL_EPSILON = 1e-3  # a larger one changes the gradient by more than 0.2%, and counts as a difference
+
+BASELINES = {
+    "none": "none",
+    "group_mean": "the group's mean",
+    "leave_one_out": "the mean of the group's other responses",
+    "batch_mean": "the batch's mean",
+}
+NORMALIZATIONS = {
+    "none": "none",
+    "group_std": "the group's std",
+    "group_mean": "the group's mean",
+    "reward_std": "the std of the batch's rewards",
+    "batch_std": "the std of the batch's advantages",
+    "whiten": "whitened over the batch's tokens",
+    "group_std_biased": "the group's std, dividing by n and not n - 1",
+    "reward_std_biased": "the std of the batch's rewards, dividing by n and not n - 1",
+    "group_variance": "the group's variance",
+    "update": "standardized over each update's responses",
+    "micro": "standardized over each micro-batch's responses",
+}
+FILTERS = {
+    "none": "none",
+    "all_wrong": "drops all-wrong groups",
+    "all_correct": "drops all-correct groups",
+    "both": "drops zero-variance groups",
+}
+SIGNS = {"both": "both", "positive": "correct responses only", "negative": "wrong responses only"}
+MASKS = {
+    "none": "all of the response",
+    "cut_off": "none of cut-off responses",
+    "end": "no end token",
+    "last": "not the last of a response",
+    "first": "not the first of a response",
+}
+SCOPES = {
+    "update": "",
+    "batch": "the sampled batch",
+    "micro": "each micro-batch",
+    "process": "each process",
+    "group": "each group",
+}
+COUNTS = {
+    "trained": "",
+    "masked": "masked tokens",
+    "padding": "padding",
+    "prompt": "the prompt",
+    "row": "the prompt and padding",
+}
+KL_FORMS = {
+    "k3": "k3",
+    "k2": "k2",
+    "k1": "k1",
+    "k3_ratio": "k3 times the ratio",
+    "k3_sequence_ratio": "k3 times the response's ratio",
+    "k3_reversed": "k3 with policy and reference swapped",
+    "absolute": "the absolute log-ratio",
+}
+RATIOS = {
+    "none": "none",
+    "token": "each token",
+    "sequence": "each response, as the mean of its log-ratios",
+    "product": "each response, as the product of its ratios",
+    "inverse": "each token, old over new",
+    "truncated": "each token, as a constant weight",
+}
+
+
+@dataclass(frozen=True)
+class Selection:
+    """Which responses are trained on."""
+
+    filter: str = "none"
+    sign: str = "both"
+
+
+@dataclass(frozen=True)
+class Advantage:
+    """right, wrong: the rewards that the algorithm starts from. kl_reward: the weight of a KL penalty in them."""
+
+    right: float = 1.0
+    wrong: float = 0.0
+    baseline: str = "none"
+    normalize: str = "none"
+    epsilon: float = STD_EPSILON
+    kl_reward: float = 0.0
+    kl_reward_is_mean: bool = False
+
+
+@dataclass(frozen=True)
+class Average:
+    """mode: one of `algorithm.loss_agg_mode`, or "sum". length: the divisor of the mode "constant", if it is known.
+
+    scope: over which responses it is taken. counts: which tokens a response's length includes.
+    """
+
+    mode: str = "seq_mean_token_mean"
+    scope: str = "update"
+    counts_rejected: bool = False
+    counts: str = "trained"
+    length: int | None = None
+
+    def __str__(self) -> str:
+        scope = SCOPES[self.scope]
+        words = {
+            "seq_mean_token_mean": "each response",
+            "token_mean": f"tokens of {scope or 'each update'}",
+            "seq_mean_token_sum": "sum over each response",
+            "constant": "a constant length",
+            "sum": "none: a plain sum",
+        }[self.mode]
+        if scope and self.mode != "token_mean":
+            words += f", over {scope}"
+        counted = [COUNTS[self.counts], "rejected responses" if self.counts_rejected else ""]
+        return f"{words}, counting {' and '.join(filter(None, counted))}" if any(counted) else words
+
+
+@dataclass(frozen=True)
+class Ratio:
+    """old: the policy in its denominator. positive, negative: the lowest and highest ratio with a gradient, for each
+    sign of the advantage; None for no bound. With the kind "truncated", they are the bounds of the weight.
+    """
+
+    kind: str = "token"
+    old: str = "sampler"
+    positive: tuple[float | None, float | None] = (None, None)
+    negative: tuple[float | None, float | None] = (None, None)
+
+    @property
+    def is_usual(self) -> bool:
+        """Whether only the pessimistic side is clipped, as in PPO."""
+        low, high = self.negative[0], self.positive[1]
+        return self.positive[0] is None and (high is not None or self.negative[1] is None) and (low or 0) < 1
+
+    @property
+    def clip(self) -> str:
+        if self.positive == self.negative:
+            bounds = _between(*self.positive)
+            return (
+                bounds
+                if self.kind == "truncated" or bounds == "none"
+                else f"{bounds}, for either sign of the advantage"
+            )
+        if not self.is_usual:
+            return f"{_between(*self.positive)} for positive advantages, {_between(*self.negative)} for negative ones"
+        dual = "" if self.negative[1] is None else f", dual clip at {self.negative[1]:g}"
+        return _between(self.negative[0], self.positive[1]) + dual
+
+
+def _between(low: float | None, high: float | None) -> str:
+    if low is None:
+        return "none" if high is None else f"at most {high:g}"
+    return f"at least {low:g}" if high is None else f"{low:g} to {high:g}"
+
+
+@dataclass(frozen=True)
+class Term:
+    """A KL loss or an entropy bonus. average: None if it is that of the policy term."""
+
+    coefficient: float = 0.0
+    form: str = ""
+    reference: str = "reference"
+    average: Average | None = None
+    covers_rejected: bool = False
+
+    def __str__(self) -> str:
+        if not self.coefficient:
+            return "none"
+        words = [KL_FORMS.get(self.form, ""), f"{self.coefficient:g}"]
+        if self.reference != "reference":
+            words.append(f"to the {self.reference}")
+        if self.average is not None:
+            words.append(f"averaged differently ({self.average})")
+        if self.covers_rejected:
+            words.append("also on rejected responses")
+        return ", ".join(filter(None, words))
+
+
+@dataclass(frozen=True)
+class Formula:
+    """A part that is None is not known. scales_all: the scale also multiplies the KL loss and the entropy bonus."""
+
+    selection: Selection | None = Selection()
+    advantage: Advantage | None = Advantage()
+    mask: str | None = "none"
+    average: Average | None = Average()
+    ratio: Ratio | None = Ratio()
+    kl: Term | None = Term()
+    entropy: Term | None = Term()
+    scale: float | None = 1.0
+    scales_all: bool = True
+
+    @property
+    def has_several_averages(self) -> bool:
+        return any(term is not None and term.average is not None for term in (self.kl, self.entropy))
+
+    def parts(self) -> Parts:
+        parts: Parts = dict.fromkeys(("rewards", "baseline", "normalization", "filter", "sign", "KL in the reward"))
+        if (advantage := self.advantage) is not None:
+            parts["baseline"] = BASELINES[advantage.baseline]
+            parts["normalization"] = NORMALIZATIONS[advantage.normalize]
+            if advantage.epsilon > SMALL_EPSILON:
+                parts["normalization"] = f"{parts['normalization']} plus {advantage.epsilon:g}"
+            over = "mean" if advantage.kl_reward_is_mean else "sum"
+            parts["KL in the reward"] = (
+                f"{advantage.kl_reward:g}, {over} over tokens" if advantage.kl_reward else "none"
+            )
+            if advantage.baseline == "none" and self.selection is not None and self.selection.sign != "positive":
+                parts["rewards"] = f"{advantage.right:g} and {advantage.wrong:g}"
+        if self.selection is not None:
+            parts["filter"] = FILTERS[self.selection.filter]
+            parts["sign"] = SIGNS[self.selection.sign]
+        parts["ratio"] = parts["clip"] = None
+        if (ratio := self.ratio) is not None:
+            parts["ratio"] = RATIOS[ratio.kind] + ("" if ratio.old == "sampler" else f", to the {ratio.old}")
+            parts["clip"] = None if ratio.kind == "none" else ratio.clip
+        parts["tokens"] = self.mask and MASKS[self.mask]
+        for name, part in (("average", self.average), ("KL loss", self.kl), ("entropy bonus", self.entropy)):
+            parts[name] = None if part is None else str(part)
+        parts["scale"] = None
+        if self.scale is not None:
+            parts["scale"] = f"{self.scale:.4g}" + ("" if self.scales_all else ", of the policy term only")
+        return parts
+
+    def plain(self) -> dict[str, Any]:
+        return asdict(self)
+
+    @classmethod
+    def from_plain(cls, plain: Mapping[str, Any]) -> Self:
+        """Raises `TypeError` or `KeyError` for anything that `plain` did not write."""
+
+        def part(kind: type, name: str, values: Mapping[str, Any] = plain) -> Any:
+            given = values[name]
+            if given is None:
+                return None
+            fields = {key: tuple(value) if isinstance(value, list) else value for key, value in dict(given).items()}
+            if kind is Term:
+                fields["average"] = part(Average, "average", given)
+            return kind(**fields)
+
+        kinds = {
+            "selection": Selection,
+            "advantage": Advantage,
+            "average": Average,
+            "ratio": Ratio,
+            "kl": Term,
+            "entropy": Term,
+        }
+        return cls(**{**plain, **{name: part(kind, name) for name, kind in kinds.items()}})
+
+
+def differences(found: Parts, expected: Parts) -> list[str]:
+    """The parts that both know, and in which they differ."""
+    return [
+        name for name, words in found.items() if None not in (words, expected.get(name)) and words != expected[name]
+    ]

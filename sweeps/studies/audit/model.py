@@ -1,0 +1,139 @@
+"""The probe's model: a Llama of one layer with random weights, which writes about six letters and ends.
+
+Two of its dimensions are set by hand. One is constant, and keeps the model from writing anything but letters and the
+end token. The other marks letters, and lets a response end only after one. So each response can be found in any row.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import cache
+from pathlib import Path
+
+import torch
+from safetensors.torch import save_file
+from torch import Tensor
+
+from minrl.core.files import write_json
+from minrl.sweeps.studies.audit.minrl_probe import DIGITS, FILLER, LETTERS
+
+SPECIALS = ("<|endoftext|>", "<|im_end|>", "<unk>")  # scripts for Qwen often name the first two
+PAD, END, UNKNOWN = range(3)
+VOCABULARY = (*SPECIALS, FILLER, *DIGITS, *LETTERS)
+FIRST_DIGIT, FIRST_LETTER = VOCABULARY.index(DIGITS[0]), VOCABULARY.index(LETTERS[0])
+WIDTH, HEADS, INNER, NORM_EPSILON, ROPE_BASE = 32, 2, 32, 1e-6, 10_000.0
+CHAT_TEMPLATE = (
+    "{% for message in messages %}{{ message['role'] }}: {{ message['content'] }} {% endfor %}"
+    "{% if add_generation_prompt %}assistant: {% endif %}"
+)
+LAYER = "layers.0."
+Weights = Mapping[str, Tensor]
+
+
+@cache
+def first_weights() -> Weights:
+    """Those of the model without its head, and the `head`."""
+    numbers = torch.Generator().manual_seed(0)
+
+    def drawn(rows: int, columns: int, spread: float) -> Tensor:
+        return spread * torch.randn(rows, columns, generator=numbers)
+
+    embedding = drawn(len(VOCABULARY), WIDTH, 1.0)
+    embedding[:, 0] = 12.0
+    embedding[:, 1] = -12.0
+    embedding[FIRST_LETTER:, 1] = 12.0
+    head = drawn(len(VOCABULARY), WIDTH, 0.5)
+    head[:FIRST_LETTER] = 0.0
+    head[:, :2] = 0.0
+    head[:FIRST_LETTER, 0] = -6.0
+    head[END, :2] = torch.tensor([-2.3, 2.8])
+    weights = {"embed_tokens.weight": embedding, "head": head, "norm.weight": torch.ones(WIDTH)}
+    for name in ("input_layernorm", "post_attention_layernorm"):
+        weights[f"{LAYER}{name}.weight"] = torch.ones(WIDTH)
+    for name in ("self_attn.q_proj", "self_attn.k_proj", "self_attn.v_proj", "mlp.gate_proj", "mlp.up_proj"):
+        weights[f"{LAYER}{name}.weight"] = drawn(INNER, WIDTH, 0.5).index_fill(1, torch.arange(2), 0.0)
+    for name in ("self_attn.o_proj", "mlp.down_proj"):
+        weights[f"{LAYER}{name}.weight"] = drawn(WIDTH, INNER, 0.15).index_fill(0, torch.arange(2), 0.0)
+    return weights
+
+
+def write_model(folder: Path) -> None:
+    """In Hugging Face's format, as old and new releases of transformers read it."""
+    folder.mkdir()
+    named = {f"model.{name}": weight.contiguous() for name, weight in first_weights().items() if name != "head"}
+    save_file({**named, "lm_head.weight": first_weights()["head"]}, folder / "model.safetensors", {"format": "pt"})
+    ends = {"eos_token_id": END, "pad_token_id": PAD, "bos_token_id": None}
+    shape = {
+        "architectures": ["LlamaForCausalLM"],
+        "model_type": "llama",
+        "vocab_size": len(VOCABULARY),
+        "hidden_size": WIDTH,
+        "intermediate_size": INNER,
+        "num_hidden_layers": 1,
+        "num_attention_heads": HEADS,
+        "max_position_embeddings": 32_768,
+        "rms_norm_eps": NORM_EPSILON,
+        "rope_theta": ROPE_BASE,
+        "tie_word_embeddings": False,
+        "torch_dtype": "float32",
+        "minrl_probe": True,
+    }
+    write_json(folder / "config.json", shape | ends)
+    write_json(folder / "generation_config.json", ends)
+    _write_tokenizer(folder)
+
+
+def _write_tokenizer(folder: Path) -> None:
+    flags = {"single_word": False, "lstrip": False, "rstrip": False, "normalized": False, "special": True}
+    vocabulary = {token: number for number, token in enumerate(VOCABULARY)}
+    tokenizer = {
+        "version": "1.0",
+        "added_tokens": [{"id": number, "content": token, **flags} for number, token in enumerate(SPECIALS)],
+        "decoder": {"type": "Fuse"},
+        "model": {"type": "BPE", "vocab": vocabulary, "merges": [], "unk_token": SPECIALS[UNKNOWN], "fuse_unk": True},
+    }
+    write_json(folder / "tokenizer.json", tokenizer)
+    settings = {
+        "tokenizer_class": "PreTrainedTokenizerFast",
+        "pad_token": SPECIALS[PAD],
+        "eos_token": SPECIALS[END],
+        "unk_token": SPECIALS[UNKNOWN],
+        "padding_side": "left",
+        "model_input_names": ["input_ids", "attention_mask"],
+        "chat_template": CHAT_TEMPLATE,
+    }
+    write_json(folder / "tokenizer_config.json", settings)
+
+
+def head() -> Tensor:
+    """float64 [V, WIDTH]. The probe never lets it change."""
+    return first_weights()["head"].double()
+
+
+def last_states(weights: Weights, ids: Tensor) -> Tensor:
+    """float64 [B, L, WIDTH], for rows that are padded on the right. It needs no transformers, which starts slowly."""
+
+    def linear(name: str, states: Tensor) -> Tensor:
+        return states @ weights[f"{LAYER}{name}.weight"].double().T
+
+    def normed(name: str, states: Tensor) -> Tensor:
+        return torch.nn.functional.rms_norm(states, (WIDTH,), weights[f"{name}.weight"].double(), NORM_EPSILON)
+
+    states = weights["embed_tokens.weight"].double()[ids]
+    read = normed(f"{LAYER}input_layernorm", states)
+    query, key, value = (
+        linear(f"self_attn.{name}_proj", read).unflatten(-1, (HEADS, -1)).transpose(1, 2) for name in "qkv"
+    )
+    attended = torch.nn.functional.scaled_dot_product_attention(_rotated(query), _rotated(key), value, is_causal=True)
+    states = states + linear("self_attn.o_proj", attended.transpose(1, 2).flatten(2))
+    read = normed(f"{LAYER}post_attention_layernorm", states)
+    inner = torch.nn.functional.silu(linear("mlp.gate_proj", read)) * linear("mlp.up_proj", read)
+    return normed("norm", states + linear("mlp.down_proj", inner))
+
+
+def _rotated(heads: Tensor) -> Tensor:
+    length, size = heads.shape[-2:]
+    frequencies = ROPE_BASE ** -(torch.arange(0, size, 2, dtype=torch.float64) / size)
+    angles = torch.arange(length)[:, None] * frequencies
+    first, second = heads.chunk(2, -1)
+    return torch.cat([first * angles.cos() - second * angles.sin(), second * angles.cos() + first * angles.sin()], -1)

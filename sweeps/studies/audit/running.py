@@ -1,0 +1,98 @@
+"""Runs the user's command with the probe, and says why if it has recorded nothing that an audit can use."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import shutil
+import sys
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from minrl.core.errors import ConfigError
+from minrl.core.terminal import escape_all
+from minrl.sweeps.other_trainers.process import guarded
+from minrl.sweeps.studies.audit import minrl_probe
+from minrl.sweeps.studies.audit.model import write_model
+from minrl.sweeps.studies.audit.recording import Event, of_kind, read_events
+
+VARIABLES = {
+    "WANDB_MODE": "disabled",  # the probe's run does not belong among the user's
+    "TORCHDYNAMO_DISABLE": "1",  # compiled code skips hooks
+    "NVIDIA_TF32_OVERRIDE": "0",  # TF32 rounds as much as bfloat16
+    "PYTHONUNBUFFERED": "1",
+    "PYTHONUTF8": "1",  # scripts print the probe's Greek letters
+}
+LAST_LINES = 12  # of the command's output, in an error
+PATIENCE_S = 2.0  # for a command to end before it is killed
+
+
+def write_probe(folder: Path) -> None:
+    """The model, the recorder, and the prompts as a file."""
+    write_model(folder / "model")
+    shutil.copy(minrl_probe.__file__, folder)
+    (folder / "prompts.jsonl").write_text("".join(json.dumps(row) + "\n" for row in minrl_probe.rows()))
+
+
+def record(command: Sequence[str], folder: Path, timeout_s: float) -> dict[int, list[Event]]:
+    """Runs the command, with the probe in the empty `folder`. Returns the events of each of its ranks.
+
+    No process of the command is left afterwards. Raises `ConfigError` if it crashes, hangs or never updates the model.
+    """
+    write_probe(folder)
+    model, prompts = str(folder / "model"), str(folder / "prompts.jsonl")
+    words = [word.replace("{model}", model).replace("{prompts}", prompts) for word in command]
+    variables = {**os.environ, **VARIABLES}
+    variables["PYTHONPATH"] = os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))
+    if shutil.which(words[0]) is None:  # `python` is then that of minrl's environment
+        variables["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), variables.get("PATH", "")])
+    if shutil.which(words[0], path=variables.get("PATH")) is None:
+        raise ConfigError(f"command {words[0]!r} not found: write the whole command after --, as in -- python train.py")
+    output = folder / "output.txt"
+    with output.open("wb") as file, guarded(shlex.join(words), folder / "lock", Path.cwd(), variables, file) as running:
+        try:
+            code = running.wait(timeout_s)
+        finally:
+            running.stop(PATIENCE_S)
+    events = read_events(folder)
+    if (why := _failure(events, code, timeout_s)) is not None:
+        raise ConfigError(why + _last_lines(output) if code != 0 else why)
+    return events
+
+
+def _failure(events: Mapping[int, Sequence[Event]], code: int | None, timeout_s: float) -> str | None:
+    """code: None if the command was stopped at the time limit."""
+    if low := of_kind(events, "low precision"):
+        return (
+            f"the model computes with {low[0]['precision']}, whose rounding would hide the formula. Run it in float32 "
+            "for the audit, without mixed precision (in TRL: bf16=False)"
+        )
+    has_ended = code == 0 or bool(of_kind(events, "end"))  # a launcher may fail when the probe ends its ranks
+    updates = len(of_kind(events, "update"))
+    if not has_ended and code is None:
+        return (
+            f"the command was stopped after {timeout_s:g} s and {updates} updates. If it is only slow, raise --timeout"
+        )
+    if not has_ended:
+        return f"the command failed with exit code {code}"
+    if not events:
+        return "the command never imports the probe: add `import minrl_probe as probe` (docs/reference/audit.md)"
+    if not of_kind(events, "reward"):
+        return "the command never calls probe.reward: use it as the only reward, in the process that trains"
+    if not of_kind(events, "pass"):
+        return "the command makes no backward pass through the probe's model: load probe.MODEL with transformers"
+    if not updates:
+        return (
+            "no optimizer has updated the probe's model: check that the script trains, and run it without DeepSpeed or "
+            "FSDP, whose optimizers have their own copy of the weights"
+        )
+    return None
+
+
+def _last_lines(output: Path) -> str:
+    with output.open("rb") as file:
+        file.seek(max(0, output.stat().st_size - 8000))
+        lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
+    shown = "".join(f"\n  {escape_all(line)}" for line in lines[-LAST_LINES:])
+    return f". Its last output:{shown[-850:]}" if shown else ""

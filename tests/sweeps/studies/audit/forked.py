@@ -1,0 +1,32 @@
+"""Records a training script in a forked process. A new one would spend most of its time importing transformers."""
+
+import multiprocessing
+import os
+import runpy
+import sys
+import tempfile
+from pathlib import Path
+
+from minrl.sweeps.studies.audit.recording import read_events, recording_of
+from minrl.sweeps.studies.audit.running import write_probe
+
+PRELOADED = [__name__, "transformers.models.llama.modeling_llama", "transformers.models.auto.tokenization_auto", "peft"]
+
+
+def recorded(script, *arguments, preloaded=()):
+    processes = multiprocessing.get_context("forkserver")
+    processes.set_forkserver_preload([*PRELOADED, *preloaded])
+    with tempfile.TemporaryDirectory() as folder:
+        write_probe(Path(folder))
+        process = processes.Process(target=_run, args=(folder, str(script), arguments))
+        process.start()
+        process.join()
+        assert process.exitcode == 0
+        return recording_of(read_events(Path(folder)))
+
+
+def _run(folder, script, arguments):
+    os.chdir(folder)
+    sys.path.insert(0, folder)
+    sys.argv = [script, *arguments]
+    runpy.run_path(script, run_name="__main__")

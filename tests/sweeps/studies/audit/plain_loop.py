@@ -1,0 +1,197 @@
+"""A plain PyTorch loop for GRPO and its relatives, which shares no code with minrl. Each option changes one part.
+
+python plain_loop.py [JSON of options]
+"""
+
+import json
+import os
+import sys
+from dataclasses import dataclass
+
+import minrl_probe as probe
+import torch
+from transformers import AutoTokenizer, LlamaForCausalLM
+
+
+@dataclass
+class Options:
+    """The defaults are minrl's preset grpo. fault: a mistake that no setting of minrl has."""
+
+    prompts: int = 8
+    group: int = 4
+    length: int = 10
+    temperature: float = 1.0
+    updates: int = 2
+    micro: int = 1
+    wrong: float = 0.0
+    baseline: str = "mean"
+    std: str = "group"
+    epsilon: float = 1e-6
+    keep: str = "all"
+    ratio: str = "token"
+    low: float = 0.2
+    high: float = 0.2
+    dual: float | None = None
+    average: str = "response"
+    kl: float = 0.001
+    kl_form: str = "k3"
+    entropy: float = 0.0
+    lora: bool = False
+    dtype: str = "float32"
+    seed: int = 0
+    fault: str = ""
+
+
+def sample(model, tokenizer, prompts, options):
+    inputs = tokenizer([prompt for prompt in prompts for _ in range(options.group)], padding=True, return_tensors="pt")
+    ids = model.generate(
+        **inputs, do_sample=True, top_k=0, temperature=options.temperature, max_new_tokens=options.length
+    )
+    start = inputs.input_ids.shape[1]
+    is_end = ids[:, start:] == tokenizer.eos_token_id
+    is_response = is_end.cumsum(1) - is_end.long() == 0
+    texts = tokenizer.batch_decode(ids, skip_special_tokens=True)
+    rewards = torch.tensor([probe.reward(text, wrong=options.wrong) for text in texts])
+    mask = is_response.float()
+    if options.fault == "no end token":
+        mask = mask * ~is_end
+    if options.fault == "padding is trained":
+        mask = torch.ones_like(mask)
+    if options.fault == "cut-off masked":
+        mask = mask * is_end.any(1, keepdim=True)
+    if options.fault == "cut-off hidden":  # from the attention, too
+        mask = mask * is_end.any(1, keepdim=True)
+        is_response = mask.bool()
+    if options.fault == "only three tokens":
+        mask[:, 3:] = 0
+    return ids, torch.cat([inputs.attention_mask, is_response.long()], 1), mask, rewards
+
+
+def scores(model, ids, attention, length, options):
+    """The log-probability and the entropy of each token of the responses."""
+    positions = (attention.cumsum(1) - 1).clamp(min=0)
+    if options.fault == "no attention mask":
+        attention = positions = None
+    logits = model(input_ids=ids, attention_mask=attention, position_ids=positions).logits
+    logits = logits[:, -length:] if options.fault == "no shift" else logits[:, -length - 1 : -1]
+    if options.fault != "no temperature":
+        logits = logits / options.temperature
+    logprobs = logits.log_softmax(-1)
+    return logprobs.gather(-1, ids[:, -length:, None])[..., 0], -(logprobs.exp() * logprobs).sum(-1)
+
+
+def advantages_of(rewards, options):
+    groups = rewards.view(-1, options.group)
+    if options.fault == "groups across prompts":
+        groups = rewards.view(options.group, -1).T
+    baselines = {
+        "none": 0.0,
+        "mean": groups.mean(1, keepdim=True),
+        "others": (groups.sum(1, keepdim=True) - groups) / (options.group - 1),
+        "batch": groups.mean(),
+        "median": groups.median(1, keepdim=True).values,
+    }
+    spreads = {
+        "none": 1.0,
+        "group": groups.std(1, keepdim=True) + options.epsilon,
+        "biased": groups.std(1, keepdim=True, correction=0) + options.epsilon,
+        "batch": groups.std() + options.epsilon,
+    }
+    advantages = ((groups - baselines[options.baseline]) / spreads[options.std]).flatten()
+    if options.fault in ("advantages in another order", "groups across prompts"):
+        advantages = advantages.view(-1, options.group).T.flatten()
+    return advantages
+
+
+def kept(rewards, options):
+    correct = (rewards.view(-1, options.group) == 1).sum(1).repeat_interleave(options.group)
+    rules = {
+        "all": correct >= 0,
+        "correct": rewards == 1,
+        "mixed": (correct > 0) & (correct < options.group),
+        "solved": correct > 0,
+    }
+    return rules[options.keep].nonzero()[:, 0]
+
+
+def objective(logprobs, entropy, old, reference, advantages, mask, options):
+    log_ratio = logprobs - old
+    if options.ratio == "sequence":
+        log_ratio = ((log_ratio * mask).sum(1, keepdim=True) / mask.sum(1, keepdim=True)).expand_as(mask)
+    ratio = log_ratio.exp()
+    clipped = ratio.clamp(1 - options.low, 1 + options.high)
+    gain = torch.minimum(ratio * advantages, clipped * advantages)
+    if options.dual is not None:
+        gain = torch.where(advantages < 0, torch.maximum(gain, options.dual * advantages), gain)
+    if options.ratio == "none":
+        gain = logprobs * advantages
+    if options.ratio == "weight":
+        gain = clipped.detach() * logprobs * advantages
+    if options.fault == "no minimum":
+        gain = clipped * advantages
+    if options.fault == "discount":
+        gain = gain * 0.9 ** torch.arange(gain.shape[1])
+    if options.fault == "soft clip":
+        gain = 4 * torch.sigmoid(ratio - 1) * advantages
+    gap = reference - logprobs
+    k3 = gap.exp() - gap - 1
+    forms = {"k3": k3, "k2": gap**2 / 2, "k3_ratio": k3 * ratio}
+    return gain - options.kl * forms[options.kl_form] + options.entropy * entropy
+
+
+def averaged(values, mask, whole_mask, options):
+    """A micro-batch's share of the update's average."""
+    sums, lengths = (values * mask).sum(1), mask.sum(1)
+    averages = {
+        "response": (sums / lengths.clamp(min=1)).sum() / len(whole_mask),
+        "tokens": sums.sum() / whole_mask.sum(),
+        "micro": sums.sum() / lengths.sum().clamp(min=1) / options.micro,
+        "constant": sums.sum() / len(whole_mask) / options.length,
+        "root": (sums / lengths.sqrt()).sum() / len(whole_mask),
+    }
+    return averages[options.average] * (options.micro if options.fault == "not divided by micro-batches" else 1)
+
+
+def load(options):
+    return LlamaForCausalLM.from_pretrained(probe.MODEL).to(getattr(torch, options.dtype))
+
+
+def train(options):
+    rank, ranks = int(os.environ.get("RANK", "0")), int(os.environ.get("WORLD_SIZE", "1"))
+    torch.manual_seed(options.seed + rank)
+    tokenizer, model, reference_model = AutoTokenizer.from_pretrained(probe.MODEL), load(options), load(options)
+    if options.lora:
+        import peft
+
+        model = peft.get_peft_model(model, peft.LoraConfig(r=4, target_modules=["q_proj", "v_proj"]))
+    trained = model
+    if ranks > 1:
+        torch.distributed.init_process_group("gloo")
+        trained = torch.nn.parallel.DistributedDataParallel(model)
+    optimizer = torch.optim.AdamW(model.parameters(), lr=1e-6)
+    prompts = probe.prompts()[rank::ranks]
+    for start in range(0, len(prompts), options.prompts):
+        ids, attention, mask, rewards = sample(model, tokenizer, prompts[start : start + options.prompts], options)
+        advantages = advantages_of(rewards, options)[:, None]
+        with torch.no_grad():
+            old, reference = (scores(it, ids, attention, mask.shape[1], options)[0] for it in (model, reference_model))
+        for rows in kept(rewards, options).chunk(options.updates):
+            for part in rows.chunk(options.micro):
+                if options.fault == "cleared for each micro-batch":
+                    optimizer.zero_grad()
+                logprobs, entropy = scores(trained, ids[part], attention[part], mask.shape[1], options)
+                before = logprobs.detach() if options.fault == "old is current" else old[part]
+                values = objective(logprobs, entropy, before, reference[part], advantages[part], mask[part], options)
+                (-averaged(values, mask[part], mask[rows], options)).backward()
+            if options.fault != "never cleared":
+                torch.nn.utils.clip_grad_norm_(model.parameters(), 0.1)
+            if options.fault != "never updates":
+                optimizer.step()
+            if options.fault != "never cleared":
+                optimizer.zero_grad()
+        if options.fault == "never updates":
+            return
+
+
+if __name__ == "__main__":
+    train(Options(**json.loads(sys.argv[1] if len(sys.argv) > 1 else "{}")))
