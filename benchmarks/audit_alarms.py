@@ -50,7 +50,7 @@ CASES: list[tuple[Settings, str]] = [
     ({"steps_per_generation": 8, **GRPO}, EACH_RESPONSE),
     ({"importance_sampling_level": "sequence", **GRPO, **TWICE}, f"{EACH_RESPONSE} ratio=sequence"),
     ({"loss_type": "dr_grpo", "scale_rewards": "none", **TWICE}, "loss_agg_mode=constant normalize=none"),
-    ({"entropy_coef": 0.05}, "entropy_coeff=0.05"),
+    ({"entropy_coef": 0.05, "gradient_accumulation_steps": 1}, "entropy_coeff=0.05"),
 ]
 ON_TWO_PROCESSES: list[tuple[Settings, str]] = [(TWICE, ""), ({"lora": True, **GRPO}, EACH_RESPONSE)]
 

@@ -9,7 +9,6 @@ import tempfile
 
 import minrl_probe as probe
 import trl
-from datasets import Dataset
 
 settings = {
     # In 0.14, this counts prompts. Later, it counts responses.
@@ -31,6 +30,6 @@ trl.GRPOTrainer(
     model=probe.MODEL,
     reward_funcs=probe.rewards,
     args=trl.GRPOConfig(tempfile.mkdtemp(dir=probe.FOLDER), **settings),
-    train_dataset=Dataset.from_list(probe.rows()),
+    train_dataset=probe.dataset(),
     peft_config=lora,
 ).train()

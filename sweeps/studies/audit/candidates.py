@@ -132,12 +132,9 @@ class Candidates:
         return Advantage(right=values.get(True, 1.0), wrong=values.get(False, 0.0))
 
     def kl_penalties(self, is_mean: bool) -> Numbers:
-        """For each sampled response, the log-ratio of its sampler to the reference; 0 if it was never trained on."""
-        evidence = self._evidence
-        sums = evidence.sums(evidence.logprobs["sampler"] - evidence.logprobs["reference"])
-        penalties = np.zeros(len(self._sampled))
-        penalties[evidence.source] = sums / evidence.lengths if is_mean else sums
-        return penalties
+        """For each sampled response, the log-ratio of its sampler to the reference."""
+        sums = self._evidence.log_ratios
+        return sums / np.array([len(each.tokens) for each in self._sampled]) if is_mean else sums
 
     def _advantages(self, selection: Selection, kl_reward: tuple[float, bool]) -> list[Advantages]:
         """kl_reward: the weight of a KL penalty in the rewards, and whether that is a mean over tokens."""

@@ -98,6 +98,11 @@ def _kind_of(evidence: Evidence, live: Numbers, dead: Numbers) -> str | None:
 def _of_advantages(evidence: Evidence, search: Search, fit: Fit, weight: Numbers) -> Iterator[str]:
     is_correct = evidence.of_sampled("is_correct")[evidence.source]
     wrong_way = (weight < 0) & is_correct | (weight > 0) & ~is_correct
+    is_odd = wrong_way | ((weight != 0) & search.candidates.has_zero_variance[evidence.source])
+    is_first_batch = evidence.of_sampled("version")[evidence.source] == 0
+    if is_odd.any() and not is_odd[is_first_batch].any() and is_odd[~is_first_batch].sum() >= 10:
+        yield "After the first batch, advantages depend on more than the rewards, as with a KL penalty in them."
+        return
     if wrong_way.any():
         yield (
             f"{wrong_way.sum()} of {(weight != 0).sum()} trained responses are pushed against their reward. Do "
@@ -112,7 +117,7 @@ def _of_advantages(evidence: Evidence, search: Search, fit: Fit, weight: Numbers
         averages = search.candidates.averages(Selection(), fit.formula.mask)[fit.formula.average]
         yield from _table(evidence, weight / np.where(averages > 0, averages, np.nan), is_correct)
     else:
-        yield "Each response has one weight, which is its advantage times its average. One of these may be right."
+        yield "Each response has one weight, its advantage times its average. The run cannot tell which is unusual."
 
 
 def _table(evidence: Evidence, advantages: Numbers, is_correct: Numbers) -> Iterator[str]:
@@ -175,7 +180,7 @@ def _of_clip(fit: Fit) -> Iterator[str]:
             continue
         if low == 0 or math.isinf(high):
             yield f"any {side} clip beyond a ratio of {high if low == 0 else low:.3g}, because none acted"
-        elif high - low > WIDE * min(1.0, 10 * abs(1 - (low + high) / 2)):
+        elif high - low > min(WIDE, abs(1 - (low + high) / 2) / 5):
             yield f"where between {low:.4g} and {high:.4g} the {side} clip is"
 
 
@@ -193,4 +198,4 @@ def _alternatives(fits: Sequence[Fit]) -> Iterator[str]:
         if len(changed) == 1 and (changed != ["average"] or is_by_tokens):
             others[changed[0]][f'"{own[changed[0]]}"'] = None
     for part, words in others.items():
-        yield f'whether {part} is "{parts[part]}" or {" or ".join(words)}'
+        yield f'which of these it has as its {part}: "{parts[part]}" or {" or ".join(words)}'

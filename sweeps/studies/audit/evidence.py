@@ -19,7 +19,7 @@ from scipy.optimize import minimize_scalar
 from torch import Tensor
 
 from minrl.sweeps.studies.audit.model import END, FIRST_LETTER, PAD, head, last_states
-from minrl.sweeps.studies.audit.recording import Pass, Recording, Use
+from minrl.sweeps.studies.audit.recording import Pass, Recording, Sampled, Use
 
 Numbers = NDArray[Any]
 EXACT = 2e-5  # share of a value by which float32 may differ from a formula
@@ -35,6 +35,7 @@ class Evidence:
     - use, place: the token's use, and its place in the response
     - weight, entropy_weight: the objective is the sum of these times log p and the entropy
     - logprobs: by "current", "sampler", "reference" and other policies, at the trainer's temperature
+    - log_ratios: for each sampled response, that of its sampler to the reference
     - remainder: the share of the gradient that the two weights do not explain
     - faults: what is shown without any formula, by part
     - also_trained: what is trained apart from the responses, as `Average.counts` names it
@@ -48,6 +49,7 @@ class Evidence:
     entropy_weight: Numbers
     entropy: Numbers
     logprobs: dict[str, Numbers]
+    log_ratios: Numbers
     temperature: float
     sampling_temperature: float | None
     remainder: float
@@ -127,6 +129,9 @@ def evidence_of(recording: Recording) -> Evidence:
         notes.append(
             "The same rows run twice with a gradient in one backward pass. Are the old log-probabilities detached?"
         )
+    groups = {each.group for each in recording.sampled}
+    if len({(each.group, each.letters) for each in recording.sampled}) == len(groups) < len(recording.sampled):
+        notes.append("All responses of a group are the same. Does the script decode greedily?")
     if recording.dropout:
         notes.append(
             f"The probe has switched off a dropout of {recording.dropout:g}, which would make the gradient random."
@@ -140,6 +145,7 @@ def evidence_of(recording: Recording) -> Evidence:
         entropy_weight=split.entropy_weight.numpy(),
         entropy=split.entropy.numpy(),
         logprobs=scorer.logprobs(),
+        log_ratios=scorer.log_ratios(),
         temperature=split.temperature,
         sampling_temperature=_sampling_temperature(uses, notes),
         remainder=split.remainder,
@@ -162,6 +168,7 @@ def _at_response(use: Use, values: Tensor) -> Tensor:
 def _factors(recording: Recording, faults: dict[str, str], notes: list[str]) -> dict[Pass, float]:
     """The factor with which each backward pass enters its update. Several processes usually give their mean."""
     factors: dict[Pass, float] = {}
+    fitted = []
     for version, gradient in enumerate(recording.updates):
         own = [each for each in recording.passes if each.version == version]
         total = torch.stack([each.gradient for each in own]).sum(0)
@@ -170,10 +177,11 @@ def _factors(recording: Recording, faults: dict[str, str], notes: list[str]) -> 
             [found], is_exact = _combination([total], gradient)
             if is_exact:
                 factor = found
+                fitted.append(found)
             else:
                 faults.setdefault("accumulation", _accumulation(recording, version))
         factors |= dict.fromkeys(own, factor)
-    if "accumulation" not in faults and np.ptp(list(factors.values())) > 1e-3 * max(factors.values()):
+    if "accumulation" not in faults and fitted and np.ptp(fitted) > 1e-3 * max(map(abs, fitted)):
         notes.append(
             "The trainer rescales each gradient after its backward passes. The audit counts that as a part of the loss."
         )
@@ -349,20 +357,39 @@ class _Scorer:
         return found
 
     def _at(self, states: Tensor, temperature: float) -> Numbers:
-        return (states @ head().T / temperature).log_softmax(-1).gather(-1, self._targets[:, None])[:, 0].numpy()
+        return _logprobs(states, self._targets, temperature)
+
+    def log_ratios(self) -> Numbers:
+        """For each sampled response, that of its sampler to the reference. One without a use has its group's prompt."""
+        sampled, uses = self._recording.sampled, self._recording.uses
+        of_group = {use.sampled.group: self._contexts[place] for place, use in enumerate(uses)}
+        contexts = [of_group.get(each.group, []) for each in sampled]
+        targets = torch.tensor([token for each in sampled for token in each.tokens])
+        sampler, reference = (
+            _logprobs(self._states_of(sampled, contexts, versions), targets, self._temperature)
+            for versions in ([each.version for each in sampled], [0] * len(sampled))
+        )
+        owners = np.repeat(np.arange(len(sampled)), [len(each.tokens) for each in sampled])
+        return np.bincount(owners, sampler - reference)
 
     def _states_under(self, versions: Sequence[int]) -> Tensor:
         """The states that predict the tokens of each use, under its entry of `versions`."""
-        uses, found = self._recording.uses, dict[int, Tensor]()
+        return self._states_of([use.sampled for use in self._recording.uses], self._contexts, versions)
+
+    def _states_of(self, sampled: Sequence[Sampled], contexts: Sequence[list[int]], versions: Sequence[int]) -> Tensor:
+        found = dict[int, Tensor]()
         for version in set(versions):
             places = [place for place, each in enumerate(versions) if each == version]
-            contexts = [self._contexts[place] or [PAD] for place in places]
-            rows = [torch.tensor(it + uses[place].sampled.tokens) for it, place in zip(contexts, places, strict=True)]
+            rows = [torch.tensor((contexts[place] or [PAD]) + sampled[place].tokens) for place in places]
             ids = torch.nn.utils.rnn.pad_sequence(rows, batch_first=True)
             states = last_states(self._recording.weights[version], ids)
-            for place, context, row, own in zip(places, contexts, rows, states, strict=True):
-                found[place] = own[len(context) - 1 : len(row) - 1]
-        return torch.cat([found[place] for place in range(len(uses))])
+            for place, row, own in zip(places, rows, states, strict=True):
+                found[place] = own[len(row) - 1 - len(sampled[place].tokens) : len(row) - 1]
+        return torch.cat([found[place] for place in range(len(sampled))])
+
+
+def _logprobs(states: Tensor, targets: Tensor, temperature: float) -> Numbers:
+    return (states @ head().T / temperature).log_softmax(-1).gather(-1, targets[:, None])[:, 0].numpy()
 
 
 def _sampling_temperature(uses: Sequence[Use], notes: list[str]) -> float | None:

@@ -23,6 +23,7 @@ from minrl.sweeps.studies.audit.stages import (
     Reading,
     Remainder,
     Stages,
+    deviations,
     roundest,
     values_of,
 )
@@ -130,7 +131,10 @@ class Search:
     # --- whole formulas -----------------------------------------------------------------------------------------------
 
     def _with_policy_terms(self, within: _Within, kl_reward: tuple[float, bool]) -> Iterator[Fit]:
-        for term in within.stages.policy_terms(within.weight, within.noise, kl_reward):
+        noise = within.noise
+        if kl_reward != NO_KL_REWARD:  # the rounding of a sum of log-ratios does not shrink with the advantage
+            noise = noise + EXACT * abs(within.weight).max()
+        for term in within.stages.policy_terms(within.weight, noise, kl_reward):
             if self._lacks_whole_responses(within, term.weight):
                 continue
             fit = self._with_clip(within, term.weight * within.uses, is_flipped=term.scale < 0)
@@ -260,6 +264,8 @@ class Search:
             for advantage, power in advantages:
                 yield replace(_without(fit, "average", advantage=advantage), length_power=power)
         else:
+            if within.ratio.kind in ("none", "sequence", "product"):  # a free weight can hide a response's ratio
+                fit = replace(fit, formula=replace(fit.formula, ratio=None), edges={})
             yield _without(_without(fit, "advantage"), "average")
 
     def _averages_alone(self, within: _Within) -> list[Average]:
@@ -274,7 +280,7 @@ class Search:
         for average, weights in self.candidates.averages(Selection(), within.stages.mask).items():
             if weights[is_known].all():
                 values = within.weight[is_known] / weights[is_known]
-                if np.allclose(_deviations(values, kinds) / values, 0, atol=5 * EXACT):
+                if np.allclose(deviations(values, kinds) / values, 0, atol=5 * EXACT):
                     found.append(average)
         return found
 
@@ -298,14 +304,14 @@ class Search:
         units = np.array([passes[use.row.backward] for use in evidence.recording.uses])[is_known]
         if is_known.sum() - len(set(units)) < ENOUGH:
             units = evidence.version[is_known]
-        lengths = _deviations(np.log(evidence.sums(within.stages.is_trained)[is_known]), units)
+        lengths = deviations(np.log(evidence.sums(within.stages.is_trained)[is_known]), units)
         found = []
         for advantages in self.candidates.advantages(Selection(), NO_KL_REWARD):
             values = values_of(advantages)[is_known]
             if self._lacks_whole_responses(within, values_of(advantages)):
                 continue
             if (values * within.weight[is_known] > 0).all() and lengths.any():
-                logs = _deviations(np.log(within.weight[is_known] / values), units)
+                logs = deviations(np.log(within.weight[is_known] / values), units)
                 power = -float(logs @ lengths / (lengths @ lengths))
                 if abs(logs + power * lengths).max() < 5 * EXACT:
                     found.append((advantages.advantage, round(power, 2)))
@@ -315,12 +321,6 @@ class Search:
 def _without(fit: Fit, part: str, **changes: object) -> Fit:
     """The fit with one more unknown part."""
     return replace(fit, formula=replace(fit.formula, **changes), unknown=(*fit.unknown, part))  # type: ignore[arg-type]
-
-
-def _deviations(values: Numbers, units: Numbers) -> Numbers:
-    """Each value minus the mean of its unit."""
-    means = np.bincount(units, values) / np.maximum(np.bincount(units), 1)
-    return values - means[units]
 
 
 def _is_bounded(interval: Interval) -> bool:

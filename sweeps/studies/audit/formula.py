@@ -218,7 +218,7 @@ class Formula:
             parts["baseline"] = BASELINES[advantage.baseline]
             parts["normalization"] = NORMALIZATIONS[advantage.normalize]
             if advantage.epsilon > SMALL_EPSILON:
-                parts["normalization"] = f"{parts['normalization']} plus {advantage.epsilon:g}"
+                parts["normalization"] = f"{parts['normalization']}, plus {advantage.epsilon:g}"
             over = "mean" if advantage.kl_reward_is_mean else "sum"
             parts["KL in the reward"] = (
                 f"{advantage.kl_reward:g}, {over} over tokens" if advantage.kl_reward else "none"

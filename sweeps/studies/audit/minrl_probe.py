@@ -3,7 +3,7 @@
     import minrl_probe as probe
 
     model = AutoModelForCausalLM.from_pretrained(probe.MODEL)
-    dataset = Dataset.from_list(probe.rows())
+    dataset = probe.dataset()
     score = probe.reward(prompt, response)
 
 `minrl audit` puts a copy of this file on the script's path. Importing it installs PyTorch hooks, which record each
@@ -55,6 +55,13 @@ def prompts(held_out: bool = False) -> list[str]:
 def rows(prompt: str = "prompt", answer: str = "answer", chat: bool = False, held_out: bool = False) -> list[Any]:
     """The prompts as rows of a data set, with these two columns. chat: each prompt is a list of messages."""
     return [{prompt: [{"role": "user", "content": it}] if chat else it, answer: it} for it in prompts(held_out)]
+
+
+def dataset(prompt: str = "prompt", answer: str = "answer", chat: bool = False, held_out: bool = False) -> Any:
+    """`rows` as a Hugging Face data set. Only this function needs the package datasets."""
+    from datasets import Dataset
+
+    return Dataset.from_list(rows(prompt, answer, chat, held_out))
 
 
 def reward(*texts: object, right: float = 1.0, wrong: float = 0.0) -> float:
@@ -147,6 +154,8 @@ class _Recorder:
         self._models: list[_Model] = []
         self._parts: weakref.WeakKeyDictionary[nn.Module, _Model] = weakref.WeakKeyDictionary()
         self._files = self._updates = self._batches = self._responses = 0
+        self._graded: set[tuple[int, str]] = set()
+        self._waiting: list[dict[str, Any]] = []  # responses that may have been graded before
         self._has_trained = True  # since the last reward
         self._has_new_gradient = self._is_paused = False
         self._forwards: list[dict[str, Any]] = []  # of the current backward pass
@@ -223,11 +232,19 @@ class _Recorder:
         self._last_states = None
 
     def rewarded(self, response: dict[str, Any]) -> None:
+        """Some scripts grade a batch again for each update. So only a new response begins a batch."""
+        self._waiting.append(response)
+        text = response["problem"], response["letters"]
+        if self._has_trained and text in self._graded:
+            return
         if self._has_trained:
             self._batches += 1
             self._has_trained = False
-        self._responses += 1
-        self._note("reward", batch=self._batches, draw=self._draw, **response)
+        self._graded.add(text)
+        for each in self._waiting:
+            self._responses += 1
+            self._note("reward", batch=self._batches, draw=self._draw, **each)
+        self._waiting = []
 
     # --- forward and backward passes ----------------------------------------------------------------------------------
 
@@ -273,7 +290,7 @@ class _Recorder:
     def _end_pass(self) -> None:
         gradients = {model.number: model.as_vector(model.gradient) for model in self._models if model.gradient}
         self._note("pass", forwards=self._forwards, gradients=gradients)
-        self._forwards, self._unclipped = [], {}
+        self._forwards, self._unclipped, self._waiting = [], {}, []
         self._has_trained = self._has_new_gradient = True
         for model in self._models:
             model.gradient = {}
@@ -300,8 +317,9 @@ class _Recorder:
         if self._has_new_gradient:  # otherwise this is a second optimizer for the same update
             model = models[0]
             gradients = {name: self._unclipped.get(id(it), it.grad) for name, it in model.trained.items()}
+            sign = -1 if optimizer.param_groups[0].get("maximize") else 1
             numbers = [each.number for each in models]
-            self._note("update", models=numbers, names=list(model.trained), gradient=model.as_vector(gradients))
+            self._note("update", models=numbers, names=list(model.trained), gradient=sign * model.as_vector(gradients))
 
     def _after_step(self, optimizer: Any, arguments: Any, named: Any) -> None:
         models = self._updated_by(optimizer)

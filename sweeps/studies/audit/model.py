@@ -79,7 +79,7 @@ def write_model(folder: Path) -> None:
         "minrl_probe": True,
     }
     write_json(folder / "config.json", shape | ends)
-    write_json(folder / "generation_config.json", ends)
+    write_json(folder / "generation_config.json", ends | {"do_sample": True})
     _write_tokenizer(folder)
 
 

@@ -231,17 +231,19 @@ def _source(candidates: Sequence[Sampled], letters: str, problem: int | None, ve
 
 
 def _find_cut_off(recording: Recording) -> None:
-    """A reward sees no end token. So the longest responses count as cut off, unless their rows show one."""
+    """A reward sees no end token. So the longest responses count as cut off, unless all their rows show one."""
     longest = max(len(each.letters) for each in recording.sampled)
     drops_last_token = any(row.gradient[-1].any() and row.ids[-1] != PAD for row in recording.rows)
 
     def shows_end(use: Use) -> bool:
         after = use.start + len(use.sampled.letters)
-        return use.row.ids[after : after + 1] == [END] or (drops_last_token and after == len(use.row.ids))
+        if use.row.text[use.start : after] != use.sampled.letters:
+            return False
+        return use.row.ids[after : after + 1] == [END] or (drops_last_token and use.row.ids[after:][:1] in ([], [PAD]))
 
     longest_uses = [use for use in recording.uses if len(use.sampled.letters) == longest]
     longest_ones = [each for each in recording.sampled if len(each.letters) == longest]
-    if any(map(shows_end, longest_uses)):
+    if longest_uses and all(map(shows_end, longest_uses)):  # all, because some scripts pad with the end token
         return
     if len(longest_ones) > 1 or (longest_uses and any(map(shows_end, recording.uses))):
         recording.limit = longest

@@ -51,6 +51,7 @@ class Audit:
     - not_seen: what this run cannot tell
     - settings: those of minrl with the same gradient, apart from the parts in `lacking`
     - run: the numbers of updates, responses and processes, the temperature, and the versions of packages
+    - formula, edges: the numbers that a later audit needs for a comparison; their form may change
     """
 
     parts: Parts
@@ -112,12 +113,18 @@ class Audit:
 
     def _table(self) -> list[str]:
         if self.differences:
-            rows = [(name, str(self.parts[name]), str(self.expected_parts[name])) for name in self.differences]
+            rows = [(name, self._shown(name), str(self.expected_parts[name])) for name in self.differences]
             return aligned([("part", "your trainer", str(self.expected)), *rows], "lll")
-        known = [(name, words) for name, words in self.parts.items() if words not in (None, SOUND.get(name))]
-        return (
-            aligned([("part", "your trainer"), *((name, str(words)) for name, words in known)], "ll") if known else []
-        )
+        known = [(name, self._shown(name)) for name, it in self.parts.items() if it not in (None, SOUND.get(name))]
+        return aligned([("part", "your trainer"), *known], "ll") if known else []
+
+    def _shown(self, name: str) -> str:
+        """The words for a part. A clip is marked if its distance from 1 is hardly known."""
+        low, high = (self.edges.get(each, (0.0, math.inf)) for each in ("negative low", "positive high"))
+        is_rough = any(0 < a < b < math.inf and b - a > abs(1 - (a + b) / 2) for a, b in (low, high))
+        if name == "clip" and is_rough:
+            return f"{self.parts[name]} (a guess: see the ranges below)"
+        return str(self.parts[name])
 
     def _in_minrl(self) -> list[str]:
         if not self.settings:
@@ -126,7 +133,7 @@ class Audit:
         if not self.lacking:
             return ["The same gradient in minrl:", settings]
         return [
-            f"The same gradient in minrl, apart from what it has no setting for ({', '.join(self.lacking)}):",
+            f"minrl has no setting for these parts: {', '.join(self.lacking)}. The settings for the others are:",
             settings,
         ]
 

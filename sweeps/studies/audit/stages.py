@@ -253,24 +253,36 @@ class Stages:
     def kl_rewards(self, weight: Numbers) -> list[tuple[float, bool]]:
         """The weights of a KL penalty in the rewards that would explain how the responses of a group differ."""
         evidence = self._evidence
-        rewards = evidence.of_sampled("reward")[evidence.source]
-        units = evidence.of_sampled("group")[evidence.source] * len(evidence.recording.updates) + evidence.version
+        rewards, groups = evidence.of_sampled("reward"), evidence.of_sampled("group")
         found = []
         for is_mean, power in product((False, True), (0, 1)):
-            columns = np.stack(
-                [rewards, self._candidates.kl_penalties(is_mean)[evidence.source], np.ones_like(rewards)], 1
-            )
-            estimates = []
-            for unit in np.unique(units):
-                members = (units == unit) & (weight != 0)
-                values = weight[members] * evidence.lengths[members] ** power
-                if members.sum() > 3 and np.linalg.matrix_rank(columns[members], tol=1e-4) == 3:
-                    factors = np.linalg.lstsq(columns[members], values, rcond=None)[0]
-                    if abs(columns[members] @ factors - values).max() <= EXACT * abs(values).max():
-                        estimates.append(-factors[1] / factors[0])
+            plain = [rewards, self._candidates.kl_penalties(is_mean)]
+            values = weight * evidence.lengths**power
+            # Each group may have its own baseline and std. Small groups show the weight only together.
+            in_groups = groups[evidence.source] * len(evidence.recording.updates) + evidence.version
+            estimates = self._kl_estimates(values, [*plain, np.ones_like(rewards)], in_groups)
+            estimates += self._kl_estimates(values, [deviations(each, groups) for each in plain], evidence.version)
             if estimates and abs(np.median(estimates)) > 1e-5:
                 found.append((roundest(float(np.median(estimates))), is_mean))
         return found
+
+    def _kl_estimates(self, values: Numbers, columns: Sequence[Numbers], units: Numbers) -> list[float]:
+        """For each unit that `columns` fit exactly, minus the factor of the second over that of the first."""
+        matrix, estimates = np.stack(columns, 1)[self._evidence.source], []
+        for unit in np.unique(units):
+            members = (units == unit) & (values != 0)
+            rows, own = matrix[members], values[members]
+            if len(np.unique(abs(rows), axis=0)) > len(columns) and np.linalg.matrix_rank(rows, 1e-4) == len(columns):
+                factors = np.linalg.lstsq(rows, own, rcond=None)[0]
+                if abs(rows @ factors - own).max() <= EXACT * abs(own).max() and factors[0]:
+                    estimates.append(float(-factors[1] / factors[0]))
+        return estimates
+
+
+def deviations(values: Numbers, units: Numbers) -> Numbers:
+    """Each value minus the mean of its unit."""
+    means: Numbers = np.bincount(units, values) / np.maximum(np.bincount(units), 1)
+    return values - means[units]
 
 
 def values_of(advantages: Advantages, epsilon: float = STD_EPSILON) -> Numbers:

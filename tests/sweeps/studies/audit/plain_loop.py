@@ -35,7 +35,11 @@ class Options:
     average: str = "response"
     kl: float = 0.001
     kl_form: str = "k3"
+    kl_reward: float = 0.0
     entropy: float = 0.0
+    maximize: bool = False
+    grades_again: bool = False
+    drops_last_input: bool = False
     lora: bool = False
     dtype: str = "float32"
     seed: int = 0
@@ -72,8 +76,11 @@ def scores(model, ids, attention, length, options):
     positions = (attention.cumsum(1) - 1).clamp(min=0)
     if options.fault == "no attention mask":
         attention = positions = None
-    logits = model(input_ids=ids, attention_mask=attention, position_ids=positions).logits
-    logits = logits[:, -length:] if options.fault == "no shift" else logits[:, -length - 1 : -1]
+    if options.drops_last_input:  # no logits are needed after the last token
+        logits = model(ids[:, :-1], attention[:, :-1], positions[:, :-1]).logits[:, -length:]
+    else:
+        logits = model(input_ids=ids, attention_mask=attention, position_ids=positions).logits
+        logits = logits[:, -length:] if options.fault == "no shift" else logits[:, -length - 1 : -1]
     if options.fault != "no temperature":
         logits = logits / options.temperature
     logprobs = logits.log_softmax(-1)
@@ -168,21 +175,25 @@ def train(options):
     if ranks > 1:
         torch.distributed.init_process_group("gloo")
         trained = torch.nn.parallel.DistributedDataParallel(model)
-    optimizer = torch.optim.AdamW(model.parameters(), lr=1e-6)
+    optimizer = torch.optim.AdamW(model.parameters(), lr=1e-6, maximize=options.maximize)
     prompts = probe.prompts()[rank::ranks]
     for start in range(0, len(prompts), options.prompts):
         ids, attention, mask, rewards = sample(model, tokenizer, prompts[start : start + options.prompts], options)
-        advantages = advantages_of(rewards, options)[:, None]
         with torch.no_grad():
             old, reference = (scores(it, ids, attention, mask.shape[1], options)[0] for it in (model, reference_model))
+        advantages = advantages_of(rewards - options.kl_reward * ((old - reference) * mask).sum(1), options)[:, None]
         for rows in kept(rewards, options).chunk(options.updates):
+            if options.grades_again and rows[0] > 0:
+                for text in tokenizer.batch_decode(ids, skip_special_tokens=True):
+                    probe.reward(text)
             for part in rows.chunk(options.micro):
                 if options.fault == "cleared for each micro-batch":
                     optimizer.zero_grad()
                 logprobs, entropy = scores(trained, ids[part], attention[part], mask.shape[1], options)
                 before = logprobs.detach() if options.fault == "old is current" else old[part]
                 values = objective(logprobs, entropy, before, reference[part], advantages[part], mask[part], options)
-                (-averaged(values, mask[part], mask[rows], options)).backward()
+                gain = averaged(values, mask[part], mask[rows], options)
+                (gain if options.maximize else -gain).backward()
             if options.fault != "never cleared":
                 torch.nn.utils.clip_grad_norm_(model.parameters(), 0.1)
             if options.fault != "never updates":

@@ -43,6 +43,9 @@ def changes(audit):
         ("grpo", {"prompts": 4, "group": 2, "updates": 1, "micro": 8}),
         ("grpo", {"length": 200}),
         ("grpo", {"length": 4}),
+        ("grpo", {"maximize": True}),
+        ("grpo", {"grades_again": True}),
+        ("grpo", {"drops_last_input": True}),
         ("grpo", {"group": 16, "prompts": 3, "updates": 4}),
         ("reinforce", REINFORCE),
         ("reinforce", REINFORCE | {"micro": 2, "lora": True}),
@@ -72,7 +75,7 @@ def test_a_sound_loop_matches_its_preset(preset, options):
         ({"baseline": "batch", "std": "none"}, {"baseline": "the batch's mean", "normalization": "none"}),
         ({"std": "batch"}, {"normalization": "the std of the batch's rewards"}),
         ({"std": "biased"}, {"normalization": "the group's std, dividing by n and not n - 1"}),
-        ({"epsilon": 0.1}, {"normalization": "the group's std plus 0.1"}),
+        ({"epsilon": 0.1}, {"normalization": "the group's std, plus 0.1"}),
         ({"keep": "mixed"}, {"filter": "drops zero-variance groups"}),
         ({"high": 0.3}, {"clip": "0.8 to 1.3"}),
         ({"dual": 1.5}, {"clip": "0.8 to 1.2, dual clip at 1.5"}),
@@ -83,6 +86,11 @@ def test_a_sound_loop_matches_its_preset(preset, options):
         ({"average": "micro", "micro": 2}, {"average": "tokens of each micro-batch"}),
         ({"average": "constant"}, {"average": "a constant length"}),
         ({"kl": 0.0}, {"KL loss": "none"}),
+        ({"kl_reward": 0.03, "prompts": 4, "group": 8}, {"KL in the reward": "0.03, sum over tokens"}),
+        (
+            {"kl_reward": 0.05, "group": 2, "prompts": 16, "std": "none", "updates": 4},
+            {"KL in the reward": "0.05, sum over tokens", "normalization": "none"},
+        ),
         ({"kl": 0.037, "kl_form": "k2"}, {"KL loss": "k2, 0.037"}),
         ({"kl": 0.04, "kl_form": "k3_ratio"}, {"KL loss": "k3 times the ratio, 0.04"}),
         ({"entropy": 0.013, "temperature": 0.8}, {"entropy bonus": "0.013"}),
@@ -135,6 +143,12 @@ def test_an_unknown_method_gets_a_clue_and_no_name(options, clue):
     assert (audit.outcome, audit.differences, audit.settings) == ("not explained", [], []), str(audit)
     assert clue in str(audit)
     assert audit.exit_code == 4
+
+
+def test_an_unknown_weight_of_responses_leaves_their_ratio_open():
+    audit = audited({"ratio": "sequence", "baseline": "median", "average": "root"})
+
+    assert (audit.outcome, audit.differences) == ("not explained", []), str(audit)
 
 
 def test_logits_of_the_wrong_position_are_named():
