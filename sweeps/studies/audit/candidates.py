@@ -16,7 +16,7 @@ import numpy as np
 import torch
 
 from minrl.sweeps.studies.audit.evidence import Evidence, Numbers
-from minrl.sweeps.studies.audit.formula import BASELINES, FILTERS, SIGNS, Advantage, Average, Ratio, Selection
+from minrl.sweeps.studies.audit.formula import BASELINES, COUNTS, FILTERS, SIGNS, Advantage, Average, Ratio, Selection
 from minrl.trainer.algorithm.advantage import assign, divisors
 from minrl.trainer.algorithm.loss import kl_terms, token_weights
 from minrl.trainer.config import AlgorithmConfig
@@ -203,7 +203,7 @@ class Candidates:
         if self._evidence.recording.ranks > 1:
             scopes.append("process")
         found = {}
-        for counts in ("trained", "masked", "padding", "prompt", "row"):
+        for counts in COUNTS:
             if counts == "masked" and mask == "none":
                 continue
             lengths = self._counted_lengths(counts, mask)
@@ -224,12 +224,14 @@ class Candidates:
         hidden = {"none": 0, "cut_off": np.where(is_cut_off, whole, 0), "end": ~is_cut_off, "last": 1, "first": 1}[mask]
         of_sampled = whole - hidden if counts == "trained" else whole
         of_uses = of_sampled[evidence.source]
-        if counts == "prompt":
+        if counts.endswith("prompt"):
             of_uses = of_uses + np.array([len(use.prompt) - 1 for use in self._uses])
         if counts == "padding":
             of_uses = np.array([len(use.row.ids) - use.start for use in self._uses])
-        if counts == "row":
+        if counts.endswith("row"):
             of_uses = np.array([len(use.row.ids) - 1 for use in self._uses])
+        if counts.startswith("whole"):
+            of_uses = of_uses + 1
         of_sampled = of_sampled.copy()
         of_sampled[evidence.source] = of_uses
         return of_uses, of_sampled

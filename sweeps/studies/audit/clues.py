@@ -13,6 +13,7 @@ from minrl.sweeps.studies.audit.fit import Fit, Search
 from minrl.sweeps.studies.audit.formula import Selection, differences
 
 WIDE = 0.02  # a clip that is known less exactly gets a note
+CLEAR = 0.05  # a weight below this share of the usual one may be the rest of a KL term
 NEVER_SEEN = "the sampler apart from its temperature, GPU kernels, the optimizer, and rewards of more than two values"
 
 
@@ -49,9 +50,8 @@ def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: str | N
 
 def _of_remainder(share: float) -> str:
     said = f"{100 * share:.2g}% of the gradient is not that of the responses' log-probabilities or entropies."
-    if share < 0.02:
-        return f"{said} Rounding can cause that: compute everything in float32."
-    return f"{said} A value head, a KL term over the whole vocabulary, or logits of other positions can cause that."
+    said += " A second softmax, a value head, or a KL term over the whole vocabulary can cause that."
+    return f"{said} So can a step that is not in float32." if share < 0.02 else said
 
 
 def _of_tokens(evidence: Evidence) -> Iterator[str]:
@@ -97,8 +97,9 @@ def _kind_of(evidence: Evidence, live: Numbers, dead: Numbers) -> str | None:
 
 def _of_advantages(evidence: Evidence, search: Search, fit: Fit, weight: Numbers) -> Iterator[str]:
     is_correct = evidence.of_sampled("is_correct")[evidence.source]
-    wrong_way = (weight < 0) & is_correct | (weight > 0) & ~is_correct
-    is_odd = wrong_way | ((weight != 0) & search.candidates.has_zero_variance[evidence.source])
+    is_clear = abs(weight) > CLEAR * np.median(abs(weight[weight != 0]))
+    wrong_way = is_clear & ((weight > 0) != is_correct)
+    is_odd = wrong_way | (is_clear & search.candidates.has_zero_variance[evidence.source])
     is_first_batch = evidence.of_sampled("version")[evidence.source] == 0
     if is_odd.any() and not is_odd[is_first_batch].any() and is_odd[~is_first_batch].sum() >= 10:
         yield "After the first batch, advantages depend on more than the rewards, as with a KL penalty in them."
@@ -108,7 +109,7 @@ def _of_advantages(evidence: Evidence, search: Search, fit: Fit, weight: Numbers
             f"{wrong_way.sum()} of {(weight != 0).sum()} trained responses are pushed against their reward. Do "
             "advantages reach the right responses?"
         )
-    if (weight != 0)[search.candidates.has_zero_variance[evidence.source]].any():
+    elif is_odd.any():
         yield (
             "Zero-variance groups get a gradient, so their baseline is not their own mean. Does your code group the "
             "responses to one prompt?"

@@ -30,6 +30,7 @@ from minrl.sweeps.studies.audit.stages import (
 
 NO_KL_REWARD = (0.0, False)
 ENOUGH = 10  # responses beyond the number of free values, for a test with free parts
+SMALL_WEIGHT = 1e-3  # as a share of the largest
 FEW_ADVANTAGES = 8  # a wrong average leaves more sizes than this, because lengths and updates differ
 UNKNOWN = Formula(None, None, None, None, None, None, None, None)
 
@@ -250,6 +251,10 @@ class Search:
 
     def _with_free_parts(self, within: _Within) -> Iterator[Fit]:
         fit = self._with_clip(within, within.weight)
+        if within.remainder.readings:  # a KL term with a slightly wrong average leaves small weights
+            is_clear = abs(within.weight) > SMALL_WEIGHT * abs(within.weight).max()
+            within = replace(within, weight=within.weight * is_clear)
+            fit = replace(fit, weight=within.weight)
         has_kl = within.remainder.readings or within.remainder.is_free
         kl = None if has_kl or not self._evidence.version.any() else Term()
         entropy = Term() if self._entropies[within.stages] == [] else None

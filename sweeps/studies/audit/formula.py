@@ -64,6 +64,9 @@ COUNTS = {
     "padding": "padding",
     "prompt": "the prompt",
     "row": "the prompt and padding",
+    # The first token of a row is never predicted. Some trainers count it, too.
+    "whole prompt": "the prompt",
+    "whole row": "the prompt and padding",
 }
 KL_FORMS = {
     "k3": "k3",

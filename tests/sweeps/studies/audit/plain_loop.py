@@ -154,6 +154,7 @@ def averaged(values, mask, whole_mask, options):
         "tokens": sums.sum() / whole_mask.sum(),
         "micro": sums.sum() / lengths.sum().clamp(min=1) / options.micro,
         "constant": sums.sum() / len(whole_mask) / options.length,
+        "longer": (sums / (lengths + 20)).sum() / len(whole_mask),
         "root": (sums / lengths.sqrt()).sum() / len(whole_mask),
     }
     return averages[options.average] * (options.micro if options.fault == "not divided by micro-batches" else 1)
@@ -193,6 +194,8 @@ def train(options):
                 before = logprobs.detach() if options.fault == "old is current" else old[part]
                 values = objective(logprobs, entropy, before, reference[part], advantages[part], mask[part], options)
                 gain = averaged(values, mask[part], mask[rows], options)
+                if options.fault == "length with the prompt":
+                    gain = ((values * mask[part]).sum(1) / attention[part].sum(1)).mean()
                 (gain if options.maximize else -gain).backward()
             if options.fault != "never cleared":
                 torch.nn.utils.clip_grad_norm_(model.parameters(), 0.1)

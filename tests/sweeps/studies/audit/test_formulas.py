@@ -12,6 +12,8 @@ from minrl.sweeps.studies.audit.result import read_expected
 from minrl.sweeps.studies.audit.run import examine, find_expected, write_sweep
 from tests.sweeps.studies.audit.forked import recorded
 
+pytestmark = pytest.mark.long
+
 LOOP = Path(__file__).with_name("plain_loop.py")
 REINFORCE = {"wrong": -1.0, "baseline": "none", "std": "none"}
 
@@ -94,6 +96,7 @@ def test_a_sound_loop_matches_its_preset(preset, options):
         ({"kl": 0.037, "kl_form": "k2"}, {"KL loss": "k2, 0.037"}),
         ({"kl": 0.04, "kl_form": "k3_ratio"}, {"KL loss": "k3 times the ratio, 0.04"}),
         ({"entropy": 0.013, "temperature": 0.8}, {"entropy bonus": "0.013"}),
+        ({"fault": "length with the prompt"}, {"average": "each response, counting the prompt"}),
         ({"fault": "no end token"}, {"tokens": "no end token"}),
         ({"fault": "cut-off masked"}, {"tokens": "none of cut-off responses"}),
         (
@@ -149,6 +152,13 @@ def test_an_unknown_weight_of_responses_leaves_their_ratio_open():
     audit = audited({"ratio": "sequence", "baseline": "median", "average": "root"})
 
     assert (audit.outcome, audit.differences) == ("not explained", []), str(audit)
+
+
+def test_an_unknown_average_raises_no_doubt_about_the_baseline():
+    audit = audited({"average": "longer"})
+
+    assert (audit.outcome, audit.differences) == ("not explained", []), str(audit)
+    assert not [clue for clue in audit.clues if "baseline" in clue or "against their reward" in clue]
 
 
 def test_logits_of_the_wrong_position_are_named():
