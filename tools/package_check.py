@@ -32,7 +32,7 @@ CONSTRAINTS = ["--constraint", str(ROOT / "constraints.txt")]
 
 FOLDERS = ("trainer", "sweeps", "analysis", "dashboards")  # at the top of the repository, and inside the package
 LEFT_OUT = "analysis/notebooks/"  # no command reads them
-LARGEST = 20e6  # bytes of the wheel
+LARGEST = 21e6  # bytes of the wheel; the included studies take 18 MB
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
 SOURCES_ONLY = ("antlr4-python3-runtime", "cellpylib", "deepspeed", "pycosat", "zss")  # published without wheels
