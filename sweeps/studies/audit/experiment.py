@@ -171,9 +171,7 @@ def sweep_text(name: str, variants: Mapping[str, Sequence[str]], is_on_policy: b
         "It trains toy models. To test them for your model and data, set the scale and the task.",
     ]
     if left_out:
-        comments.append(
-            f"minrl has only a similar setting or none for these differences, so they are not tested: {', '.join(left_out)}."
-        )
+        comments.append(f"For lack of an exact setting, these differences are not tested: {', '.join(left_out)}.")
     return "".join(f"# {line}\n" for line in comments) + yaml.safe_dump(
         content, sort_keys=False, default_flow_style=None, width=200
     )
