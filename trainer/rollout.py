@@ -106,9 +106,10 @@ class Problem:
     __setstate__ = _unpickle
 
     @property
-    def asked(self) -> tuple[str | None, tuple[Turn, ...], str, str]:
+    def asked(self) -> tuple[object, ...]:
         """The question with its context. It is equal for two problems that ask the same."""
-        return self.system, tuple(self.turns), self.prompt, self.hidden
+        shown = self.system, tuple(self.turns), self.prompt
+        return (*shown, self.hidden) if self.hidden else shown
 
     @property
     def messages(self) -> list[dict[str, str]]:

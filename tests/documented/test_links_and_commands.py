@@ -82,7 +82,8 @@ def test_commands_in_pages_have_the_options_and_settings_that_they_use(page: Pat
         options = {text for each in known[name].params for text in (*each.opts, *each.secondary_opts)}
         if name == "submit":  # which also takes those of `minrl sweep`
             options |= {text for each in known["sweep"].params for text in each.opts}
-        given = {word.partition("=")[0] for word in words if word.startswith("--")}
+        own = words[: words.index("--")] if "--" in words else words  # the rest is the user's command
+        given = {word.partition("=")[0] for word in own if word.startswith("--")}
         assert given - options - {"--help"} == set(), words
         if name == "train" and "..." not in words:
             try:

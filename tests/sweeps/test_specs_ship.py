@@ -43,6 +43,7 @@ TRIALS = {  # variants x axis values x seeds
     "staleness": 8 * 1 * 10,
     "gallery": 16 * 1 * 3,
     "remedies": 5 * 1 * 8,
+    "tool_use": 4 * 1 * 8,
     "trl_normalization": 2 * 3,
     "trl_calculator": 2 * 3,
     "trl_parity": 5,
@@ -50,7 +51,7 @@ TRIALS = {  # variants x axis values x seeds
     "minimal_rl": 5 * 3,
 }
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
-STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies")
+STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies", "tool_use")
 FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "gallery", *STUDIES, *OTHER_TRAINERS)
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null", "evaluation.mean_of_sets=true"}
 

@@ -1,6 +1,6 @@
 """The probe of `minrl audit`: a tiny model, prompts and a reward for your training script. It needs only torch.
 
-    import minrl_probe as probe
+After `import minrl_probe as probe`:
 
     model = AutoModelForCausalLM.from_pretrained(probe.MODEL)
     dataset = probe.dataset()
