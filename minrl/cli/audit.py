@@ -29,7 +29,8 @@ def audit_command(
     [bold]minrl audit -- python train.py[/]                 name each part of its formula
     [bold]minrl audit --expect grpo -- python train.py[/]   list how it differs from GRPO
 
-    Your script trains a tiny model for a few updates, on a CPU. After `import minrl_probe as probe`, it takes:
+    Your script trains a tiny model for a few updates, on a CPU.
+    After `import minrl_probe as probe`, it takes:
 
       probe.MODEL                      the model's folder; also {model} in the command
       probe.rows()                     rows with a prompt and an answer
