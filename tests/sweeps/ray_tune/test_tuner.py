@@ -93,8 +93,9 @@ def test_only_addresses_that_other_machines_can_reach_count_as_exposed():
     sockets.append(listening("10.0.0.8", psutil.CONN_ESTABLISHED))
     process = SimpleNamespace(net_connections=lambda kind: sockets)
     assert exposed_addresses([process]) == ["0.0.0.0:6379", ":::6379", "10.0.0.7:6379"]
+    of_earlier_tests = set(exposed_addresses([psutil.Process()]))
     with socket.create_server(("127.0.0.1", 0)):
-        assert exposed_addresses([psutil.Process()]) == []
+        assert set(exposed_addresses([psutil.Process()])) - of_earlier_tests == set()
 
 
 def test_a_ray_that_others_can_reach_is_ended():

@@ -99,7 +99,7 @@ def test_replies_are_scored_apart_from_this_process(addition: VerifiersTask) -> 
     for reply, why in (
         ("nan", "scored a reply to problem .* as nan"),
         ("call", "needs the network to score: it connects to 192.0.2.1"),
-        (replies[5], r"a reward raised over a reply to problem .* \(TaskError: .* ValueError: .*failed_score=<number>"),
+        (replies[5], r"its code raised over a reply to problem .* \(TaskError: .* ValueError: .*failed_score=<number>"),
     ):
         with pytest.raises(ConfigError, match=why):
             addition.verify(problem, reply)
