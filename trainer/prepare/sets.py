@@ -77,6 +77,16 @@ DATA_SETS = {
         needs=("source",),
         splits={"train": None, "test": None},
     ),
+    # The version of NuminaMath on which the code of arXiv 2504.11343 trains.
+    "numina_authors": DataSet(
+        hub="ScaleML-RLHF/numina_math",
+        split="train",
+        question=(("problem",),),
+        answer=("answer",),
+        source=("source",),
+        difficulty=("source",),
+        splits={"train": None},
+    ),
     "math": DataSet(
         hub="EleutherAI/hendrycks_math",
         split="train",
