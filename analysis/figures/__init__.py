@@ -63,7 +63,7 @@ METRIC_KEYS = (
 )
 
 _HELD_OUT = "val/all/average_at_*"
-_TRAINING = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K3)
+_TRAINING = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, "rollout/kl_k[13]")
 
 # Figures that are drawn against an x. Each is called with runs and x, and returns None if `missing(runs)` gives a
 # reason.

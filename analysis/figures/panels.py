@@ -53,8 +53,8 @@ class Panel:
 ACCURACY = Panel(keys.REWARD_ACCURACY, "Training accuracy", SHARE)
 ENTROPY = Panel(keys.ROLLOUT_ENTROPY, "Entropy", "nats per token")
 KL = Panel(keys.ROLLOUT_KL_K3, "KL to the base", "nats per token (k3)")
-# Figures show k1, as claims do, because a single spike of k3 in one run can dominate a mean over ten. Only the figures
-# that follow the paper show k3, because the paper does.
+# Figures show k1, as claims do, because a single spike of k3 in one run can dominate a mean over ten. k3 is only for runs
+# without k1, and for the paper's own curves.
 KL_K1 = Panel(keys.ROLLOUT_KL_K1, KL.title, "nats per token (k1)")
 # Names of these metrics in findings.
 LEVELS = {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy", KL.key: "KL to the base"}

@@ -25,7 +25,6 @@ from minrl.analysis.figures.panels import (
     ENTROPY,
     KL,
     LATE,
-    LEVELS,
     MEASURED_ON,
     SHARE,
     add_curves,
@@ -36,6 +35,9 @@ from minrl.analysis.figures.panels import (
     curves_caption,
     drawn_looks,
     held_out,
+    kl_panel,
+    names_of_levels,
+    other_kl,
     smoothing,
 )
 from minrl.analysis.figures.paper import ARXIV, LLAMA, QWEN, digitised_curves, table_1
@@ -189,15 +191,16 @@ def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
         notes.append(f"{_source(3)}; the entropies of {SHORT[LLAMA]} show the order of methods, not a level in nats")
     entries = [look.name for look in drawn.values()]
     text = caption(runs, *notes, band=False)
-    heading = Heading("RAFT++ and GRPO (the paper's figure 3)", levels(runs, LEVELS))
+    heading = Heading("RAFT++ and GRPO (the paper's figure 3)", levels(runs, names_of_levels(runs)))
     figure = sheet([*TITLES, *titles], 2, 230, entries, text, heading, row_gap=TITLED_GAP, **TWO_AXES)
-    tables = [overlay_panels(figure, runs, x, accuracy, KL).assign(source=RUNS)]
+    tables = [overlay_panels(figure, runs, x, accuracy, kl_panel(runs)).assign(source=RUNS)]
     finish_x(figure, tables[0], x.label, panels=2)
     for row, model in enumerate(models, start=2):
         tables.append(_add_paper_overlay(figure, row, model, labels, drawn))
         _finish_paper_row(figure, row, tables[-1])
     add_legend(figure, drawn, dash="solid")
-    return Drawing("paper_figure_3", figure, pd.concat(tables, ignore_index=True))
+    not_shown = tuple(curves(runs, key, x).assign(source=RUNS) for key in other_kl(runs, [kl_panel(runs)]))
+    return Drawing("paper_figure_3", figure, pd.concat(tables, ignore_index=True), not_shown)
 
 
 def _add_paper_overlay(
@@ -220,7 +223,7 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
     runs = runs.select(list(labels.values()))
     drawn = drawn_looks(runs)
     with_paper = x is XAxis.step
-    panels = _FIGURE_4_PANELS
+    panels = _FIGURE_4_PANELS | {"kl_loss": kl_panel(runs)}
     window, smoothed = smoothing(runs)
     of_runs = {metric: curves(runs, panel.key, x, window).assign(source=RUNS) for metric, panel in panels.items()}
     notes = [smoothed, MEASURED_ON]
@@ -228,7 +231,7 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
     if with_paper:
         notes.append(f"{_source(4)}; {_FIGURE_4_LIMITS}")
         titles += [f"Paper, {SHORT[LLAMA]}: {name}" for name in ("reward", "KL loss", "entropy")]
-    heading = Heading("Reinforce with one change each (the paper's figure 4)", levels(runs, LEVELS))
+    heading = Heading("Reinforce with one change each (the paper's figure 4)", levels(runs, names_of_levels(runs)))
     entries = [look.name for look in drawn.values()]
     text = curves_caption(runs, list(of_runs.values()), *notes)
     figure = sheet(titles, 3, 250, entries, text, heading, row_gap=TITLED_GAP)
@@ -239,14 +242,15 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
         if with_paper:
             tables.append(_paper_curves(4, LLAMA, metric, labels))
             _add_paper_curves(figure, tables[-1], drawn, 2, column)
-            unit = "as plotted" if metric == "entropy" else panel.unit
+            unit = "as plotted" if metric == "entropy" else _FIGURE_4_PANELS[metric].unit
             figure.update_yaxes(title_text=unit, rangemode=panel.range_mode, row=2, col=column)
     data = pd.concat(tables, ignore_index=True)
     finish_x(figure, data[data["source"] == RUNS], x.label, panels=3)
     if with_paper:
         _finish_paper_row(figure, 2, data[data["source"] != RUNS])
     add_legend(figure, drawn)
-    return Drawing("paper_figure_4", figure, data)
+    not_shown = tuple(curves(runs, key, x, window).assign(source=RUNS) for key in other_kl(runs, [kl_panel(runs)]))
+    return Drawing("paper_figure_4", figure, data, not_shown)
 
 
 def _paper_curves(figure: int, model: str, metric: str, labels: Mapping[str, str]) -> pd.DataFrame:
