@@ -12,8 +12,9 @@ from minrl.core.values import plural
 from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.estimate.machine_plan import print_machine_plan
-from minrl.sweeps.planning.estimate.needs import gpu_hours, no_gpus, print_disk, print_estimates, print_needs
+from minrl.sweeps.planning.estimate.needs import no_gpus, print_disk, print_estimates, print_needs
 from minrl.sweeps.planning.estimate.pace import at_once
+from minrl.sweeps.planning.estimate.totals import Needs, describe_price
 from minrl.sweeps.planning.trials import Trial, bases_of, differences, of_what, read_plan
 from minrl.sweeps.progress.matrix import matrix
 from minrl.sweeps.progress.table import count_states, print_differences
@@ -98,21 +99,22 @@ def _print_needs(
     if to_run:
         together = at_once(to_run[0].config, concurrency)
         print_disk(to_run, needs, min(together, len(to_run)), submission.runs_dir, console)
-        _print_time_here(to_run, submission, console)
+        _print_time_here(to_run, needs, submission, console)
         _print_power(trials, submission, console)
     return needs
 
 
-def _print_time_here(to_run: Sequence[Trial], submission: Submission, console: Console) -> None:
+def _print_time_here(to_run: Sequence[Trial], needs: Needs, submission: Submission, console: Console) -> None:
     """Prints how long the trials take on this machine, and what their GPUs cost."""
     seconds = submission.seconds(to_run)
-    unknown = f"no estimate of the time yet: it needs a finished trial of scale {submission.spec.scale}"
-    console.print(unknown if seconds is None else submission.describe_time(to_run, seconds))
-    hours = gpu_hours(to_run, submission.runs_dir)
     price = submission.spec.price
-    if hours is not None:
-        cost = f", {price.of(hours)}" if price else ""
-        console.print(f"about {hours:,.{0 if hours >= 10 else 1}f} GPU-hours{cost}")
+    cost = describe_price(to_run, needs, submission.runs_dir, price)
+    if seconds is not None:
+        console.print(submission.describe_time(to_run, seconds))
+    elif cost is None:
+        console.print(f"no estimate of the time yet: it needs a finished trial of scale {submission.spec.scale}")
+    if cost is not None:
+        console.print(cost, soft_wrap=True)
     elif price:
         console.print("no estimate of the cost: no trial reserves a GPU of known speed")
 

@@ -17,7 +17,7 @@ from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec, shipped_spec
 from minrl.sweeps.file.writing import commented_text, write_new
 from minrl.sweeps.planning.economy import economical
 from minrl.sweeps.planning.estimate.needs import warn
-from minrl.sweeps.planning.estimate.totals import forecast_totals
+from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_totals
 from minrl.sweeps.planning.trials import Trial, expand
 from minrl.trainer.config.preset_files import PRESETS_DIR, presets
 from minrl.trainer.display.tables import size
@@ -81,9 +81,9 @@ def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> N
         lines = [f"estimate: {size(totals.disk_bytes)} of disk space, and no GPU. The rehearsal measures the time"]
     else:
         lines = [
-            f"estimate: {totals.gpu_hours:,.0f} GPU-hours, which is {duration(totals.seconds)} on {totals.machine}, "
-            f"and {size(totals.disk_bytes)} of disk space",
-            "This rests on published figures of the GPU, and on responses of half their limit. The rehearsal measures.",
+            f"estimate: {totals.describe_gpu_hours(spec.price)}; about {duration(totals.seconds)} on {totals.machine}; "
+            f"{size(totals.disk_bytes)} of disk space",
+            FORECAST_NOTE,
         ]
         if totals.seconds > LONG_S:
             lines.append(

@@ -75,7 +75,9 @@ def estimate_table(needs: TrialEstimate, title: str) -> TextTable:
     rows.append(["disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards"])
     for name, remark in _WRITTEN.items():
         rows.append([f"  {name}", size(getattr(disk, name)), remark])
-    mean = f"assumed: {needs.lengths.response:,.0f} tokens each, prompts {needs.lengths.prompt:,.0f}"
+    short, long = needs.response_range
+    response = f"{needs.lengths.response:,.0f} tokens ({short:,.0f} to {long:,.0f})"
+    mean = f"assumed: {response}, prompts {needs.lengths.prompt:,.0f}"
     rows.append(["a step's responses", f"{work.responses:,}", mean])
     for name in ("sample", "score", "update"):
         operations = f"{count(getattr(work, f'{name}_flops'))}FLOP"

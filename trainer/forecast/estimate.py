@@ -22,12 +22,11 @@ from minrl.trainer.forecast.memory import (
     trained_parameters,
 )
 from minrl.trainer.forecast.placement import share_reserved, trials_on_one_gpu
+from minrl.trainer.forecast.scenarios import Lengths, Scenario, assume_scenarios
 from minrl.trainer.forecast.shapes import Shape, shape_of
 from minrl.trainer.forecast.work import (
-    Lengths,
     Seconds,
     Work,
-    assumed_lengths,
     concurrent_responses,
     evaluations,
     final_policies,
@@ -140,6 +139,7 @@ class TrialEstimate:
     - prompt_tokens: length of the longest prompt: of the task's problems if `prompt_known`, else the longest allowed
     - gpu_share: the share of a GPU's memory that each rank needs; None without an accelerator, like `seconds`
     - flops: operations of the whole trial, with its evaluations
+    - response_range, seconds_range: the mean response length and the times in the fast and the slow scenario
     - warnings: what does not fit
     """
 
@@ -156,6 +156,8 @@ class TrialEstimate:
     disk: Disk
     seconds: Seconds | None
     warnings: tuple[str, ...]
+    response_range: tuple[float, float]
+    seconds_range: tuple[Seconds, Seconds] | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,10 +198,17 @@ def estimate(
     """
     shape = shape_of(config.model)
     sizes = _Sizes(shape, parameters or shape.parameters, longest_prompt)
-    lengths = lengths or assumed_lengths(config)
+    fast, expected, slow = assume_scenarios(config, lengths)
+    lengths = expected.lengths
     name = config.resources.accelerator
     device = ACCELERATORS[name] if name is not None else None
     memory = sizes.memory(config, device)
+    seconds = seconds_range = None
+    if device is not None:
+        low, seconds, high = (
+            _seconds(config, sizes, memory, device, scenario, heldout) for scenario in (fast, expected, slow)
+        )
+        seconds_range = (low, high)
     return TrialEstimate(
         parameters=sizes.parameters,
         prompt_tokens=sizes.prompt(config),
@@ -212,15 +221,17 @@ def estimate(
         work=work_of(config, shape, lengths),
         flops=sum(trial_flops(config, shape, lengths, heldout)),
         disk=disk_of(config, shape, sizes.parameters, lengths),
-        seconds=_seconds(config, sizes, memory, device, lengths, heldout) if device else None,
+        seconds=seconds,
+        seconds_range=seconds_range,
+        response_range=(fast.lengths.response, slow.lengths.response),
         warnings=tuple(_warnings(config, sizes, memory, device, gpus)),
     )
 
 
 def _seconds(
-    config: TrialConfig, sizes: _Sizes, memory: Memory, device: Accelerator, lengths: Lengths, heldout: int | None
+    config: TrialConfig, sizes: _Sizes, memory: Memory, device: Accelerator, scenario: Scenario, heldout: int | None
 ) -> Seconds:
-    found = seconds_of(config, sizes.shape, sizes.parameters, memory, device, lengths, heldout)
+    found = seconds_of(config, sizes.shape, sizes.parameters, memory, device, scenario, heldout)
     waited = seconds_waited(config, sizes.shape, sizes.parameters, found.step)
     return replace(found, saving=waited, trial=found.trial + waited)
 

@@ -1,10 +1,10 @@
 """Estimates a trial's operations and time before anything runs.
 
-The time assumes that trainers reach the shares of a GPU's published figures below, that responses are half as long as
-allowed, and that nothing is rejected. With dynamic sampling, half of the groups are assumed to pass. A prompt counts
-once for each response, although passes may share it. Not included are transfers between host and GPU (offload) and
-between ranks, and the start. A trial logs its actual times under timing_s/*. benchmarks/studies/components.md compares
-the estimates with published runs.
+The time assumes that trainers reach the shares of a GPU's published figures below, and that nothing is rejected.
+Lengths come from `scenarios`. With dynamic sampling, half of the groups are assumed to pass. A prompt counts once for
+each response, although passes may share it. Not included are transfers between host and GPU (offload) and between
+ranks, and the start. A trial logs its actual times under timing_s/*. benchmarks/studies/work.md compares the estimates
+with published runs.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ from minrl.trainer.config.evaluation import average_power
 from minrl.trainer.config.passes import needs_old_logprobs, needs_reference, spares_passes
 from minrl.trainer.config.sampling import problems_in_a_call
 from minrl.trainer.forecast.memory import Memory, has_copy, in_bfloat16
+from minrl.trainer.forecast.scenarios import Lengths, Scenario, assumed_lengths
 from minrl.trainer.forecast.shapes import Shape
 
 # In training and scoring, matrix products reach this share of the published speed. In addition, each value that a layer
@@ -34,16 +35,7 @@ LAUNCH_SECONDS = {  # per layer and token, for any number of responses: Python c
     GeneratorBackend.native: 4e-4,
     GeneratorBackend.vllm: 1e-4,
 }
-PROMPT_TOKENS = 128  # a competition problem with its chat template
 PASS_RATE = 0.5  # of dynamic sampling
-
-
-@dataclass(frozen=True, slots=True)
-class Lengths:
-    """The mean lengths of a prompt and of a response, in tokens."""
-
-    prompt: float
-    response: float
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +58,7 @@ class Seconds:
     """The time of one training step by phase, of one evaluation, of the final one, and of the whole trial.
 
     saving: what training waits for checkpoints and policies, in the whole trial
+    base: the final evaluation of the base model. It is not part of `trial`, because trials share it
     """
 
     sample: float
@@ -75,16 +68,11 @@ class Seconds:
     final: float
     saving: float
     trial: float
+    base: float
 
     @property
     def step(self) -> float:
         return self.sample + self.score + self.update
-
-
-def assumed_lengths(config: TrialConfig) -> Lengths:
-    """The lengths to assume if nothing is known: a short question, and half the longest response."""
-    response = config.rollout.max_response_length / 2
-    return Lengths(min(PROMPT_TOKENS, config.rollout.max_prompt_length, response), response)
 
 
 def evaluations(config: TrialConfig) -> int:
@@ -193,29 +181,34 @@ def seconds_of(
     parameters: int,
     memory: Memory,
     device: Accelerator,
-    lengths: Lengths,
+    scenario: Scenario,
     heldout: int | None = None,
 ) -> Seconds:
     """The times of a trial, without `saving`. Ranks share all work, except for sampling if only rank 0 samples.
 
     `heldout` is the number of the task's held-out problems, for a final evaluation on all of them.
     """
+    lengths = scenario.lengths
     work, asked = work_of(config, shape, lengths), config.evaluation
     speed = flops_reached(device, shape) * config.engine.ranks
     samplers = config.engine.ranks if every_rank_samples(config) else 1
 
     def sampling(responses: int) -> float:
-        each = math.ceil(responses / samplers)
-        return _sampling_seconds(config, shape, parameters, memory, device, each, lengths) if each else 0.0
+        if not responses:
+            return 0.0
+        per_sampler = math.ceil(responses / samplers)
+        calculated = _sampling_seconds(config, shape, parameters, memory, device, per_sampler, lengths)
+        return scenario.sampling_slowdown * calculated
 
     problems, last = evaluated(config, heldout)
     scored = min(problems, asked.score_problems or problems) * asked.k * _evaluation_passes(config)
     evaluation = sampling(problems * asked.k) + scored * work.sample_flops / work.responses / speed
-    final = 0.0
+    one_policy = 0.0
     if asked.final_k:
         at_once = problems_in_a_call(config, asked.final_k)
         calls_of_final = [min(at_once, last - start) for start in range(0, last, at_once)]
-        final = final_policies(config) * sum(sampling(count * asked.final_k) for count in calls_of_final)
+        one_policy = sum(sampling(count * asked.final_k) for count in calls_of_final)
+    final = final_policies(config) * one_policy
     sample = sum(sampling(count * config.rollout.n) for count in problems_by_call(config))
     # With a small model, a pass takes as long as Python needs to call its layers. A backward pass takes twice as long.
     tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks
@@ -224,7 +217,7 @@ def seconds_of(
     score = max(work.score_flops / speed, calls)
     update = max(work.update_flops / speed, 3 * calls)
     trial = config.trainer.steps * (sample + score + update) + evaluations(config) * evaluation + final
-    return Seconds(sample, score, update, evaluation, final, 0.0, trial)
+    return Seconds(sample, score, update, evaluation, final, 0.0, trial, base=one_policy)
 
 
 def flops_reached(device: Accelerator, shape: Shape) -> float:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -12,7 +13,7 @@ from minrl.core.values import plural
 from minrl.sweeps.file.values import Price
 from minrl.sweeps.planning.estimate.needs import print_disk, print_needs, variant_of, warn
 from minrl.sweeps.planning.estimate.pace import in_turn
-from minrl.sweeps.planning.estimate.totals import gpus_of
+from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, Needs, forecast_totals, gpus_of
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import MissingError, is_given
 from minrl.trainer.config.accelerators import Machine
@@ -24,11 +25,6 @@ from minrl.trainer.trial.preflight import check_task
 
 if TYPE_CHECKING:
     from rich.console import Console
-
-ASSUMED = (
-    "These are estimates from published figures of the GPU. minrl has not been tested on a GPU. Responses of another "
-    "length than assumed change the time most."
-)
 
 
 def paper_scales() -> list[str]:
@@ -73,32 +69,32 @@ def print_machine_plan(
     console.print(f"{machine}: {together} of {len(trials)} trials run at a time{where}")
     if left:
         print_disk(left, grouped, min(together, len(left)), None, console)
-        _print_time([_on(machine, trial) for trial in left], needs, together, price, console)
+        _print_time([_on(machine, trial) for trial in left], grouped, together, sharing, price, console)
     return grouped
 
 
 def _print_time(
-    left: Sequence[Trial], needs: dict[str, TrialEstimate], together: int, price: Price | None, console: Console
+    left: Sequence[Trial], needs: Needs, together: int, sharing: int, price: Price | None, console: Console
 ) -> None:
-    """Prints the time, GPU-hours and price. The time is a range if trials share GPUs, because they slow each other."""
-    seconds, hours, most = [], 0.0, 1
-    for trial in left:
-        found = needs[variant_of(trial)]
-        assert found.seconds is not None  # `_on` has set the accelerator
-        reserved = to_reserve(trial.config, found.gpu_share)
-        seconds.append(found.seconds.trial)
-        hours += found.seconds.trial * max(1.0, reserved) * found.ranks / 3600
-        most = max(most, trials_on_one_gpu(reserved))
-    takes = duration(in_turn(seconds, together))
-    used = f"{hours:,.{0 if hours >= 10 else 1}f} GPU-hours"
-    if min(most, together) > 1:
-        alone = duration(in_turn(seconds, max(1, together // most)))
+    """Prints the time, GPU-hours and price. sharing: the most trials on one GPU, where they slow each other."""
+    totals = forecast_totals([_with_whole_gpus(trial) for trial in left], needs)
+    if totals.seconds is None:
+        console.print("no estimate of the time: some trials do not use a GPU")
+        return
+    takes = duration(in_turn(totals.trial_seconds, together))
+    used = totals.describe_gpu_hours(price)
+    if min(sharing, together) > 1:
+        alone = duration(in_turn(totals.trial_seconds, max(1, together // sharing)))
         takes = f"{takes} to {alone}, because trials that share a GPU slow each other"
         used = f"at most {used}"
-    cost = f", {price.of(hours)}" if price else ""
     to_run = f"{plural(len(left), 'trial')} to run {'takes' if len(left) == 1 else 'take'}"
-    console.print(f"{to_run} about {takes}; {used}{cost}", soft_wrap=True)
-    console.print(ASSUMED, soft_wrap=True)
+    console.print(f"{to_run} about {takes}; {used}", soft_wrap=True)
+    console.print(FORECAST_NOTE, soft_wrap=True)
+
+
+def _with_whole_gpus(trial: Trial) -> Trial:
+    resources = replace(trial.config.resources, gpus=math.ceil(trial.config.resources.gpus))
+    return replace(trial, config=replace(trial.config, resources=resources))
 
 
 def _on(machine: Machine, trial: Trial) -> Trial:

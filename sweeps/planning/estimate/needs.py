@@ -18,7 +18,7 @@ from minrl.trainer.config.accelerators import Machine
 from minrl.trainer.config.cautions import cautions
 from minrl.trainer.config.machine import check_bfloat16, check_gpus
 from minrl.trainer.config.model import at_step
-from minrl.trainer.display.tables import count, estimate_table, size
+from minrl.trainer.display.tables import estimate_table, size
 from minrl.trainer.forecast.estimate import Disk, TrialEstimate, estimate, share_of_gpu
 from minrl.trainer.forecast.shapes import fetch_config, has_known_shape, parameters_on_meta
 from minrl.trainer.trial.preflight import heldout_problems, longest_prompt
@@ -114,42 +114,11 @@ def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | No
     return in_turn((found.seconds(trial.config) for trial in trials), at_once(trials[0].config, concurrency))
 
 
-def describe_cost(trials: Sequence[Trial], runs_dir: Path) -> str:
-    """A short description of the cost. It is ``5 min here`` if trials of the same scale have finished on this machine.
+def count_heldout(config: TrialConfig) -> int | None:
+    """The number of held-out problems. Before the data are prepared, it is the published size of their sets."""
+    from minrl.trainer.prepare.needed import published_heldout  # only here, because it brings pyarrow
 
-    Otherwise it is ``52 hours of h100-80gb`` if the trials name an accelerator, and ``3.2 PFLOP`` if not.
-    """
-    seconds = duration_here(trials, runs_dir)
-    if seconds is not None:
-        return f"{duration(seconds)} here"
-    needs = {label: found for found, labels in group_by_need(trials).items() for label in labels}
-    operations, hours, devices = 0.0, 0.0, set[str]()
-    for trial in trials:
-        found = needs[variant_of(trial)]
-        operations += found.flops
-        if found.seconds is not None and found.accelerator is not None:
-            hours += found.seconds.trial * found.ranks / 3600
-            devices.add(found.accelerator)
-    return f"{hours:,.0f} hours of {' and '.join(sorted(devices))}" if devices else f"{count(operations)}FLOP"
-
-
-def gpu_hours(trials: Sequence[Trial], runs_dir: Path) -> float | None:
-    """The GPU-hours that the trials reserve. None if they reserve no GPUs, or if the time is unknown.
-
-    The time comes from earlier trials on this machine. Without any, it is estimated.
-    """
-    reserved = [trial.config.resources.gpus * trial.config.engine.ranks for trial in trials]
-    if not any(reserved):
-        return None
-    found = measured(trials[0].config.scale, runs_dir)
-    if found is not None:
-        seconds = [found.seconds(trial.config) for trial in trials]
-    else:
-        needs = {label: need.seconds for need, labels in group_by_need(trials).items() for label in labels}
-        seconds = [each.trial for trial in trials if (each := needs[variant_of(trial)]) is not None]
-    if len(seconds) < len(trials):
-        return None
-    return sum(each * number for each, number in zip(seconds, reserved, strict=True)) / 3600
+    return heldout_problems(config) or published_heldout(config.task)
 
 
 def print_cautions(trials: Sequence[Trial], console: Console) -> None:
@@ -171,16 +140,17 @@ def group_by_need(trials: Sequence[Trial], machine: Machine | None = None) -> di
     machine: where they will run; default: the accelerator in their configuration. Raises `ConfigError` like `estimate`.
     """
     gpus = machine.gpus * machine.nodes if machine else None
-    first_seed = trials[0].identity.seed
+    first_trials: dict[str, Trial] = {}
+    for trial in trials:
+        first_trials.setdefault(variant_of(trial), trial)
     counted: dict[str, int] = {}
     longest: dict[str, tuple[int | None, int | None]] = {}
     needs: dict[TrialEstimate, list[str]] = {}
-    for trial in trials:
-        if trial.identity.seed == first_seed:
-            prompt, heldout = _problems(trial.config, longest)
-            parameters = _parameters(trial.config.model, counted)
-            found = estimate(trial.config, parameters, prompt, heldout=heldout, gpus=gpus)
-            needs.setdefault(found, []).append(variant_of(trial))
+    for name, trial in first_trials.items():
+        prompt, heldout = _problems(trial.config, longest)
+        parameters = _parameters(trial.config.model, counted)
+        need = estimate(trial.config, parameters, prompt, heldout=heldout, gpus=gpus)
+        needs.setdefault(need, []).append(name)
     return needs
 
 
@@ -224,7 +194,7 @@ def _problems(config: TrialConfig, known: dict[str, tuple[int | None, int | None
     """
     asked = repr((config.task, config.model.path, config.model.fetched, config.evaluation.problems))
     if asked not in known:
-        known[asked] = longest_prompt(config), heldout_problems(config)
+        known[asked] = longest_prompt(config), count_heldout(config)
     return known[asked]
 
 

@@ -1,50 +1,153 @@
-"""Adds up the estimated time and disk space of trials, without their data."""
+"""Adds up the estimated time and disk space of trials. Every command takes the price of a sweep from here."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
-from minrl.sweeps.planning.estimate.needs import peak_disk, variant_of
+from minrl.core.durations import duration
+from minrl.sweeps.file.values import Price
+from minrl.sweeps.planning.estimate.needs import count_heldout, duration_here, group_by_need, peak_disk, variant_of
+from minrl.sweeps.planning.estimate.pace import measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.forecast.estimate import estimate
+from minrl.trainer.config.base_evaluation import base_evaluation_settings
+from minrl.trainer.display.tables import count
+from minrl.trainer.forecast.estimate import TrialEstimate, estimate
 from minrl.trainer.forecast.shapes import fetch_config
-from minrl.trainer.trial.preflight import heldout_problems
+
+FORECAST_NOTE = (
+    "The range is an estimate from the response lengths and sampling times of public runs. minrl has not been tested "
+    "on a GPU. A rehearsal on the GPU measures the time."
+)
+Needs = Mapping[TrialEstimate, Sequence[str]]  # as `group_by_need` returns them
 
 
 @dataclass(frozen=True)
 class Totals:
-    """What a sweep takes on `machine`. `seconds` is None if that is unknown. `disk_bytes` is the peak."""
+    """What a sweep takes on `machine`. `disk_bytes` is the peak.
+
+    - seconds, gpu_hours: the expected values. `seconds` is None if the time is unknown
+    - gpu_hours_range: low and high. Both equal `gpu_hours` if that follows from a measurement
+    - trial_seconds: the expected time of each trial
+    """
 
     seconds: float | None
     gpu_hours: float
     disk_bytes: float
     machine: str
+    gpu_hours_range: tuple[float, float] = (0.0, 0.0)
+    trial_seconds: tuple[float, ...] = ()
+
+    def describe_gpu_hours(self, price: Price | None = None) -> str:
+        """``60 to 110 GPU-hours (84 expected), 24.00 EUR to 44.00 EUR``."""
+        low, high = self.gpu_hours_range
+        if _format_hours(low) == _format_hours(high):
+            return _describe_hours(self.gpu_hours, price)
+        hours = f"{_format_hours(low)} to {_format_hours(high)} GPU-hours ({_format_hours(self.gpu_hours)} expected)"
+        return f"{hours}, {price.of(low)} to {price.of(high)}" if price else hours
 
 
-def forecast_totals(trials: Sequence[Trial]) -> Totals:
-    """The totals if the trials run one after the other, on the GPUs that their settings name."""
-    from minrl.trainer.prepare.needed import published_heldout  # only here, because it brings pyarrow
+def forecast_totals(trials: Sequence[Trial], needs: Needs | None = None) -> Totals:
+    """The totals if the trials run one after the other, on the GPUs that their settings name.
 
-    kinds = {variant_of(trial): trial.config for trial in trials}
-    for path in {config.model.path for config in kinds.values()}:
-        if path is not None:
-            fetch_config(path)
-    tasks = {repr(config.task): config for config in kinds.values()}
-    heldout = {task: heldout_problems(config) or published_heldout(config.task) for task, config in tasks.items()}
-    needs = {name: estimate(config, heldout=heldout[repr(config.task)]) for name, config in kinds.items()}
-    disk = peak_disk([needs[variant_of(trial)].disk for trial in trials], together=1)
-    seconds = gpu_hours = 0.0
-    for trial in trials:
-        time = needs[variant_of(trial)].seconds
-        if time is None or not trial.config.resources.gpus:
+    needs: the estimates of their variants, if the caller has them. The data need not be prepared.
+    """
+    by_variant = _index_by_variant(needs) if needs else _estimate_variants(trials)
+    disk = peak_disk([by_variant[variant_of(trial)].disk for trial in trials], together=1)
+    if not any(trial.config.resources.gpus for trial in trials):
+        return Totals(None, 0.0, disk, "")
+    times = []
+    for trial, evaluates_base in zip(trials, mark_base_evaluations(trials), strict=True):
+        need = by_variant[variant_of(trial)]
+        if need.seconds is None or need.seconds_range is None:
             return Totals(None, 0.0, disk, "")
-        seconds += time.trial
-        gpu_hours += time.trial * gpus_of(trial.config) / 3600
-    largest = max(kinds.values(), key=gpus_of)
-    return Totals(seconds, gpu_hours, disk, f"{gpus_of(largest):g} x {largest.resources.accelerator}")
+        scenarios = (need.seconds, *need.seconds_range)
+        times.append([seconds.trial + (seconds.base if evaluates_base else 0.0) for seconds in scenarios])
+    expected, fast, slow = zip(*times, strict=True)
+    largest = max((trial.config for trial in trials), key=gpus_of)
+    return Totals(
+        seconds=sum(expected),
+        gpu_hours=sum_gpu_hours(trials, expected),
+        disk_bytes=disk,
+        machine=f"{gpus_of(largest):g} x {largest.resources.accelerator}",
+        gpu_hours_range=(sum_gpu_hours(trials, fast), sum_gpu_hours(trials, slow)),
+        trial_seconds=expected,
+    )
+
+
+def mark_base_evaluations(trials: Sequence[Trial]) -> list[bool]:
+    """For each trial, whether it is the first that needs a certain final evaluation of its base model."""
+    seen = set()
+    marks = []
+    for trial in trials:
+        evaluation = repr((trial.base, trial.config.task, base_evaluation_settings(trial.config)))
+        marks.append(evaluation not in seen)
+        seen.add(evaluation)
+    return marks
+
+
+def sum_gpu_hours(trials: Sequence[Trial], seconds: Sequence[float]) -> float:
+    """The GPU-hours that the trials reserve, if they take so many `seconds`."""
+    return sum(time * gpus_of(trial.config) for trial, time in zip(trials, seconds, strict=True)) / 3600
 
 
 def gpus_of(config: TrialConfig) -> float:
     return config.resources.gpus * config.engine.ranks
+
+
+def describe_price(trials: Sequence[Trial], needs: Needs, runs_dir: Path, price: Price | None = None) -> str | None:
+    """The trials' GPU-hours and their cost: from finished trials on this machine, or else the forecast.
+
+    None if the trials reserve no GPUs, or if their time is unknown.
+    """
+    if not needs or not any(trial.config.resources.gpus for trial in trials):
+        return None
+    pace = measured(trials[0].config.scale, runs_dir)
+    if pace is not None:
+        hours = sum_gpu_hours(trials, [pace.seconds(trial.config) for trial in trials])
+        return f"about {_describe_hours(hours, price)}, at the speed of the sweep {pace.sweep}"
+    totals = forecast_totals(trials, needs)
+    if totals.seconds is None:
+        return None
+    return f"estimate: {totals.describe_gpu_hours(price)}\n{FORECAST_NOTE}"
+
+
+def describe_cost(trials: Sequence[Trial], runs_dir: Path) -> str:
+    """A short description of the cost. It is ``5 min here`` if trials of the same scale have finished on this machine.
+
+    Otherwise it is the forecast of GPU-hours if the trials name an accelerator, and ``3.2 PFLOP`` if not.
+    """
+    seconds = duration_here(trials, runs_dir)
+    if seconds is not None:
+        return f"{duration(seconds)} here"
+    needs = group_by_need(trials)
+    totals = forecast_totals(trials, needs)
+    if totals.seconds is not None:
+        return f"{totals.describe_gpu_hours()} on {totals.machine}"
+    by_variant = _index_by_variant(needs)
+    return f"{count(sum(by_variant[variant_of(trial)].flops for trial in trials))}FLOP"
+
+
+def _index_by_variant(needs: Needs) -> dict[str, TrialEstimate]:
+    return {name: need for need, names in needs.items() for name in names}
+
+
+def _estimate_variants(trials: Sequence[Trial]) -> dict[str, TrialEstimate]:
+    configs = {variant_of(trial): trial.config for trial in trials}
+    for path in {config.model.path for config in configs.values()}:
+        if path is not None:
+            fetch_config(path)
+    tasks = {repr(config.task): config for config in configs.values()}
+    heldout = {task: count_heldout(config) for task, config in tasks.items()}
+    return {name: estimate(config, heldout=heldout[repr(config.task)]) for name, config in configs.items()}
+
+
+def _describe_hours(hours: float, price: Price | None) -> str:
+    cost = f", {price.of(hours)}" if price else ""
+    return f"{_format_hours(hours)} GPU-hours{cost}"
+
+
+def _format_hours(hours: float) -> str:
+    return f"{hours:,.0f}" if hours >= 10 else f"{hours:.1f}"

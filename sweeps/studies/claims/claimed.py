@@ -23,7 +23,7 @@ from minrl.analysis.runs.untrained import with_untrained
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.text_table import TextTable
 from minrl.sweeps.file.spec import SweepSpec, find_spec, load_spec
-from minrl.sweeps.planning.estimate.needs import describe_cost
+from minrl.sweeps.planning.estimate.totals import describe_cost
 from minrl.sweeps.planning.trials import Trial, describe, expand
 from minrl.sweeps.storage.sharing import finished
 

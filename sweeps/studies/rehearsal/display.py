@@ -11,7 +11,7 @@ from minrl.core.durations import duration
 from minrl.core.values import plural
 from minrl.sweeps.file.values import Price
 from minrl.sweeps.planning.estimate.needs import warn
-from minrl.sweeps.planning.estimate.totals import Totals
+from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, Totals
 from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
 from minrl.trainer.display.tables import size
 
@@ -67,9 +67,7 @@ def print_totals(totals: Totals, trials: int, is_measured: bool, price: Price | 
     if totals.seconds is not None:
         needs.append(f"about {duration(totals.seconds)} on {totals.machine}")
     if totals.gpu_hours:
-        needs.append(f"{totals.gpu_hours:,.0f} GPU-hours")
-        if price is not None:
-            needs.append(price.of(totals.gpu_hours))
+        needs.append(totals.describe_gpu_hours(price))
     needs.append(f"{size(totals.disk_bytes)} of disk space")
     console.print(f"{plural(trials, 'trial')} to run: {'; '.join(needs)}", soft_wrap=True)
     if is_measured:
@@ -77,7 +75,7 @@ def print_totals(totals: Totals, trials: int, is_measured: bool, price: Price | 
             "This follows from the first step. If responses grow in training, it takes longer.", soft_wrap=True
         )
     else:
-        console.print("This is an estimate from published figures of the GPU, not a measurement.", soft_wrap=True)
+        console.print(FORECAST_NOTE, soft_wrap=True)
 
 
 def print_conclusion(rehearsal: Rehearsal, log: Path, seconds: float, console: Console) -> None:

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from minrl.sweeps.planning.estimate.needs import peak_disk, variant_of
 from minrl.sweeps.planning.estimate.pace import in_turn
-from minrl.sweeps.planning.estimate.totals import Totals, gpus_of
+from minrl.sweeps.planning.estimate.totals import Totals, mark_base_evaluations, sum_gpu_hours
 from minrl.sweeps.planning.trials import Trial
 from minrl.sweeps.studies.rehearsal.results import RehearsedTrial
 from minrl.trainer.config import TrialConfig
@@ -22,18 +22,26 @@ def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial]
     kinds = {variant_of(trial): trial.config for trial in trials}
     tasks = {repr(config.task): config for config in kinds.values()}
     heldout = {task: heldout_problems(config) for task, config in tasks.items()}
-    seconds = {name: trial_seconds(it, measured[name], heldout[repr(it.task)]) for name, it in kinds.items()}
+    seconds = [
+        trial_seconds(trial.config, measured[variant_of(trial)], heldout[repr(trial.config.task)], evaluates_base)
+        for trial, evaluates_base in zip(trials, mark_base_evaluations(trials), strict=True)
+    ]
+    hours = sum_gpu_hours(trials, seconds)
     disks = {name: _disk(config, measured[name]) for name, config in kinds.items()}
     names = [variant_of(trial) for trial in trials]
     return Totals(
-        seconds=in_turn([seconds[name] for name in names], together),
-        gpu_hours=sum(seconds[name] * gpus_of(kinds[name]) for name in names) / 3600,
+        seconds=in_turn(seconds, together),
+        gpu_hours=hours,
+        gpu_hours_range=(hours, hours),
+        trial_seconds=tuple(seconds),
         disk_bytes=peak_disk([disks[name] for name in names], together),
         machine=f"this machine, {together} at a time",
     )
 
 
-def trial_seconds(config: TrialConfig, measured: Mapping[str, float], heldout: int | None) -> float:
+def trial_seconds(
+    config: TrialConfig, measured: Mapping[str, float], heldout: int | None, evaluates_base: bool = False
+) -> float:
     """A response of an evaluation is taken to cost as much as one of the first step."""
     settings = config.evaluation
     responses = config.rollout.prompts_per_step * config.rollout.n
@@ -42,7 +50,8 @@ def trial_seconds(config: TrialConfig, measured: Mapping[str, float], heldout: i
     during, final = evaluated(config, heldout)
     scored = min(during, settings.score_problems or during)
     evaluation = settings.k * (during * to_answer + scored * to_score)
-    last = final_policies(config) * final * (settings.final_k or 0) * to_answer
+    policies = final_policies(config) + (1 if evaluates_base else 0)
+    last = policies * final * (settings.final_k or 0) * to_answer
     return measured["start_s"] + config.trainer.steps * measured["step_s"] + evaluations(config) * evaluation + last
 
 

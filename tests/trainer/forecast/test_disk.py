@@ -11,8 +11,8 @@ from minrl.trainer.config import OptimConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.forecast.estimate import Disk, disk_of, estimate, seconds_waited
+from minrl.trainer.forecast.scenarios import Lengths
 from minrl.trainer.forecast.shapes import shape_of
-from minrl.trainer.forecast.work import Lengths
 from minrl.trainer.policy.model import build_model, character_tokenizer
 from minrl.trainer.record.checkpoint import TrialProgress, save_checkpoint
 from minrl.trainer.trial.averaging import WeightAverage

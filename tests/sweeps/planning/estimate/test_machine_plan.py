@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from minrl.core.durations import duration
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.estimate.needs import group_by_need
 from minrl.sweeps.planning.trials import expand
@@ -35,8 +36,11 @@ def test_it_shows_how_many_trials_run_at_a_time_and_how_long_all_take(minrl: Min
     parts = 9000 * found.seconds.step + 11 * found.seconds.evaluation + found.seconds.saving
     assert found.seconds.trial == pytest.approx(parts)
     hours = 4 * found.seconds.trial / 3600
-    assert f"4 trials to run take about {2 * found.seconds.trial / 60:.0f} min; {hours:.1f} GPU-hours" in output
-    assert f"{2 * hours:.2f} EUR" in output
+    assert found.seconds_range is not None
+    low, high = (4 * seconds.trial / 3600 for seconds in found.seconds_range)
+    assert f"4 trials to run take about {duration(2 * found.seconds.trial)}; " in output
+    assert f"{low:.1f} to {high:.1f} GPU-hours ({hours:.1f} expected)" in output
+    assert f"{2 * low:.2f} EUR to {2 * high:.2f} EUR" in output
     assert "not been tested on a GPU" in output
     assert "not on this machine" not in output
     assert set(spec.parent.rglob("*")) == before

@@ -13,7 +13,8 @@ from rich.console import Console
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.sweeps.file.spec import Price, load_spec
-from minrl.sweeps.planning.estimate.needs import gpu_hours, group_by_need, print_cautions, print_disk
+from minrl.sweeps.planning.estimate.needs import group_by_need, print_cautions, print_disk
+from minrl.sweeps.planning.estimate.totals import describe_price, forecast_totals
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import check_gpus, slow_arithmetic
@@ -43,8 +44,11 @@ def test_gpu_hours_are_those_of_all_ranks_of_all_trials(write_spec: WriteSpec, t
     assert len(trials) == 4
     ((found, _),) = group_by_need(trials).items()
     assert found.seconds is not None
-    assert gpu_hours(trials, tmp_path) == pytest.approx(4 * 2 * found.seconds.trial / 3600)
-    assert gpu_hours(expand(load_spec(write_spec())), tmp_path) is None
+    bases = len({trial.base for trial in trials})
+    seconds = 4 * found.seconds.trial + bases * found.seconds.base
+    assert forecast_totals(trials).gpu_hours == pytest.approx(2 * seconds / 3600)
+    on_cpu = expand(load_spec(write_spec()))
+    assert describe_price(on_cpu, group_by_need(on_cpu), tmp_path) is None
     assert Price(2.5, "EUR").of(3) == "7.50 EUR"
     assert Price(2.5, "EUR").of(1000) == "2,500 EUR"
 

@@ -11,8 +11,9 @@ import pytest
 
 from minrl.core import keys
 from minrl.sweeps.file.spec import SweepSpec
-from minrl.sweeps.planning.estimate.needs import describe_cost, duration_here
+from minrl.sweeps.planning.estimate.needs import duration_here
 from minrl.sweeps.planning.estimate.pace import at_once, in_turn, measured, time_left
+from minrl.sweeps.planning.estimate.totals import describe_cost
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
 from minrl.trainer.config import ProgramConfig

@@ -1,8 +1,8 @@
 # @package _global_
 # Maths, Qwen2.5-Math-1.5B with LoRA, one GPU of 24 GB, data of arXiv 2504.11343. Not tested on a GPU yet.
 #
-# The paper's data, benchmarks and group size, with smaller batches, shorter responses and fewer steps. The sweep `paper`
-# with three seeds is estimated to take about three days on an RTX 4090. The learning rate is the usual one for LoRA.
+# The paper's data, benchmarks and group size, with smaller batches, shorter responses and fewer steps.
+# The learning rate is the usual one for LoRA.
 defaults:
   - override /task: paper_math
   - override /model: qwen2_5_math_1_5b

@@ -1,0 +1,27 @@
+"""Which trials can share the final evaluation of their base model."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from typing import Any
+
+from minrl.trainer.config.sampling import evaluation_sampling
+from minrl.trainer.config.schema import TrialConfig
+
+
+def base_evaluation_settings(config: TrialConfig) -> dict[str, Any]:
+    """The settings outside `task` that change what this evaluation measures. The trial's seed is not among them."""
+    evaluation = config.evaluation
+    return {
+        "k": evaluation.final_k,
+        "problems": evaluation.final_problems,
+        "tuning": evaluation.tuning,
+        "mean_of_sets": evaluation.mean_of_sets,
+        "sampling": asdict(evaluation_sampling(config)),
+        "max_prompt_length": config.rollout.max_prompt_length,
+        "max_response_length": evaluation.max_response_length or config.rollout.max_response_length,
+        "template": config.model.chat_template_kwargs,
+        "sampler": config.rollout.backend.name,
+        "dtype": config.engine.dtype.name,
+        "gpu": config.resources.gpus > 0,
+    }

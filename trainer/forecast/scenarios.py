@@ -1,0 +1,72 @@
+"""What a forecast must assume: how long responses are, and how fast the sampler is.
+
+The numbers come from public logs of other trainers. benchmarks/studies/work.md describes them and their check.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+from statistics import NormalDist
+
+from minrl.trainer.config import TrialConfig, is_given
+
+PROMPT_TOKENS = 128  # a competition problem with its chat template
+# Lengths are log-normal, and are cut off at the limit. The medians reproduce the logs' mean lengths, and the standard
+# deviation of the logarithm reproduces the share of responses that are cut off.
+LOG_LENGTH_STD = 0.97
+NUMINA_MEDIANS = (386, 492, 644)  # Qwen2.5-Math-1.5B: its shortest batch, all batches, and its longest batch
+GSM8K_MEDIAN = 122  # Qwen2-7B-Instruct
+LONGEST_MEASURED_LIMIT = 4096  # the positions of Qwen2.5-Math. A higher limit suggests a model that reasons for longer
+SAMPLING_SLOWDOWNS = (1.0, 1.5, 2.0)
+
+
+@dataclass(frozen=True, slots=True)
+class Lengths:
+    """The mean lengths of a prompt and of a response, in tokens."""
+
+    prompt: float
+    response: float
+
+
+@dataclass(frozen=True, slots=True)
+class Scenario:
+    """The assumptions of one forecast. sampling_slowdown: the real time of sampling, divided by the calculated one."""
+
+    lengths: Lengths
+    sampling_slowdown: float
+
+
+def assume_scenarios(config: TrialConfig, known: Lengths | None = None) -> list[Scenario]:
+    """The fast, the expected and the slow scenario. With `known` lengths, they differ only in the sampler's speed."""
+    prompt = min(PROMPT_TOKENS, config.rollout.max_prompt_length, config.rollout.max_response_length / 2)
+    return [
+        Scenario(known or Lengths(prompt, response), slowdown)
+        for response, slowdown in zip(_assume_response_lengths(config), SAMPLING_SLOWDOWNS, strict=True)
+    ]
+
+
+def assumed_lengths(config: TrialConfig) -> Lengths:
+    """The lengths of the expected scenario."""
+    _, expected, _ = assume_scenarios(config)
+    return expected.lengths
+
+
+def _assume_response_lengths(config: TrialConfig) -> tuple[float, float, float]:
+    limit = config.rollout.max_response_length
+    if not is_given(config.model):  # a toy model, whose limit is chosen for its longest solution
+        return limit / 4, limit / 2, limit
+    short, expected, long = (mean_length(median, limit) for median in NUMINA_MEDIANS)
+    trains_on_numina = "numina" in str(config.task.params.get("train")).lower()
+    if trains_on_numina and limit <= LONGEST_MEASURED_LIMIT:
+        return short, expected, long
+    return mean_length(GSM8K_MEDIAN, limit), expected, max(long, limit / 2)
+
+
+def mean_length(median: float, limit: int) -> float:
+    """The mean of log-normal lengths with this median, after they are cut off at `limit`."""
+    normal = NormalDist()
+    z = math.log(limit / median) / LOG_LENGTH_STD
+    complete = median * math.exp(LOG_LENGTH_STD**2 / 2) * normal.cdf(z - LOG_LENGTH_STD)
+    cut_off = limit * normal.cdf(-z)
+    return complete + cut_off
