@@ -14,6 +14,7 @@ from minrl.analysis.claims.catalogue import Catalogue, Claim
 from minrl.analysis.claims.claims_file import claims_option
 from minrl.analysis.claims.commands import Command, Commands
 from minrl.analysis.claims.declared import confirmation_name, declared_in
+from minrl.analysis.claims.movement import NOT_MOVED
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.conditions import TOO_FEW_EVALUATIONS
 from minrl.analysis.compare.values import Values
@@ -54,6 +55,8 @@ class Advice:
         if not any(each.absent for each in pairs) and not all(test.has_value for test in claim.tests):
             return "a comparison at equal steps"
         if not any(each.absent for each in pairs) and (failures := [each.failure for each in pairs if each.failure]):
+            if NOT_MOVED in failures:
+                return "a sweep in which the model learns"
             is_sparse = failures[0].mark == TOO_FEW_EVALUATIONS
             return "a sweep with more evaluations" if is_sparse else "runs that can be compared"
         spellings = {name.casefold(): name for source in self._sources for name in _variants(source)}

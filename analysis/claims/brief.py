@@ -9,12 +9,13 @@ from minrl.analysis.claims import outlook
 from minrl.analysis.claims.catalogue import Kind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.outlook import claims, rounded
-from minrl.analysis.claims.sentences import confirming, doubted, ended_early, holds_at, skewed, unusual
+from minrl.analysis.claims.sentences import confirming, doubted, ended_early, holds_at, nothing_moved, skewed, unusual
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Outlook, are_toys
 from minrl.analysis.compare.accounts import listed
-from minrl.analysis.compare.difference import PLUS_MINUS, TIMES
+from minrl.analysis.compare.difference import PLUS_MINUS
 from minrl.analysis.compare.more_seeds import WORTH
 from minrl.analysis.compare.notes import ABOUT_RUNS, other_than
+from minrl.analysis.compare.request import as_factor
 from minrl.analysis.measures.endpoints import LOG_RATIO, SHARE
 from minrl.analysis.runs.replicates import seed_range
 from minrl.core.values import plural
@@ -37,7 +38,7 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
     """How many claims the runs decide, and how to read the rows."""
     rows = tested(verdicts)
     if not rows:
-        return "These runs test no claim."
+        return nothing_moved(verdicts) or "These runs test no claim."
     findings = [finding for each in rows for finding in each.findings]
     counts = sorted({count for each in findings for count in each.pairs.counts})
     is_seeds = all(
@@ -78,7 +79,7 @@ def statement(verdict: ClaimVerdict) -> str:
     is_small = verdict.status in (ClaimStatus.irrelevant, ClaimStatus.partial)
     if test.relevant is not None and (is_small or test.test is not Kind.superiority):
         unit = test.measured.unit
-        margin = f"{TIMES}{exp(test.relevant):.2f}" if unit == LOG_RATIO else rounded(test.relevant, unit)
+        margin = test.margin_words if unit == LOG_RATIO else rounded(test.relevant, unit)
         about.append(f"within the margin {margin}" if is_small else f"margin {margin}")
     return verdict.claim.statement + (f" [{'; '.join(about)}]" if about else "")
 
@@ -93,7 +94,7 @@ def difference(finding: Finding, effect: float | None = None) -> str:
     low, high = finding.interval
     has_interval = effect is None and not isnan(low)
     if unit == LOG_RATIO:
-        return f"{TIMES}{exp(value):.2f}" + (f" ({exp(low):.2f} to {exp(high):.2f})" if has_interval else "")
+        return as_factor(value) + (f" ({exp(low):.2f} to {exp(high):.2f})" if has_interval else "")
     half = (high - low) / 2 if has_interval else 0.0
     interval = f" {PLUS_MINUS} {rounded(half, unit)}" if has_interval else ""
     return f"{rounded(value, unit, '+', half)}{interval} {'' if unit == SHARE else unit}".rstrip()
@@ -101,6 +102,8 @@ def difference(finding: Finding, effect: float | None = None) -> str:
 
 def caveats(verdicts: Sequence[ClaimVerdict]) -> list[str]:
     """A line for each caveat that these runs cause, with its claims. Then the claims that are not tested."""
+    if nothing_moved(verdicts):  # `answer` has reported these claims
+        verdicts = [verdict for verdict in verdicts if not verdict.has_not_moved]
     ids_by_text: dict[str, list[int]] = {}
     for verdict in verdicts:
         for text in dict.fromkeys(_caveats(verdict)):
@@ -113,6 +116,8 @@ def _caveats(verdict: ClaimVerdict) -> Iterator[str]:
     if verdict.status is ClaimStatus.not_tested:
         yield from (f"not tested, because {reason}." for reason in _obstacles(verdict))
         return
+    if verdict.note:
+        yield verdict.note
     if verdict.marks:
         yield f"{verdict.marks}."
     if verdict.doubt is not None:

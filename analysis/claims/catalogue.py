@@ -20,6 +20,7 @@ class Claim:
 
     paper: the paper that makes the claim, and `where` in it.
     may_differ: patterns of the settings in which the variants may differ; None for the settings that the sweeps vary.
+    notes: what readers must know about a verdict, by its status.
     """
 
     id: int
@@ -31,6 +32,7 @@ class Claim:
     question: str = ""
     sweeps: tuple[str, ...] = ()
     may_differ: tuple[str, ...] | None = None
+    notes: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def sweep_commands(self) -> str:

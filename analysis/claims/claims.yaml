@@ -28,10 +28,10 @@ relevant:
   accuracy_early: {difference: 0.01, because: as for steady_score}
   accuracy_auc: {difference: 0.01, because: as for steady_score}
   accuracy_at_common_kl: {difference: 0.01, because: as for steady_score}
-  entropy_late: {difference: 0.01, because: the probability of a sampled token changes by one per cent}
-  entropy_auc: {difference: 0.01, because: as for entropy_late}
-  kl_early: {difference: 0.01, because: as for entropy_late}
-  kl_late: {difference: 0.01, because: as for entropy_late}
+  entropy_ratio: {difference: 0.095, because: a factor of 1.1; the level depends on the model}
+  entropy_auc_ratio: {difference: 0.095, because: as for entropy_ratio}
+  kl_early_ratio: {difference: 0.095, because: as for entropy_ratio}
+  kl_ratio: {difference: 0.095, because: as for entropy_ratio}
   entropy_half_step: {difference: 1, because: a curve is logged once a step}
 
 roles:
@@ -119,6 +119,8 @@ claims:
   - id: 6
     statement: RAFT++ is ahead early; GRPO passes it later.
     where: figures 2 and 3
+    notes:
+      does not fully hold: "The paper's own figure 3 does not meet the margin: RAFT++ leads early by 0.1 points (Llama), and trails late by 0.8 (Qwen)."
     question: positive_only
     sweeps: [positive_only]
     may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
@@ -137,11 +139,11 @@ claims:
     sweeps: [positive_only]
     may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
     tests:
-      - {endpoint: entropy_auc, of: RAFT++, against: GRPO, test: superiority, direction: less}
+      - {endpoint: entropy_auc_ratio, of: RAFT++, against: GRPO, test: superiority, direction: less}
       - {endpoint: entropy_half_step, of: RAFT++, against: GRPO, test: superiority, direction: less}
-      - {endpoint: kl_early, of: RAFT++, against: GRPO, test: superiority, direction: greater}
+      - {endpoint: kl_early_ratio, of: RAFT++, against: GRPO, test: superiority, direction: greater}
     beside:
-      - {endpoint: entropy_late, of: RAFT++, against: GRPO, test: superiority, direction: less}
+      - {endpoint: entropy_ratio, of: RAFT++, against: GRPO, test: superiority, direction: less}
 
   # The paper infers this from figure 3. The tests intervene instead: settings that raise the entropy must raise the
   # late reward. Adding negative samples is the only difference between RAFT++ and Reinforce. It must keep entropy and
@@ -158,14 +160,14 @@ claims:
       - algorithm.baseline
       - algorithm.normalize
     tests:
-      - {endpoint: entropy_late, of: RAFT++ with entropy bonus, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: RAFT++ with entropy bonus, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: RAFT++ with entropy bonus, against: RAFT++, test: superiority, direction: greater}
-      - {endpoint: entropy_late, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
-      - {endpoint: entropy_late, of: Reinforce, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: Reinforce, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: pass_at_k, of: Reinforce, against: RAFT++, test: superiority, direction: greater}
     beside:
-      - {endpoint: entropy_late, of: GRPO, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: GRPO, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: pass_at_k, of: GRPO, against: RAFT++, test: superiority, direction: greater}
 
   - id: 9
@@ -175,7 +177,7 @@ claims:
     sweeps: [positive_only]
     may_differ: [algorithm.clip_ratio_high]
     tests:
-      - {endpoint: entropy_late, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
 
   # According to the text, removing all-wrong prompts gives the largest gain. In the figure, Mean Zero's curve ends
@@ -183,6 +185,8 @@ claims:
   - id: 10
     statement: Removing all-wrong prompts gives the largest gain over Reinforce of any single switch.
     where: figure 4, text
+    notes:
+      contradicted: "The paper's own figure 4 contradicts this: Mean Zero ends a point above the removal of all-wrong prompts."
     question: filtering
     sweeps: [paper_ablation, factorial]
     may_differ:
@@ -208,17 +212,19 @@ claims:
     tests:
       - {endpoint: accuracy_late, of: Remove all correct, against: Reinforce, test: non_superiority}
     beside:
-      - {endpoint: kl_late, of: Remove all correct, against: Reinforce, test: superiority, direction: less}
+      - {endpoint: kl_ratio, of: Remove all correct, against: Reinforce, test: superiority, direction: less}
 
   # "Better" refers to figure 4: entropy stays high when both are removed, and falls when only all-wrong prompts are.
   - id: 12
     statement: Removing both keeps entropy better than removing all-wrong prompts alone, with slightly better reward.
     where: figure 4
+    notes:
+      does not fully hold: "The paper's own figure 4 does not meet the margin: the reward is better by half a point."
     question: filtering
     sweeps: [paper_ablation]
     may_differ: [algorithm.keep_all_correct]
     tests:
-      - {endpoint: entropy_late, of: Reinforce-Rej, against: Remove all wrong, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: Reinforce-Rej, against: Remove all wrong, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: Reinforce-Rej, against: Remove all wrong, test: superiority, direction: greater}
 
   # The text does not say what Mean Zero is compared with. The verdict uses the comparison with removing both. Compared
@@ -231,12 +237,12 @@ claims:
     sweeps: [paper_ablation]
     may_differ: [algorithm.baseline, algorithm.keep_all_wrong, algorithm.keep_all_correct]
     tests:
-      - {endpoint: kl_late, of: Mean Zero, against: Reinforce-Rej, test: superiority, direction: greater}
+      - {endpoint: kl_ratio, of: Mean Zero, against: Reinforce-Rej, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: Mean Zero, against: Reinforce-Rej, test: equivalence}
     beside:
-      - {endpoint: kl_late, of: Mean Zero, against: Reinforce, test: superiority, direction: greater}
+      - {endpoint: kl_ratio, of: Mean Zero, against: Reinforce, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: Mean Zero, against: Reinforce, test: equivalence}
-      - {endpoint: kl_late, of: Mean Zero, against: Reinforce, test: superiority, direction: less, picture: true}
+      - {endpoint: kl_ratio, of: Mean Zero, against: Reinforce, test: superiority, direction: less, picture: true}
       - {endpoint: accuracy_late, of: Mean Zero, against: Reinforce, test: superiority, direction: greater, picture: true}
 
   # With n = 4, dividing by the group's standard deviation hardly changes the advantages, so the groups are larger here.
@@ -269,7 +275,7 @@ claims:
       - {endpoint: steady_score, of: Reinforce-Rej, against: GRPO, test: equivalence}
       - {endpoint: accuracy_at_common_kl, of: Reinforce-Rej, against: GRPO, test: superiority, direction: greater}
     beside:
-      - {endpoint: kl_late, of: Reinforce-Rej, against: GRPO, test: superiority, direction: less}
+      - {endpoint: kl_ratio, of: Reinforce-Rej, against: GRPO, test: superiority, direction: less}
 
   # The tests: GRPO has an edge. The filter gives one too, without a baseline and on average over both baselines,
   # including the batch mean, which silences no group. Within the filter, the standard deviation adds nothing. The

@@ -15,6 +15,7 @@ from typing import Any
 import numpy as np
 
 from minrl.analysis.claims.catalogue import Catalogue, Claim, Direction, Kind, Request
+from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.declared import first_sweep
 from minrl.analysis.claims.former import in_todays_form
 from minrl.analysis.measures.budget import is_measurable
@@ -35,7 +36,7 @@ CLAIMS_FILE = Path(__file__).with_name("claims.yaml")
 # Claims of other papers. Each file has the name of the sweep that creates its runs.
 OTHERS = Path(__file__).with_name("papers")
 STUDIES = Path(__file__).with_name("studies")  # the plans of minrl's own studies, named in the same way
-CLAIM_KEYS = ("statement", "tests", "id", "where", "paper", "question", "sweeps", "may_differ", "beside")
+CLAIM_KEYS = ("statement", "tests", "id", "where", "paper", "question", "sweeps", "may_differ", "beside", "notes")
 TEST_KEYS = ("endpoint", "of", "against", "test", "direction", "at", "picture", "name", "margin", "budget")
 SECTIONS = ("title", "paper", "roles", "reference", "endpoints", "relevant", "questions", "claims")
 
@@ -148,6 +149,7 @@ class _Reader:
             question=question,
             sweeps=tuple(map(str, _list(entry.get("sweeps", []), f"{place}: sweeps"))),
             may_differ=None if may_differ is None else tuple(map(str, _list(may_differ, f"{place}: may_differ"))),
+            notes=_read_notes(entry.get("notes", {}), f"{place}: notes"),
         )
 
     def _tests(self, entries: Any, place: str) -> tuple[Request, ...]:
@@ -249,6 +251,15 @@ def _mapping(
     if missing:
         raise ConfigError(f"{place} lacks {missing[0]}: add the line `{missing[0]}: ...`")
     return entry
+
+
+def _read_notes(entry: Any, place: str) -> dict[str, str]:
+    notes = _mapping(entry, place)
+    for status in notes:
+        _check_known(
+            status, [known for known in ClaimStatus if known is not ClaimStatus.not_tested], f"{place}: verdict"
+        )
+    return {status: str(text) for status, text in notes.items()}
 
 
 def _above_0(value: Any, place: str) -> float:

@@ -17,8 +17,12 @@ from minrl.core.former import hint
 from minrl.core.values import read_yaml
 
 SECTIONS = {"roles", "reference", "questions", "claims"}  # those files had to have all of them
-# Those files could use this endpoint. No built-in claim tests it today, so the built-in file has no value for it.
-_FORMER_RELEVANT = {"crossover_step": {"difference": 1, "because": "a curve is logged once a step"}}
+_IN_NATS = {"difference": 0.01, "because": "the probability of a sampled token changes by one per cent"}
+# Those files could use these endpoints. The built-in file does not test them today, so it has no values for them.
+_FORMER_RELEVANT = {
+    "crossover_step": {"difference": 1, "because": "a curve is logged once a step"},
+    **dict.fromkeys(("entropy_late", "entropy_auc", "kl_early", "kl_late"), _IN_NATS),
+}
 
 
 def in_todays_form(content: Any, path: Path, built_in: Path) -> Any:

@@ -21,6 +21,7 @@ from minrl.analysis.claims.claims_file import load_claims
 from minrl.analysis.claims.decision import ClaimStatus, Decision, decide
 from minrl.analysis.claims.declared import confirmed
 from minrl.analysis.claims.measured import EstimatedTest, measure
+from minrl.analysis.claims.movement import NOT_MOVED, have_not_moved
 from minrl.analysis.claims.outlook import with_outlooks
 from minrl.analysis.claims.sensitivity import at_value, with_values
 from minrl.analysis.claims.study_size import units_to_decide, with_needed, with_widths
@@ -255,6 +256,8 @@ def _finding(
     selection = selection_of(runs, catalogue, claim, test, options.accept)
     test = with_common_endpoint(runs, selection, test, options)
     pairs = values_of(runs, selection, test, options)
+    if pairs.n and claim.paper and have_not_moved(runs, [catalogue.roles[role] for role in claim.roles]):
+        pairs = replace(pairs, conditions=(NOT_MOVED, *pairs.conditions))
     if missing := _obstacle(pairs):
         pairs = replace(pairs, values=np.empty(0), bases=(), seeds=(), samples=None, missing=missing)
     if not pairs.n:

@@ -8,10 +8,12 @@ from collections.abc import Callable, Mapping, Sequence
 from minrl.analysis.claims.budgets import at_other_budgets
 from minrl.analysis.claims.catalogue import Kind
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.movement import NOT_MOVED
 from minrl.analysis.claims.outlook import claims, next_step
 from minrl.analysis.claims.shown import shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding
-from minrl.analysis.measures.endpoints import STEPS
+from minrl.analysis.compare.request import as_factor
+from minrl.analysis.measures.endpoints import LOG_RATIO, STEPS
 from minrl.analysis.statistics.means import About, as_float
 from minrl.analysis.statistics.skewness import is_skewed
 from minrl.core.values import plural
@@ -100,7 +102,7 @@ def _relation(finding: Finding) -> str:
     low, high = finding.interval
     relevant = finding.request.relevant or 0.0
     if -relevant < low and high < relevant:
-        return f"within {relevant:g} of"
+        return f"within {finding.request.margin_words} of"
     if low > 0:
         return "above"
     if high < 0:
@@ -114,7 +116,7 @@ def _relevance(finding: Finding) -> str:
     if _relation(finding) not in ("above", "below"):
         return ""
     size = "more than" if low >= relevant or high <= -relevant else "perhaps by less than"
-    return f", {size} the relevant {relevant:g}"
+    return f", {size} the relevant {finding.request.margin_words}"
 
 
 def confirming(verdicts: Sequence[ClaimVerdict]) -> str:
@@ -123,6 +125,22 @@ def confirming(verdicts: Sequence[ClaimVerdict]) -> str:
     if not ids:
         return ""
     return f"Confirmation of {claims(ids)}: not corrected for other claims, so valid only if chosen before training."
+
+
+def nothing_moved(verdicts: Sequence[ClaimVerdict]) -> str:
+    """What to say first if no claim is tested because training has changed nothing; otherwise ""."""
+    is_any_tested = any(verdict.status is not ClaimStatus.not_tested for verdict in verdicts)
+    if is_any_tested or not any(verdict.has_not_moved for verdict in verdicts):
+        return ""
+    return (
+        "No variant of these claims has moved from the base model in KL, entropy or accuracy, so the runs decide none "
+        f"of them. {NOT_MOVED.remedy.capitalize()}."
+    )
+
+
+def preface(verdicts: Sequence[ClaimVerdict]) -> str:
+    """What readers must know before a table of verdicts; "" for an ordinary study."""
+    return nothing_moved(verdicts) or confirming(verdicts)
 
 
 def doubted(verdict: ClaimVerdict) -> str:
@@ -159,6 +177,8 @@ def cautions(verdict: ClaimVerdict) -> list[str]:
     sentences = [] if verdict.doubt is None else [f"{doubted(verdict).capitalize()}."]
     deciding = verdict.deciding
     decided = verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
+    if verdict.note:
+        sentences.append(verdict.note)
     sentences += unusual(verdict)
     if decided and deciding.n < FEW:
         runs = "runs on one side" if deciding.is_welch else "pairs of runs"
@@ -191,9 +211,11 @@ def units(finding: Finding, is_short: bool = False) -> str:
 
 
 def number(value: float, finding: Finding, signed: bool = False) -> str:
-    """The number with one digit for steps and four for other units; a dash for NaN."""
+    """The number with one digit for steps and four for other units; a factor for a ratio; a dash for NaN."""
     if math.isnan(value):
         return "-"
+    if finding.request.measured.unit == LOG_RATIO:
+        return as_factor(value, 3)
     if value < 0:
         sign = "\N{MINUS SIGN}"
     elif signed:

@@ -11,7 +11,8 @@ from dataclasses import dataclass, replace
 from minrl.analysis.claims.catalogue import Kind, Request
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint
-from minrl.analysis.measures.endpoints import STEPS
+from minrl.analysis.compare.request import as_factor
+from minrl.analysis.measures.endpoints import LOG_RATIO, STEPS
 from minrl.analysis.measures.x_axis import XAxis
 
 
@@ -65,20 +66,22 @@ def _text(finding: Finding, joint: Joint, article: str, with_budget: bool) -> st
     relevant = test.relevant or 0.0
     ends = f"{_end(joint.low, test)} to {_end(joint.high, test)}"
     if -relevant < joint.low and joint.high < relevant:
-        relation = f"within {relevant:g} of"
+        relation = f"within {test.margin_words} of"
     elif joint.direction:
         relation = "above" if joint.direction > 0 else "below"
-    elif _nearest(joint) < relevant:
+    elif _nearest(joint) < relevant and test.measured.unit != LOG_RATIO:
         relation = f"at most {_end(_nearest(joint), test)} {'below' if joint.low > -relevant else 'above'}"
     else:
         return f"{test.pair} in {test.endpoint_words}: between {_end(joint.low, test)} and {_end(joint.high, test)}"
     of, against = (" and ".join(side) for side in (test.of, test.against))
     if test.name is not None:
-        of, against = f"{article} {test.name}", "0"
+        of, against = f"{article} {test.name}", as_factor(0.0, 0) if test.measured.unit == LOG_RATIO else "0"
     verb = "is" if test.name is not None or len(test.of) == 1 else "are together"
     text = f"{of} {verb} {relation} {against} in {test.endpoint_words} ({ends})"
     is_open = joint.direction and joint.status is ClaimStatus.undecided and test.test is not Kind.superiority
-    return text + (f"; a gap above {relevant:g} is not shown" if is_open and _nearest(joint) < relevant else "")
+    if is_open and _nearest(joint) < relevant:
+        return f"{text}; a gap above {test.margin_words} is not shown"
+    return text
 
 
 def _nearest(joint: Joint) -> float:
@@ -87,6 +90,8 @@ def _nearest(joint: Joint) -> float:
 
 def _end(value: float, test: Request) -> str:
     """An end of an interval, with more digits if it would otherwise look like 0 or like the relevant difference."""
+    if test.measured.unit == LOG_RATIO:
+        return as_factor(value, 3)
     usual = 1 if test.measured.unit == STEPS else 3
     limits = (0.0, test.relevant)
     digits = next((each for each in range(usual, usual + 3) if round(abs(value), each) not in limits), usual)

@@ -9,7 +9,6 @@ than as 4 to each of 50. More base models are no separate choice: where they mat
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -24,7 +23,7 @@ from minrl.analysis.measures.cost import Cost, cost_of
 from minrl.analysis.measures.ends import ENDS, EVALUATED_AFTER
 from minrl.analysis.runs import Runs, is_custom
 from minrl.analysis.statistics.means import Estimate, as_float
-from minrl.analysis.statistics.power import MOST_UNITS, POWER, power_t, units_expected, units_to_tell, upper_sd
+from minrl.analysis.statistics.power import MOST_UNITS, POWER, units_expected, units_to_tell, upper_sd
 from minrl.core import keys
 
 OFFERED = (4, 16, RESPONSES, 256)  # responses to each problem
@@ -139,29 +138,6 @@ def plan_with(responses: int, verdict: ClaimVerdict, source: Runs, cost: Cost, e
     if units is None:
         return None
     return SeedPlan(cost.training * units + cost.response * responses * (units + earlier), units, responses)
-
-
-def detectable(verdict: ClaimVerdict, source: Runs, cost: Cost, responses: int, units: int) -> float:
-    """The difference in final accuracy that so many units detect with 80% probability, at the claim's level.
-
-    responses: as in `plan_with`. For several tests of final accuracy it is the largest difference; 0 without any.
-    """
-    differences = [0.0]
-    for test, finding in zip(verdict.claim.tests, verdict.findings, strict=True):
-        if test.endpoint in REEVALUATED and finding.measured is not None:
-            noise = _noise(finding, source, responses, cost.problems)
-            variance = (
-                max(0.0, as_float(finding.measured.estimate.sd) ** 2 - noise.variance) + noise.variance * noise.left
-            )
-            differences.append(math.sqrt(variance) * _detectable(units, verdict.level / len(verdict.findings)))
-    return max(differences)
-
-
-def _detectable(units: int, level: float) -> float:
-    """The difference that so many units detect, in standard deviations of a unit."""
-    from scipy.optimize import brentq  # only here, because importing it takes half a second
-
-    return float(brentq(lambda size: power_t(size, 1.0, units, level) - POWER, 0.0, 1000.0))
 
 
 def _noise(finding: Finding, source: Runs, responses: int, problems: float) -> Noise:

@@ -11,6 +11,7 @@ from minrl.analysis.claims.catalogue import Claim, Kind, Request
 from minrl.analysis.claims.commands import Commands
 from minrl.analysis.claims.decision import ClaimStatus, PValues, decide, label
 from minrl.analysis.claims.measured import EstimatedTest
+from minrl.analysis.claims.movement import NOT_MOVED
 from minrl.analysis.compare.accounts import marks
 from minrl.analysis.compare.estimator import Doubt, Method, is_interim
 from minrl.analysis.compare.more_seeds import NewSeeds
@@ -231,6 +232,16 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
     def is_open(self) -> bool:
         """Whether more seeds could decide the claim. They do not remove a doubt."""
         return self.status is ClaimStatus.undecided and self.doubt is None
+
+    @property
+    def has_not_moved(self) -> bool:
+        """Whether the claim is not tested because its variants are still like the base model."""
+        return any(finding.pairs.failure == NOT_MOVED for finding in self.findings)
+
+    @property
+    def note(self) -> str:
+        """What the claims file says about this verdict; "" if nothing."""
+        return self.claim.notes.get(self.status, "")
 
     @property
     def has_few_units(self) -> bool:

@@ -8,8 +8,10 @@ from enum import StrEnum
 from functools import cached_property
 from typing import Any
 
+import numpy as np
+
 from minrl.analysis.measures.budget import is_measurable
-from minrl.analysis.measures.endpoints import Endpoint, endpoint_of
+from minrl.analysis.measures.endpoints import LOG_RATIO, Endpoint, endpoint_of
 from minrl.analysis.measures.ends import ENDS
 from minrl.analysis.measures.histories import AfterStop
 from minrl.analysis.measures.pair_endpoints import PAIR_ENDPOINTS, PairEndpoint
@@ -125,11 +127,29 @@ class Request:
     @property
     def wanted(self) -> str:
         """The condition on the difference, such as ``> 0`` or ``within ±0.02``."""
+        is_ratio = self.measured.unit == LOG_RATIO
         if self.test is Kind.superiority:
-            return "> 0" if self.direction is Direction.greater else "< 0"
+            no_effect = as_factor(0.0, 0) if is_ratio else "0"
+            return f"> {no_effect}" if self.direction is Direction.greater else f"< {no_effect}"
         if self.relevant is None:
             return ""
-        return f"within ±{self.relevant:g}" if self.test is Kind.equivalence else f"< {self.relevant:g}"
+        if self.test is not Kind.equivalence:
+            return f"< {self.margin_words}"
+        return f"within {self.margin_words}" if is_ratio else f"within ±{self.margin_words}"
+
+    @property
+    def margin_words(self) -> str:
+        """The relevant difference as text: ``0.01``, or a factor for a ratio."""
+        margin = self.relevant or 0.0
+        return as_factor(margin) if self.measured.unit == LOG_RATIO else f"{margin:g}"
+
+
+def as_factor(log_ratio: float, digits: int = 2) -> str:
+    """Writes a log ratio as a factor, after a multiplication sign."""
+    with np.errstate(over="ignore"):  # the joint interval of three seeds can be very wide
+        factor = float(np.exp(log_ratio))
+    text = f"{factor:.{digits}f}" if factor < 1e4 else f"{factor:.0e}"
+    return f"\N{MULTIPLICATION SIGN}{text}"
 
 
 def _mean_of(roles: Sequence[str]) -> str:

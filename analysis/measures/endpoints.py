@@ -237,8 +237,8 @@ def _timed(when: str, what: str, unit: str, key: str) -> Endpoint:
     return Endpoint("", unit, key, early if when == EARLY else late).named(when, what)
 
 
-def _ratio(what: str, key: str) -> Endpoint:
-    return Endpoint(f"ratio of {LATE} {what}", LOG_RATIO, key, late, when=LATE, what=what)
+def _ratio(what: str, key: str, when: str = LATE) -> Endpoint:
+    return replace(_timed(when, what, LOG_RATIO, key), words=f"ratio of {when} {what}")
 
 
 ENDPOINTS: Mapping[str, Endpoint] = {
@@ -266,6 +266,9 @@ ENDPOINTS: Mapping[str, Endpoint] = {
     "kl_late": _timed(LATE, KL_TO_BASE, NATS, keys.ROLLOUT_KL_K1),
     "wrong_length_late": _timed(LATE, "length of wrong responses", TOKENS, WRONG_LENGTH),
     "kl_ratio": _ratio(KL_TO_BASE, keys.ROLLOUT_KL_K1),
+    "kl_early_ratio": _ratio(KL_TO_BASE, keys.ROLLOUT_KL_K1, EARLY),
+    "entropy_ratio": _ratio("entropy", keys.ROLLOUT_ENTROPY),
+    "entropy_auc_ratio": Endpoint("ratio of entropy AUC", LOG_RATIO, keys.ROLLOUT_ENTROPY, area, what="entropy AUC"),
     "length_ratio": _ratio("response length", keys.RESPONSE_LENGTH_MEAN),
 }
 

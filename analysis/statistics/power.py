@@ -123,7 +123,7 @@ def units_expected(
     """
     if sd == 0:
         return units_to_tell(difference, sd, alpha, power)
-    total = df * sd**2 / chdtri(df, (np.arange(SPREADS) + 0.5) / SPREADS)
+    total = _plausible_variances(sd, df)
     spreads = np.sqrt(np.maximum(total - noise, 0) + noise * left)
 
     def power_of(n: int, spread: float) -> float:
@@ -131,6 +131,26 @@ def units_expected(
 
     near = _roughly_needed(difference, spreads, alpha, power)
     return units_needed(lambda n: float(np.mean([power_of(n, each) for each in spreads])), power, near)
+
+
+def detectable_difference(sd: float, n: int, alpha: float = ALPHA / 2, df: float | None = None) -> float:
+    """The true difference that a one-sided t test of n units finds with `POWER`.
+
+    df: the degrees of freedom if `sd` is an estimate. The power is then an average, as in `units_expected`.
+    """
+    from scipy.optimize import brentq  # only here, because importing it takes half a second
+
+    spreads = np.ones(1) if df is None else np.sqrt(_plausible_variances(1.0, df))
+
+    def surplus(size: float) -> float:
+        return float(np.mean([power_t(size, spread, n, alpha) for spread in spreads])) - POWER
+
+    return sd * float(brentq(surplus, 0.0, 1000.0))
+
+
+def _plausible_variances(sd: float, df: float) -> Array:
+    """`SPREADS` equally likely true variances, if `sd` was estimated with `df` degrees of freedom."""
+    return np.asarray(df * sd**2 / chdtri(df, (np.arange(SPREADS) + 0.5) / SPREADS))
 
 
 def upper_sd(sd: float, df: float, confidence: float = 0.8) -> float:

@@ -9,14 +9,14 @@ from pathlib import Path
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.core.addresses import sqlite_file, sqlite_uri
 from minrl.core.errors import ConfigError
-from minrl.core.files import output_path, runs_directory
+from minrl.core.files import default_runs_directory, output_path, runs_directory
 
 PathLike = str | os.PathLike[str]
 
 
 def runs_folder(given: PathLike | None) -> Path:
     """By default MINRL_RUNS_DIR, or ``runs``."""
-    return runs_directory(os.fspath(given or os.environ.get("MINRL_RUNS_DIR") or "runs"))
+    return runs_directory(os.fspath(given or default_runs_directory()))
 
 
 def tracking_address(given: str | None) -> str | None:

@@ -23,10 +23,13 @@ def init(
     seeds: Numbers | None = None,
     variants: str | Sequence[str] = (),
     out: PathLike | None = None,
+    gpu_hours: float | None = None,
 ) -> Path:
     """Writes a sweep file from a built-in sweep, like `minrl init`, and returns its path.
 
-    settings: for all trials, as in `train`. Raises `ConfigError` for a mistake, and if the file exists.
+    settings: for all trials, as in `train`. gpu_hours: chooses the number of seeds for this budget.
+
+    Raises `ConfigError` for a mistake, and if the file exists.
     """
     require_full("minrl.init")
     from minrl.sweeps.file.changes import Changes  # only here, because these take a second
@@ -34,7 +37,7 @@ def init(
 
     chosen_seeds = None if seeds is None else as_text(seeds)
     changes = Changes(scale, chosen_seeds, tuple(several(variants)), tuple(as_overrides(settings)))
-    return start_sweep(sweep, changes, optional_path(out), open_console())
+    return start_sweep(sweep, changes, optional_path(out), open_console(), gpu_hours)
 
 
 def prepare_data(

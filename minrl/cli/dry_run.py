@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from pathlib import Path
 
 from rich.console import Console
 
 from minrl.core.terminal import escape_all
 from minrl.core.values import plural
-from minrl.sweeps.file.spec import SPECS_DIR
 from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.estimate.machine_plan import print_machine_plan
 from minrl.sweeps.planning.estimate.needs import no_gpus, print_disk, print_estimates, print_needs
 from minrl.sweeps.planning.estimate.pace import at_once
 from minrl.sweeps.planning.estimate.totals import Needs, describe_price
-from minrl.sweeps.planning.trials import Trial, bases_of, differences, of_what, read_plan
+from minrl.sweeps.planning.trials import Trial, bases_of, differences, of_what
 from minrl.sweeps.progress.matrix import matrix
 from minrl.sweeps.progress.table import count_states, print_differences
 from minrl.sweeps.running.preparation import Submission, check_all_data
@@ -49,6 +47,8 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     done = f"{len(rows) - len(left)} done" + (f", {len(shared)} done in other sweeps" if shared else "")
     console.print(f"{len(to_run)} to run, {done}; nothing was written")
     needs = _print_needs(trials, to_run, submission, missing, there, console)
+    if to_run:
+        _print_power(trials, submission, console)
     console.print(matrix(rows, console.width))
     print_differences(differences(trials), console)
     print_estimates(needs, console)
@@ -100,7 +100,6 @@ def _print_needs(
         together = at_once(to_run[0].config, concurrency)
         print_disk(to_run, needs, min(together, len(to_run)), submission.runs_dir, console)
         _print_time_here(to_run, needs, submission, console)
-        _print_power(trials, submission, console)
     return needs
 
 
@@ -120,10 +119,12 @@ def _print_time_here(to_run: Sequence[Trial], needs: Needs, submission: Submissi
 
 
 def _print_power(trials: Sequence[Trial], submission: Submission, console: Console) -> None:
-    """Prints how many seeds would decide the sweep's claims, if it ran before or is a built-in one."""
-    if read_plan(submission.sweep_dir) is None and Path(submission.spec.source).parent != SPECS_DIR:
-        return
-    from minrl.sweeps.studies.claims.power import describe_power  # only here, because pandas takes a second to import
+    """Prints what the seeds can show. With similar runs, it adds how many seeds would decide the sweep's claims."""
+    from minrl.sweeps.planning.power.noise import find_similar_runs  # only here, because pandas is slow to import
+    from minrl.sweeps.planning.power.summary import print_power
+    from minrl.sweeps.studies.claims.power import describe_seeds_needed
 
-    if (text := describe_power(submission, trials)) is not None:
+    spec = submission.spec
+    source = print_power(spec, trials, find_similar_runs(spec, submission.runs_dir, submission.uri), console)
+    if source is not None and (text := describe_seeds_needed(spec.name, trials[0].config.evaluation.final_k, source)):
         console.print(text, soft_wrap=True)

@@ -47,6 +47,11 @@ def path_of(name: bytes) -> Path:
     return Path(os.fsdecode(name))
 
 
+def default_runs_directory() -> str:
+    """MINRL_RUNS_DIR, or else ``runs``."""
+    return os.environ.get("MINRL_RUNS_DIR") or "runs"
+
+
 def runs_directory(text: str | Path) -> Path:
     """The folder in ``--runs-dir`` or MINRL_RUNS_DIR, for all commands.
 

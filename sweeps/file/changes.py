@@ -45,10 +45,11 @@ def changed(spec: SweepSpec, changes: Changes) -> tuple[SweepSpec, list[str]]:
     notes: list[str] = []
     if changes.variants:
         spec = _with_variants(spec, changes.variants)
-    is_rescaled = scale not in (None, spec.scale) and spec.is_built_in
+    own_scale = spec.scale
+    is_rescaled = scale not in (None, own_scale) and spec.is_built_in
     spec = replace(spec, scale=scale or spec.scale)
     if is_rescaled:
-        spec = _fitted_to_scale(spec, settings, notes)
+        spec = _fitted_to_scale(spec, own_scale, settings, notes)
     replaced = {key_of(setting) for setting in settings if not setting.endswith("}")}  # dictionaries are merged
     kept = [override for override in spec.overrides if key_of(override) not in replaced]
     typed = replace(spec, overrides=tuple(settings), variants={}, axes={}).code_names  # so the user trusts it
@@ -88,7 +89,7 @@ def _with_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
     return replace(spec, variants=variants, priority=tuple(label for label in spec.priority if label in wanted))
 
 
-def _fitted_to_scale(spec: SweepSpec, settings: Sequence[str], notes: list[str]) -> SweepSpec:
+def _fitted_to_scale(spec: SweepSpec, own_scale: str, settings: Sequence[str], notes: list[str]) -> SweepSpec:
     """A built-in sweep without the settings of its own scale, and with data and seeds for the new one."""
     config = compose([f"scale={spec.scale}"])
     bound = [each for each in spec.overrides if each.lstrip("+~").startswith(OF_THE_SCALE)]
@@ -104,7 +105,8 @@ def _fitted_to_scale(spec: SweepSpec, settings: Sequence[str], notes: list[str])
         notes.append(f"scale {spec.scale} has no data, so this uses the paper's. For yours, add task.params.train=FILE")
     if spec.scale.startswith("paper_") and MEAN_OF_SETS not in overrides:
         overrides.append(MEAN_OF_SETS)
-    seeds = spec.seeds[:GPU_SEEDS] if config.resources.gpus else spec.seeds
+    is_new_to_gpus = config.resources.gpus and not compose([f"scale={own_scale}"]).resources.gpus
+    seeds = spec.seeds[:GPU_SEEDS] if is_new_to_gpus else spec.seeds
     for label, own in spec.variants.items():
         if any(key_of(each) == "optim.lr" for each in own):
             notes.append(f"variant {label} sets optim.lr, which was chosen for another scale: check it")

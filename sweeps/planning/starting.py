@@ -1,4 +1,4 @@
-"""Starts a study: writes its sweep file, and prints its cost and the next commands."""
+"""Starts a study: writes its sweep file, and prints its cost, what it can decide, and the next commands."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from rich.console import Console
 
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError, nearest
+from minrl.core.files import default_runs_directory
 from minrl.core.values import plural
 from minrl.sweeps.file.changes import Changes, changed
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec, shipped_specs, sweep_name
@@ -18,12 +19,13 @@ from minrl.sweeps.file.writing import commented_text, write_new
 from minrl.sweeps.planning.economy import economical
 from minrl.sweeps.planning.estimate.needs import warn
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_totals
+from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
 from minrl.sweeps.planning.trials import Trial, expand
 from minrl.trainer.config.preset_files import PRESETS_DIR, presets
 from minrl.trainer.display.tables import size
 from minrl.trainer.prepare.needed import needed_sets
 
-LONG_S = 7 * 24 * 3600  # from here on, the output names ways to spend less
+LONG_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
 
 
 def scales() -> dict[str, str]:
@@ -32,8 +34,12 @@ def scales() -> dict[str, str]:
     return {name: file.read_text().splitlines()[1].removeprefix("# ") for name, file in files.items()}
 
 
-def start_sweep(name: str, changes: Changes, out: Path | None, console: Console) -> Path:
+def start_sweep(
+    name: str, changes: Changes, out: Path | None, console: Console, gpu_hours: float | None = None
+) -> Path:
     """Writes the built-in sweep `name` with `changes` to `out`, by default NAME.yaml. Returns the file.
+
+    gpu_hours: a budget, which then chooses the number of seeds.
 
     Raises `ConfigError` before it writes anything if the sweep would be invalid, or if a file would be replaced.
     """
@@ -42,11 +48,15 @@ def start_sweep(name: str, changes: Changes, out: Path | None, console: Console)
     file = out or Path(f"{name}.yaml")
     if file.suffix not in (".yaml", ".yml"):
         raise ConfigError(f"--out {file} must be a file that ends with .yaml")
+    if gpu_hours is not None and changes.seeds is not None:
+        raise ConfigError("--gpu-hours chooses the seeds: leave out either it or --seeds")
     original = load_spec(SPECS_DIR / f"{name}.yaml")
     spec, notes = changed(original, changes)
     spec = replace(spec, name=sweep_name(file.stem))
     try:
         spec = economical(spec)
+        if gpu_hours is not None:
+            spec = fit_seeds_to_budget(spec, gpu_hours)
         trials = expand(spec, missing=[])
     except ConfigError as error:
         raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
@@ -58,18 +68,27 @@ def start_sweep(name: str, changes: Changes, out: Path | None, console: Console)
     for note in notes:
         warn(note, console)
     _print_cost(spec, trials, console)
+    _print_power(spec, trials, console)
     _print_next(spec, trials, file, console)
-    if spec.name != name:
-        _print_claims(spec.name, name, console)
+    _print_claims(spec.name, name, console)
     return file
+
+
+def _print_power(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> None:
+    from minrl.sweeps.planning.power.noise import find_similar_runs  # only here, because pandas is slow to import
+    from minrl.sweeps.planning.power.summary import print_power
+
+    console.print()
+    runs_dir = Path(default_runs_directory()).expanduser()
+    print_power(spec, trials, find_similar_runs(spec, runs_dir), console)
 
 
 def _print_claims(sweep: str, built_in: str, console: Console) -> None:
     """`minrl claims` finds a sweep's own claims by its name. Under another name, it needs an option."""
-    from minrl.analysis.claims.claims_file import of_sweeps  # only here, because pandas takes a second to import
+    from minrl.analysis.claims.claims_file import claims_option, of_sweeps  # as in `_print_power`
 
     if built_in in of_sweeps():
-        console.print(f"  minrl claims {sweep} --claims {built_in}", soft_wrap=True)
+        console.print(f"  minrl claims {sweep}{claims_option(of_sweeps()[built_in], [sweep])}", soft_wrap=True)
 
 
 def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> None:
@@ -87,8 +106,8 @@ def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> N
         ]
         if totals.seconds > LONG_S:
             lines.append(
-                f"Each seed takes {totals.gpu_hours / len(spec.seeds):,.0f} GPU-hours. To spend less, remove variants, "
-                "lower trainer.steps, or take --scale paper_24gb."
+                f"Each seed takes {totals.gpu_hours / len(spec.seeds):,.0f} GPU-hours. "
+                "--gpu-hours N chooses the seeds for a budget."
             )
     console.print("\n".join(lines), soft_wrap=True)
 

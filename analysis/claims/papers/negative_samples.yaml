@@ -7,7 +7,7 @@ relevant:
   steady_score: {difference: 0.01, because: one of the 96 held-out problems of scale tiny}
   pass_at_k: {difference: 0.01, because: as for steady_score}
   val/all/pass_at_4: {difference: 0.01, because: as for steady_score}
-  entropy_late: {difference: 0.01, because: the probability of a sampled token changes by one per cent}
+  entropy_ratio: {difference: 0.095, because: a factor of 1.1; the level depends on the model}
 
 roles:
   NSR: nsr
@@ -52,9 +52,9 @@ claims:
     sweeps: [negative_samples]
     may_differ: [algorithm.sign, algorithm.denominator]
     tests:
-      - {endpoint: entropy_late, of: NSR, against: PSR, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: NSR, against: PSR, test: superiority, direction: greater}
     beside:
-      - {endpoint: entropy_late, of: NSR, against: Reinforce, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: NSR, against: Reinforce, test: superiority, direction: greater}
 
   - id: 4
     statement: Reinforce does better if correct samples have a tenth of the weight.

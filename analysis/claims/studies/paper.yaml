@@ -15,10 +15,10 @@ relevant:
   accuracy_early: {difference: 0.01, because: as for steady_score}
   accuracy_auc: {difference: 0.01, because: as for steady_score}
   accuracy_at_common_kl: {difference: 0.01, because: as for steady_score}
-  entropy_late: {difference: 0.01, because: the probability of a sampled token changes by one per cent}
-  entropy_auc: {difference: 0.01, because: as for entropy_late}
-  kl_early: {difference: 0.01, because: as for entropy_late}
-  kl_late: {difference: 0.01, because: as for entropy_late}
+  entropy_ratio: {difference: 0.095, because: a factor of 1.1; the level depends on the model}
+  entropy_auc_ratio: {difference: 0.095, because: as for entropy_ratio}
+  kl_early_ratio: {difference: 0.095, because: as for entropy_ratio}
+  kl_ratio: {difference: 0.095, because: as for entropy_ratio}
   entropy_half_step: {difference: 1, because: a curve is logged once a step}
 
 roles:
@@ -86,6 +86,8 @@ claims:
   - id: 6
     statement: RAFT++ is ahead early; GRPO passes it later.
     where: figures 2 and 3
+    notes:
+      does not fully hold: "The paper's own figure 3 does not meet the margin: RAFT++ leads early by 0.1 points (Llama), and trails late by 0.8 (Qwen)."
     question: positive_only
     sweeps: [paper]
     may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
@@ -104,11 +106,11 @@ claims:
     sweeps: [paper]
     may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
     tests:
-      - {endpoint: entropy_auc, of: RAFT++, against: GRPO, test: superiority, direction: less}
+      - {endpoint: entropy_auc_ratio, of: RAFT++, against: GRPO, test: superiority, direction: less}
       - {endpoint: entropy_half_step, of: RAFT++, against: GRPO, test: superiority, direction: less}
-      - {endpoint: kl_early, of: RAFT++, against: GRPO, test: superiority, direction: greater}
+      - {endpoint: kl_early_ratio, of: RAFT++, against: GRPO, test: superiority, direction: greater}
     beside:
-      - {endpoint: entropy_late, of: RAFT++, against: GRPO, test: superiority, direction: less}
+      - {endpoint: entropy_ratio, of: RAFT++, against: GRPO, test: superiority, direction: less}
 
   - id: 8
     statement: Low entropy causes RAFT++'s plateau, and negative samples keep exploration alive.
@@ -117,12 +119,12 @@ claims:
     sweeps: [paper]
     may_differ: [algorithm.sign, algorithm.clip_ratio_high, algorithm.baseline, algorithm.normalize]
     tests:
-      - {endpoint: entropy_late, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
-      - {endpoint: entropy_late, of: Reinforce, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: Reinforce, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: pass_at_k, of: Reinforce, against: RAFT++, test: superiority, direction: greater}
     beside:
-      - {endpoint: entropy_late, of: GRPO, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: GRPO, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: pass_at_k, of: GRPO, against: RAFT++, test: superiority, direction: greater}
 
   - id: 9
@@ -132,12 +134,14 @@ claims:
     sweeps: [paper]
     may_differ: [algorithm.clip_ratio_high]
     tests:
-      - {endpoint: entropy_late, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: RAFT++ clip-higher, against: RAFT++, test: superiority, direction: greater}
 
   - id: 10
     statement: Removing all-wrong prompts gives the largest gain over Reinforce of any single switch.
     where: figure 4, text
+    notes:
+      contradicted: "The paper's own figure 4 contradicts this: Mean Zero ends a point above the removal of all-wrong prompts."
     question: filtering
     sweeps: [paper]
     may_differ: [algorithm.keep_all_wrong, algorithm.keep_all_correct, algorithm.baseline]
@@ -157,16 +161,18 @@ claims:
     tests:
       - {endpoint: accuracy_late, of: Remove all correct, against: Reinforce, test: non_superiority}
     beside:
-      - {endpoint: kl_late, of: Remove all correct, against: Reinforce, test: superiority, direction: less}
+      - {endpoint: kl_ratio, of: Remove all correct, against: Reinforce, test: superiority, direction: less}
 
   - id: 12
     statement: Removing both keeps entropy better than removing all-wrong prompts alone, with slightly better reward.
     where: figure 4
+    notes:
+      does not fully hold: "The paper's own figure 4 does not meet the margin: the reward is better by half a point."
     question: filtering
     sweeps: [paper]
     may_differ: [algorithm.keep_all_correct]
     tests:
-      - {endpoint: entropy_late, of: Reinforce-Rej, against: Remove all wrong, test: superiority, direction: greater}
+      - {endpoint: entropy_ratio, of: Reinforce-Rej, against: Remove all wrong, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: Reinforce-Rej, against: Remove all wrong, test: superiority, direction: greater}
 
   - id: 13
@@ -176,12 +182,12 @@ claims:
     sweeps: [paper]
     may_differ: [algorithm.baseline, algorithm.keep_all_wrong, algorithm.keep_all_correct]
     tests:
-      - {endpoint: kl_late, of: Mean Zero, against: Reinforce-Rej, test: superiority, direction: greater}
+      - {endpoint: kl_ratio, of: Mean Zero, against: Reinforce-Rej, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: Mean Zero, against: Reinforce-Rej, test: equivalence}
     beside:
-      - {endpoint: kl_late, of: Mean Zero, against: Reinforce, test: superiority, direction: greater}
+      - {endpoint: kl_ratio, of: Mean Zero, against: Reinforce, test: superiority, direction: greater}
       - {endpoint: accuracy_late, of: Mean Zero, against: Reinforce, test: equivalence}
-      - {endpoint: kl_late, of: Mean Zero, against: Reinforce, test: superiority, direction: less, picture: true}
+      - {endpoint: kl_ratio, of: Mean Zero, against: Reinforce, test: superiority, direction: less, picture: true}
       - {endpoint: accuracy_late, of: Mean Zero, against: Reinforce, test: superiority, direction: greater, picture: true}
 
   - id: 14
@@ -205,7 +211,7 @@ claims:
       - {endpoint: steady_score, of: Reinforce-Rej, against: GRPO, test: equivalence}
       - {endpoint: accuracy_at_common_kl, of: Reinforce-Rej, against: GRPO, test: superiority, direction: greater}
     beside:
-      - {endpoint: kl_late, of: Reinforce-Rej, against: GRPO, test: superiority, direction: less}
+      - {endpoint: kl_ratio, of: Reinforce-Rej, against: GRPO, test: superiority, direction: less}
 
   - id: 16
     statement: GRPO's edge over Reinforce is its implicit filtering, not its normalisation.

@@ -15,7 +15,7 @@ import pandas as pd
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.former import former_columns, former_test_columns, note_former_verdicts
 from minrl.analysis.claims.outlook import HEADING, cell, commands, next_step
-from minrl.analysis.claims.sentences import confirming, explanation, interval, number, p_value, sentence, unusual
+from minrl.analysis.claims.sentences import explanation, interval, number, p_value, preface, sentence, unusual
 from minrl.analysis.claims.shown import headline, progress, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, Joint, all_of, heading
 from minrl.analysis.compare.accounts import carried, collapsed, thin
@@ -293,7 +293,7 @@ def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Pa
 def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     """The models and tasks of the runs, one row per claim with all of its tests, then what undecided claims show."""
     of = all_of(verdicts)
-    above = filter(None, (of and f"Runs of {of}.", confirming(verdicts)))
+    above = filter(None, (of and f"Runs of {of}.", preface(verdicts)))
     head = ["#", "Claim", heading(verdicts).capitalize(), "Test: difference (95% interval)", "Corrected p"]
     table = TextTable([*head, HEADING.capitalize()], list(map(_row, verdicts)))
     undecided = [

@@ -10,7 +10,7 @@ from html import escape
 from minrl.analysis.claims.catalogue import Kind
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.outlook import HEADING, cell
-from minrl.analysis.claims.sentences import confirming, interval, number, p_value, sentence, units
+from minrl.analysis.claims.sentences import interval, number, p_value, preface, sentence, units
 from minrl.analysis.claims.shown import progress, shown
 from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, counted, heading
 
@@ -95,7 +95,7 @@ def _summary(verdicts: Sequence[ClaimVerdict]) -> str:
     ]
     head = f"<tr><th class=n>#<th>claim<th>{heading(verdicts)}<th class=n>n<th class=n>corrected p"
     head += f"<th class=c>{HEADING}</tr>"
-    note = f"<p>{escape(confirming(verdicts))}</p>" if confirming(verdicts) else ""
+    note = f"<p>{escape(preface(verdicts))}</p>" if preface(verdicts) else ""
     return f"{note}<table><thead>{head}</thead><tbody>{''.join(rows)}</tbody></table>"
 
 

@@ -16,13 +16,13 @@ from minrl.analysis.claims.budgets import at_other_budgets
 from minrl.analysis.claims.decision import ClaimStatus
 from minrl.analysis.claims.sentences import (
     cautions,
-    confirming,
     corrected_p,
     ended_early,
     interval,
     method,
     number,
     p_value,
+    preface,
     subject,
 )
 from minrl.analysis.claims.shown import headline, shown
@@ -106,7 +106,7 @@ def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
 
 def _above(verdicts: Sequence[ClaimVerdict]) -> list[RenderableType]:
     of = all_of(verdicts)
-    lines = [Text(line, style="italic") for line in (of and f"Runs of {of}", confirming(verdicts)) if line]
+    lines = [Text(line, style="italic") for line in (of and f"Runs of {of}", preface(verdicts)) if line]
     return [*lines, ""] if lines else []
 
 

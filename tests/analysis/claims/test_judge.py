@@ -90,8 +90,8 @@ def test_both_halves_are_told_where_the_picture_contradicts_the_text(planted: Pl
     verdict = judged(planted(world), only=13)[13]
     assert verdict.status is ClaimStatus.supported
     halves = {(f.request.endpoint, f.request.picture): f.status for f in verdict.beside}
-    assert halves["kl_late", True] is ClaimStatus.supported
-    assert halves["kl_late", False] is ClaimStatus.contradicted
+    assert halves["kl_ratio", True] is ClaimStatus.supported
+    assert halves["kl_ratio", False] is ClaimStatus.contradicted
 
 
 def test_a_difference_is_that_of_the_late_means_of_one_seed(planted: Planted) -> None:

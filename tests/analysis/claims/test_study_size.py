@@ -14,7 +14,7 @@ from minrl.analysis.claims.catalogue import Catalogue, Claim, Kind, Request
 from minrl.analysis.claims.judge import judge, with_next_steps
 from minrl.analysis.claims.outlook import next_step
 from minrl.analysis.claims.sentences import corrected_p, sentence
-from minrl.analysis.claims.study_size import _noise, _plans, detectable
+from minrl.analysis.claims.study_size import _noise, _plans
 from minrl.analysis.claims.verdicts import ClaimVerdict
 from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width, Widths
@@ -24,7 +24,7 @@ from minrl.analysis.publication.verdicts.terminal import closing, overview
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.slices import of_seeds
 from minrl.analysis.statistics.components import Components
-from minrl.analysis.statistics.power import power_t, units_expected
+from minrl.analysis.statistics.power import units_expected
 from minrl.core import keys
 from tests.analysis.conftest import SCORE
 
@@ -78,8 +78,6 @@ def test_fewer_seeds_are_enough_with_a_better_evaluation(runs: Runs) -> None:
     sd = float(verdict.findings[0].pairs.values.std(ddof=1))
     assert verdict.needed_if_reevaluated == units_expected(0.01, sd, 5, verdict.level, noise=0.9 * sd**2, left=4 / 64)
     assert "90% of the variance is evaluation noise" in next_step(verdict)
-    difference = detectable(verdict, runs, cost_of(runs), 64, 10)
-    assert power_t(difference, sd * (0.1 + 0.9 * 4 / 64) ** 0.5, 10, 0.025) == pytest.approx(0.8)
 
 
 @pytest.mark.usefixtures("noisy")

@@ -110,7 +110,7 @@ def test_the_table_fits_its_terminal(width: int, world: list[ClaimVerdict]) -> N
     text = " ".join(" ".join(lines).split())
     assert "same direction" in text
     assert "used although not complete: grpo seed 0 (diverged, last step 12)" in text
-    assert "left out in entropy AUC and steps to half of the entropy: " in text
+    assert "left out in ratio of entropy AUC and steps to half of the entropy: " in text
     assert re.search(r"17 claims: \d+ same direction, ", text)
     assert ("p corr." in text) is (width >= 120)
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from minrl.analysis.claims.study_size import SeedPlan
-from minrl.sweeps.studies.claims.power import _detected, _told
+from minrl.sweeps.studies.claims.power import _told
 
 Minrl = Callable[..., tuple[int, str]]
 
@@ -22,11 +22,7 @@ def test_the_range_covers_all_claims() -> None:
     assert "needs 27 seeds with evaluation.final_k=32: about 2 h 00 min at" in _told(plans[:1])
 
 
-def test_a_study_that_is_too_large_is_replaced_by_what_the_planned_one_detects() -> None:
-    assert _detected([0.05, 0.031], 10).startswith("10 seeds have 80% power for a difference of 0.031 to 0.050")
-
-
 @pytest.mark.long
 def test_the_dry_run_of_a_built_in_sweep_knows_runs_of_it(minrl: Minrl, write_spec: Callable[..., Path]) -> None:
-    assert "80% power" in minrl("sweep", "group_size", "--dry-run")[1]
-    assert "80% power" not in minrl("sweep", str(write_spec()), "--dry-run")[1]
+    assert "finished runs of group_size" in minrl("sweep", "group_size", "--dry-run")[1]
+    assert "finished runs of" not in minrl("sweep", str(write_spec()), "--dry-run")[1]

@@ -1,0 +1,66 @@
+# The paper's four statements: the planned tests of the sweep paper_small. The sweep `paper` has these variants, too.
+#
+# Accuracy is held-out accuracy at the end. In small batches, it is more precise than the training accuracy of figure 4.
+title: The four statements of "A Minimalist Approach to LLM Reasoning"
+paper: '"A Minimalist Approach to LLM Reasoning: from Rejection Sampling to Reinforce" (arXiv 2504.11343)'
+
+relevant:
+  steady_score: {difference: 0.01, because: one point of accuracy}
+  entropy_ratio: {difference: 0.095, because: a factor of 1.1; the level depends on the model}
+  kl_ratio: {difference: 0.095, because: as for entropy_ratio}
+
+roles:
+  RAFT++: raftpp
+  GRPO: grpo
+  Reinforce: reinforce
+  Remove all wrong: reinforce_remove_all_wrong
+  Reinforce-Rej: reinforce_rej
+  Reinforce-Rej + std: reinforce_rej_std
+
+reference:
+  rollout.n: 4
+  optim.lr_scale: 1.0
+
+questions:
+  positive_only: Is learning from correct samples alone enough?
+  filtering: Is it the filtering of prompts, or the normalization of rewards?
+
+claims:
+  - id: 1
+    statement: "Correct responses are nearly enough: GRPO ends less than a point above RAFT++."
+    where: table 1
+    question: positive_only
+    sweeps: [paper_small]
+    may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
+    tests:
+      - {endpoint: steady_score, of: GRPO, against: RAFT++, test: non_superiority}
+
+  - id: 2
+    statement: "Without wrong responses, entropy falls: RAFT++ ends with less than GRPO."
+    where: figure 3
+    question: positive_only
+    sweeps: [paper_small]
+    may_differ: [algorithm.sign, algorithm.baseline, algorithm.normalize]
+    tests:
+      - {endpoint: entropy_ratio, of: RAFT++, against: GRPO, test: superiority, direction: less}
+
+  - id: 3
+    statement: GRPO gains over Reinforce by dropping all-wrong groups, not by normalizing.
+    where: table 1, figure 4
+    question: filtering
+    sweeps: [paper_small]
+    may_differ: [algorithm.keep_all_wrong, algorithm.baseline, algorithm.normalize]
+    tests:
+      - {endpoint: steady_score, of: GRPO, against: Reinforce, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: Remove all wrong, against: Reinforce, test: superiority, direction: greater}
+      - {endpoint: steady_score, of: Reinforce-Rej + std, against: Reinforce-Rej, test: non_superiority}
+
+  - id: 4
+    statement: Reinforce-Rej is no worse than GRPO, and needs less KL.
+    where: table 1, figure 4
+    question: filtering
+    sweeps: [paper_small]
+    may_differ: [algorithm.keep_all_wrong, algorithm.keep_all_correct, algorithm.baseline, algorithm.normalize]
+    tests:
+      - {endpoint: steady_score, of: GRPO, against: Reinforce-Rej, test: non_superiority}
+      - {endpoint: kl_ratio, of: Reinforce-Rej, against: GRPO, test: superiority, direction: less}

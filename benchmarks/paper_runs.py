@@ -1,0 +1,211 @@
+"""Simulated runs with the curves of arXiv 2504.11343, and the batches and evaluations of one of minrl's scales.
+
+A run of any length passes through the paper's whole curves. So these runs test the claims, and not whether a short
+study has the paper's effects. Where the paper has no curve, the simulation fills in:
+
+- Figure 4 shows only Llama. Its variants keep their distance from GRPO, also with Qwen.
+- Figure 3 has one accuracy. It stands for training accuracy, held-out accuracy and pass@k.
+- Methods that are only in table 1 have the curves of RAFT++, with their own gain in accuracy.
+- Other variants have no published numbers, and are copies of their nearest method.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import cache
+
+import numpy as np
+import pandas as pd
+
+from minrl.analysis.figures.paper import LLAMA, digitised_curves, table_1
+from minrl.analysis.runs import Runs
+from minrl.analysis.statistics.means import Array
+from minrl.core import keys
+from minrl.sweeps.file.changes import Changes, changed
+from minrl.sweeps.file.spec import find_spec, load_spec
+from minrl.sweeps.planning.economy import economical
+from minrl.sweeps.planning.power.statements import paper_endpoints
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+
+SCALES = ("paper_small", "paper_24gb", "paper_qwen_1_5b", "paper_qwen_7b", "paper_llama_3b")
+PAPER_STEPS = np.arange(301)
+SET_SIZES = {"math500": 500, "minerva_math": 272, "olympiad_bench": 675, "math": 5000}
+RESPONSE_TOKENS = 700
+WITHIN_PROBLEMS = 2 / 3  # of the binomial variance; the rest lies between problems, which all variants share
+STEP_NOISE = 0.08  # of entropy and KL in one step, relative
+# Figure 4's axis ends at this training accuracy, and these curves fall below it at these steps.
+LOWEST_PLOTTED, LEAVE_THE_PLOT = 0.28, {"reinforce": 244, "reinforce_remove_all_correct": 185}
+COPIES = {
+    "dpo": "raft",
+    "raftpp_no_clip": "raft",
+    "raftpp_clip_higher": "raftpp",
+    "raftpp_entropy_bonus": "raftpp",
+    "reinforce_random_removal": "reinforce",
+    "reinforce_batch_mean": "reinforce",
+    "reinforce_rej_batch_mean": "reinforce_rej",
+}
+
+
+@dataclass(frozen=True)
+class TrueCurves:
+    """One variant without noise. The curves have a value at each of `PAPER_STEPS`."""
+
+    accuracy: Array
+    entropy: Array
+    kl: Array
+    final_accuracy: float
+
+    def shift(self, accuracy: float = 0.0, entropy_factor: float = 1.0) -> TrueCurves:
+        """With another accuracy and entropy, from the first steps of training on."""
+        trained = np.minimum(1.0, PAPER_STEPS / 20)
+        entropy = self.entropy * entropy_factor**trained
+        return TrueCurves(self.accuracy + accuracy * trained, entropy, self.kl, self.final_accuracy + accuracy)
+
+
+@cache
+def config_from_init(scale: str) -> TrialConfig:
+    """The settings that `minrl init paper_small --scale` writes."""
+    spec = economical(changed(load_spec(find_spec("paper_small")), Changes(scale, variants=("grpo",)))[0])
+    return compose([f"scale={scale}", *spec.overrides])
+
+
+@cache
+def paper_curves(model: str) -> Mapping[str, TrueCurves]:
+    """The curves of each variant, if the paper is right."""
+    table = table_1()
+    base = table[(table["model"] == model) & table["variant"].isna()]["average"].item()
+    finals = paper_endpoints(model)["steady_score"]
+    first_entropy = _points(3, model, "grpo", "entropy").iloc[0]
+    starts = {"accuracy": base, "entropy": first_entropy, "kl_loss": 0.0}
+    curves = {}
+    for variant in ("grpo", "raftpp"):
+        measured = [_interpolate(_points(3, model, variant, metric), start) for metric, start in starts.items()]
+        curves[variant] = TrueCurves(*measured, finals[variant])
+    for variant in digitised_curves(4)["variant"].unique():
+        final = finals.get(variant, finals["reinforce"])  # for the other curve that leaves the plot
+        curves.setdefault(variant, _from_figure_4(variant, curves["grpo"], final))
+    raftpp = curves["raftpp"]
+    for variant, final in finals.items():
+        accuracy = base + (raftpp.accuracy - base) * (final - base) / (raftpp.final_accuracy - base)
+        curves.setdefault(variant, replace(raftpp, accuracy=accuracy, final_accuracy=final))
+    return {copy: curves[original] for copy, original in COPIES.items()} | curves
+
+
+@cache
+def figure_4_curves() -> Mapping[str, TrueCurves]:
+    """`paper_curves` of Llama, with the levels of figure 4. Its GRPO is another run than that of figure 3."""
+    curves = paper_curves(LLAMA)
+    accuracy, entropy, kl = (_points(4, LLAMA, "grpo", metric) for metric in ("train_accuracy", "entropy", "kl_loss"))
+    grpo = replace(
+        curves["grpo"],
+        accuracy=_interpolate(accuracy, accuracy.iloc[0]),
+        entropy=_interpolate(entropy, entropy.iloc[0]),
+        kl=_interpolate(kl, 0.0),
+    )
+    variants = digitised_curves(4)["variant"].unique()
+    shown = {variant: _from_figure_4(variant, grpo, curves[variant].final_accuracy) for variant in variants}
+    return shown | {copy: shown[original] for copy, original in COPIES.items() if original in shown}
+
+
+def scale_effects(curves: Mapping[str, TrueCurves], size: float) -> dict[str, TrueCurves]:
+    """Multiplies each variant's distance from GRPO by `size`, between 0 and 1."""
+    grpo = curves["grpo"]
+    return {
+        variant: TrueCurves(
+            accuracy=size * own.accuracy + (1 - size) * grpo.accuracy,
+            entropy=own.entropy**size * grpo.entropy ** (1 - size),
+            kl=own.kl**size * grpo.kl ** (1 - size),
+            final_accuracy=size * own.final_accuracy + (1 - size) * grpo.final_accuracy,
+        )
+        for variant, own in curves.items()
+    }
+
+
+def _from_figure_4(variant: str, grpo: TrueCurves, final_accuracy: float) -> TrueCurves:
+    def with_grpo(metric: str) -> tuple[pd.Series, Array]:
+        own, of_grpo = (_points(4, LLAMA, name, metric) for name in (variant, "grpo"))
+        if metric == "train_accuracy" and variant in LEAVE_THE_PLOT:
+            own = pd.concat([own, pd.Series(LOWEST_PLOTTED, [LEAVE_THE_PLOT[variant], PAPER_STEPS[-1]])])
+        return own, np.interp(own.index, of_grpo.index, of_grpo)
+
+    return TrueCurves(
+        accuracy=grpo.accuracy + _interpolate(np.subtract(*with_grpo("train_accuracy")), 0.0),
+        entropy=grpo.entropy * _interpolate(np.divide(*with_grpo("entropy")), 1.0),
+        kl=grpo.kl * _interpolate(np.divide(*with_grpo("kl_loss")), 1.0),
+        final_accuracy=final_accuracy,
+    )
+
+
+def _points(figure: int, model: str, variant: str, metric: str) -> pd.Series:
+    table = digitised_curves(figure)
+    chosen = table[(table["model"] == model) & (table["variant"] == variant) & (table["metric"] == metric)]
+    return chosen.set_index("step")["value"]
+
+
+def _interpolate(points: pd.Series, start: float) -> Array:
+    return np.interp(PAPER_STEPS, [0, *points.index], [start, *points])
+
+
+def simulate_runs(
+    curves: Mapping[str, TrueCurves],
+    config: TrialConfig,
+    seeds: int,
+    rng: np.random.Generator,
+    training_sd: float = 0.003,
+    ratio_sd: float = 0.1,
+) -> Runs:
+    """Runs of each variant. training_sd, ratio_sd: what training adds to the noise of one seed's difference."""
+    rows, points = [], []
+    for variant, true in curves.items():
+        run_ids = [f"{variant}-{seed}" for seed in range(seeds)]
+        names = {"variant": variant, "point": variant}
+        rows.append(pd.DataFrame({"run_id": run_ids, "trial_id": run_ids, "seed": range(seeds), **names}))
+        for key, (steps, values) in _draw_metrics(true, config, seeds, rng, training_sd, ratio_sd).items():
+            seed = np.repeat(np.arange(seeds), len(steps))
+            columns = {"run_id": np.array(run_ids)[seed], **names, "seed": seed, "step": np.tile(steps, seeds)}
+            points.append(pd.DataFrame({**columns, "key": key, "value": values.ravel()}))
+    facts = {"sweep": "simulated", "scale": config.scale, "state": "done", "finish_reason": pd.NA, "git_dirty": False}
+    settings = {"model.base_seed": 0, "trainer.steps": config.trainer.steps, "rollout.n": config.rollout.n}
+    table = pd.concat(rows, ignore_index=True).assign(code_hash="0", git_commit="0", **facts, **settings)
+    metrics = pd.concat(points, ignore_index=True).assign(timestamp=pd.Timestamp(0, tz="UTC"))
+    metrics = metrics.astype(dict.fromkeys(("run_id", "variant", "point", "key"), "category"))
+    return Runs("simulated", table, metrics, (), tuple(curves))
+
+
+def _draw_metrics(
+    true: TrueCurves, config: TrialConfig, seeds: int, rng: np.random.Generator, training_sd: float, ratio_sd: float
+) -> dict[str, tuple[Array, Array]]:
+    """The logged steps, and the values [seeds, steps], of each metric."""
+    evaluation, rollout, last = config.evaluation, config.rollout, config.trainer.steps
+    steps = np.arange(1, last + 1)
+    evaluated = np.union1d(np.arange(0, last, evaluation.every), [last])
+    luck = rng.normal(0, training_sd / np.sqrt(2), (seeds, 1))
+
+    def at(curve: Array, own_steps: Array) -> Array:
+        return np.interp(own_steps * PAPER_STEPS[-1] / last, PAPER_STEPS, curve)
+
+    def sample_accuracy(accuracy: Array, responses: float) -> Array:
+        return rng.normal(accuracy, np.sqrt(WITHIN_PROBLEMS * accuracy * (1 - accuracy) / responses))
+
+    def sample_level(curve: Array) -> Array:
+        of_run = rng.normal(0, ratio_sd / np.sqrt(2), (seeds, 1))
+        return at(curve, steps) * np.exp(of_run + rng.normal(0, STEP_NOISE, (seeds, last)))
+
+    sizes = np.array([SET_SIZES[name] for name in config.task.params["eval"]])
+    final_responses = evaluation.final_k * len(sizes) ** 2 / (1 / sizes).sum()  # each set has the same weight
+    curve_responses = evaluation.k * min(evaluation.problems, sizes.sum())
+    scored_tokens = (rollout.score_problems or rollout.prompts_per_step) * rollout.n * RESPONSE_TOKENS
+    training = sample_accuracy(at(true.accuracy, steps) + luck, rollout.prompts_per_step * rollout.n)
+    held_out = at(true.accuracy, evaluated) + luck * (evaluated > 0)
+    final = sample_accuracy(true.final_accuracy + luck, final_responses)
+    kl = sample_level(true.kl)
+    return {
+        keys.REWARD_ACCURACY: (steps, training),
+        keys.ROLLOUT_ENTROPY: (steps, sample_level(true.entropy)),
+        keys.ROLLOUT_KL_K1: (steps, rng.normal(kl, np.sqrt(2 * kl / scored_tokens))),  # k1 has a variance of 2 KL
+        keys.val(keys.VAL_ALL, keys.average_at(evaluation.k)): (evaluated, sample_accuracy(held_out, curve_responses)),
+        keys.val(keys.VAL_ALL, keys.pass_at(evaluation.k)): (evaluated, sample_accuracy(held_out, curve_responses)),
+        keys.final(keys.VAL_ALL, keys.average_at(evaluation.final_k)): (steps[-1:], final),
+    }

@@ -1,0 +1,89 @@
+"""Checks what `minrl init` and the dry run promise: the chance of each statement, and the smallest difference.
+
+python -m benchmarks.printed_power
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import product
+
+import numpy as np
+from scipy.stats import ttest_1samp
+
+from benchmarks.paper_runs import config_from_init, paper_curves, scale_effects, simulate_runs
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.judge import judge
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import built_in_runs
+from minrl.analysis.statistics.means import Array
+from minrl.core.text_table import aligned
+from minrl.sweeps.planning.power.noise import RATIO_SD, TRAINING_SD, assume_noise, measure_noise
+from minrl.sweeps.planning.power.statements import chance_to_confirm, load_statements, nearest_paper_model
+from minrl.sweeps.planning.power.summary import smallest_difference
+
+STUDIES, SPLITS = 200, 40
+LOW, HIGH = 0, 1  # the ends of the assumed noise
+# The scale, the seeds, and the size of the effects.
+DESIGNS = (("paper_small", 10, 1.0), ("paper_small", 10, 0.5), ("paper_24gb", 3, 1.0), ("paper_llama_3b", 5, 1.0))
+SWEEPS = ("paper_ablation", "positive_only", "group_size", "word_problems_tuned", "hard_word_problems")
+
+
+def printed_chances(scale: str, seeds: int, size: float, end: int) -> Array:
+    config = config_from_init(scale)
+    model, noise = nearest_paper_model(config), assume_noise(config)[end]
+    return np.array([chance_to_confirm(claim, model, seeds, noise, size) for claim in load_statements().claims])
+
+
+def simulated_rates(scale: str, seeds: int, size: float, end: int, studies: int = STUDIES) -> Array:
+    """How often each statement is supported in whole simulated studies."""
+    config, catalogue = config_from_init(scale), load_statements()
+    curves = scale_effects(paper_curves(nearest_paper_model(config)), size)
+    needed = {variant: curves[variant] for variant in catalogue.roles.values()}
+    rng = np.random.default_rng(1)
+    supported = []
+    for _ in range(studies):
+        runs = simulate_runs(needed, config, seeds, rng, TRAINING_SD[end], RATIO_SD[end])
+        supported.append([verdict.status is ClaimStatus.supported for verdict in judge([runs], catalogue)])
+    return np.mean(supported, axis=0)
+
+
+def detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
+    """Half of the seeds give the printed difference. Returns its mean, and how often the other half then finds it.
+
+    The other half has the real noise of two variants, with random signs, and the printed difference as the true one.
+    """
+    metrics = runs.metrics
+    key = min(key for key in runs.logged if key.startswith(("averaged/all/average_at", "final/all/average_at")))
+    scores = metrics[metrics["key"] == key].pivot_table("value", "seed", "variant", observed=True)
+    residuals = (scores - scores.mean()) * np.sqrt(len(scores) / (len(scores) - 1))
+    rng = np.random.default_rng(0)
+    printed, is_found = [], []
+    for _ in range(splits):
+        pilot, others = np.array_split(rng.permutation(scores.index), 2)
+        subset = replace(runs, runs=runs.runs[runs.runs["seed"].isin(pilot)], plan=None)
+        noise = measure_noise(replace(subset, metrics=metrics[metrics["seed"].isin(pilot)]))
+        printed.append(smallest_difference(noise, len(others), len(scores.columns)))
+        for of, against in product(scores, repeat=2):
+            if of != against:
+                errors = (residuals[of] - residuals[against])[others] * rng.choice([-1, 1], len(others))
+                is_found.append(ttest_1samp(printed[-1] + errors, 0).pvalue < 0.05 / (len(scores.columns) - 1))
+    return float(np.mean(printed)), float(np.mean(is_found))
+
+
+def main() -> None:
+    rows = [["sweep", "printed difference, points", "found"]]
+    for sweep in SWEEPS:
+        difference, rate = detection_rate(built_in_runs(sweep))
+        rows.append([sweep, f"{100 * difference:.1f}", f"{rate:.0%}"])
+    print("\n".join(aligned(rows, "lrr")), end="\n\n")
+    rows = [["scale", "seeds", "effects", "noise", "1: printed / simulated", "2", "3", "4"]]
+    for design, end in product(DESIGNS, (LOW, HIGH)):
+        pairs = zip(printed_chances(*design, end), simulated_rates(*design, end), strict=True)
+        cells = [f"{printed:.0%} / {rate:.0%}" for printed, rate in pairs]
+        rows.append([*map(str, design), "low" if end == LOW else "high", *cells])
+    print("\n".join(aligned(rows, "lrrlrrrr")))
+
+
+if __name__ == "__main__":
+    main()

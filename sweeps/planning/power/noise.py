@@ -1,0 +1,137 @@
+"""How much the difference between two variants varies between seeds: measured in finished runs, or else assumed.
+
+docs/reference/sweeps.md gives the sources of the assumed values.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from minrl.analysis.compare.comparisons import Comparisons
+from minrl.analysis.measures.endpoints import KEY_PATTERNS
+from minrl.analysis.measures.ends import STEADY
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.archive import built_in_runs
+from minrl.analysis.runs.load import load
+from minrl.analysis.statistics.means import as_float
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.errors import ConfigError, MachineError
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.estimate.needs import count_heldout
+from minrl.sweeps.planning.trials import read_plan
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.forecast.work import evaluated
+from minrl.trainer.record.plan import PLAN_FILE
+
+log = logging.getLogger(__name__)
+
+METRICS = (*KEY_PATTERNS, keys.PERF_WALL_TIME, keys.timing("*"))
+RATIOS = ("entropy_ratio", "kl_ratio")
+MIN_DF = 2  # of a measured standard deviation
+
+# Each pair is the low and the high end of the assumed range.
+TRAINING_SD = (0.003, 0.015)  # of a difference in accuracy, with at least `FULL_BATCH` responses in a step
+FULL_BATCH = 256
+RATIO_SD = (0.05, 0.4)  # of a log ratio of entropy or KL
+RESPONSE_VARIANCE = (0.04, 0.17)  # of the correctness of responses to one problem; maths benchmarks are at the high end
+CUSTOM_TRAINER_SD = (0.005, 0.03)  # of a difference in accuracy, if batches and evaluations are unknown
+
+
+@dataclass(frozen=True)
+class SeedNoise:
+    """The standard deviation of one seed's difference between two variants, by endpoint.
+
+    df: the degrees of freedom if that of accuracy is measured; None if it is assumed.
+    """
+
+    sd: Mapping[str, float]
+    df: float | None = None
+
+    @property
+    def accuracy_sd(self) -> float:
+        return self.sd[STEADY]
+
+
+def assume_noise(config: TrialConfig) -> list[SeedNoise]:
+    """The low and the high end of the noise for trials with these batches and evaluations."""
+    accuracy_sds = CUSTOM_TRAINER_SD if config.program.command else _accuracy_sds(config)
+    return [
+        SeedNoise({STEADY: accuracy_sd, **dict.fromkeys(RATIOS, ratio_sd)})
+        for accuracy_sd, ratio_sd in zip(accuracy_sds, RATIO_SD, strict=True)
+    ]
+
+
+def _accuracy_sds(config: TrialConfig) -> list[float]:
+    batch = min(FULL_BATCH, config.rollout.prompts_per_step * config.rollout.n)
+    responses = _count_final_responses(config)
+    variances = [max(RESPONSE_VARIANCE)] * 2 if config.task.name == "math" else RESPONSE_VARIANCE
+    return [
+        math.sqrt(training_sd**2 * FULL_BATCH / batch + 2 * variance / responses)
+        for training_sd, variance in zip(TRAINING_SD, variances, strict=True)
+    ]
+
+
+def _count_final_responses(config: TrialConfig) -> int:
+    """The responses behind a run's final accuracy: of its final evaluation, or else of its late evaluations."""
+    evaluation = config.evaluation
+    problems, final_problems = evaluated(config, count_heldout(config))
+    if evaluation.final_k:
+        return evaluation.final_k * final_problems
+    late_evaluations = max(1, math.ceil(keys.LATE_SHARE * config.trainer.steps / evaluation.every))
+    return evaluation.k * problems * late_evaluations
+
+
+def measure_noise(runs: Runs) -> SeedNoise | None:
+    """The noise of finished runs, pooled over their variants. None if they are too few, or all alike.
+
+    Entropy and KL get the high end of the assumed range if the runs have no ratios of them.
+    """
+    comparisons = Comparisons([runs], checks=False, warns=True)
+    accuracy_sd, df = _pool_sd(comparisons, STEADY)
+    if df < MIN_DF or not accuracy_sd:
+        return None
+    ratio_sds = {endpoint: _pool_sd(comparisons, endpoint)[0] or max(RATIO_SD) for endpoint in RATIOS}
+    return SeedNoise({STEADY: accuracy_sd, **ratio_sds}, df)
+
+
+def _pool_sd(comparisons: Comparisons, endpoint: str) -> tuple[float, float]:
+    """The standard deviation over each variant minus the one before it, and its degrees of freedom; 0 without any."""
+    variants = list(comparisons.runs.variants)
+    if len(variants) < 2:
+        return 0.0, 0.0
+    pairs = [(variant, variants[index - 1]) for index, variant in enumerate(variants)]
+    differences = [comparisons.attempt(of, against, endpoint) for of, against in pairs]
+    estimates = [difference.estimate for difference in differences if difference.estimate and not difference.failure]
+    df = sum(estimate.df for estimate in estimates)
+    if not df:
+        return 0.0, 0.0
+    variance = sum(estimate.df * as_float(estimate.sd) ** 2 for estimate in estimates) / df
+    return math.sqrt(variance), df / 2  # each run is in two differences
+
+
+def find_similar_runs(spec: SweepSpec, runs_dir: Path, uri: str | None = None) -> Iterator[Runs]:
+    """Runs that show the sweep's noise: its own at this scale, then others with its settings, then included ones."""
+    folders = sorted(file.parent for file in runs_dir.glob(f"*/{PLAN_FILE}"))
+    for folder in sorted(folders, key=lambda folder: folder.name != spec.name):
+        try:
+            plan = read_plan(folder) or {}
+            is_own = folder.name == spec.name and plan.get("scale") == spec.scale
+            if is_own or (spec.program is None and has_same_settings(spec, plan)):
+                yield load(uri or default_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)
+        except (ConfigError, MachineError) as error:  # no metric yet, or what `minrl compare` reports
+            log.debug("sweep %s shows no noise: %s", folder.name, error)
+    included = built_in_runs(spec.name)
+    if included is not None and has_same_settings(spec, included.plan or {}):
+        yield included.select(set(included.variants) & set(spec.variants))
+
+
+def has_same_settings(spec: SweepSpec, plan: Mapping[str, Any]) -> bool:
+    """Whether the sweep with this plan has the scale and the common settings of `spec`, and one of its variants."""
+    has_variant = bool(set(plan.get("variants", ())) & set(spec.variants))
+    return has_variant and (plan.get("scale"), plan.get("overrides")) == (spec.scale, list(spec.overrides))

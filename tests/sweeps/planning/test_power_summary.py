@@ -1,0 +1,117 @@
+"""`minrl init` and the dry run print what a sweep's seeds can decide, and a budget chooses the seeds."""
+
+import re
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from scipy.stats import ttest_1samp
+
+from benchmarks import printed_power
+from benchmarks.paper_runs import config_from_init, paper_curves, simulate_runs
+from minrl import ConfigError, init
+from minrl.analysis.figures.paper import LLAMA, QWEN
+from minrl.analysis.runs.archive import built_in_runs
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.estimate.totals import forecast_totals
+from minrl.sweeps.planning.power.noise import SeedNoise, assume_noise, measure_noise
+from minrl.sweeps.planning.power.statements import load_statements, paper_endpoints
+from minrl.sweeps.planning.power.summary import smallest_difference
+from minrl.sweeps.planning.trials import expand
+
+
+@pytest.fixture(autouse=True)
+def _in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize(("seeds", "variants"), [(3, 11), (10, 2)])
+def test_the_smallest_difference_is_found_in_four_of_five_studies(seeds, variants):
+    difference = smallest_difference(SeedNoise({"steady_score": 0.02}), seeds, variants)
+    studies = np.random.default_rng(0).normal(difference, 0.02, (seeds, 20_000))
+    assert (ttest_1samp(studies, 0).pvalue < 0.05 / (variants - 1)).mean() == pytest.approx(0.8, abs=0.01)
+
+
+def test_measured_noise_agrees_with_the_assumed_noise_of_simulated_runs():
+    config = config_from_init("paper_small")
+    curves = {name: paper_curves(QWEN)[name] for name in ("grpo", "raftpp", "reinforce_rej")}
+    rng = np.random.default_rng(0)
+    measured = measure_noise(simulate_runs(curves, config, 100, rng, training_sd=0.015, ratio_sd=0.4))
+    assert measured.sd == pytest.approx(assume_noise(config)[1].sd, rel=0.15)
+    assert measure_noise(simulate_runs(curves, config, 1, rng)) is None
+    assert measure_noise(simulate_runs(curves, config, 2, rng).select(["grpo"])) is None
+
+
+def test_runs_without_ratios_or_without_accuracy_do_not_stop_the_estimate():
+    curves = {name: paper_curves(QWEN)[name] for name in ("grpo", "raftpp")}
+    runs = simulate_runs(curves, config_from_init("paper_small"), 5, np.random.default_rng(0))
+    is_ratio = runs.metrics["key"].str.startswith("rollout")
+    assert measure_noise(replace(runs, metrics=runs.metrics[~is_ratio])).sd["kl_ratio"] == 0.4
+    assert measure_noise(replace(runs, metrics=runs.metrics[is_ratio])) is None
+
+
+def test_the_effects_are_those_of_the_papers_table_and_figures():
+    qwen, llama = paper_endpoints(QWEN), paper_endpoints(LLAMA)
+    assert llama["steady_score"]["raftpp"] == 0.276
+    assert qwen["steady_score"]["reinforce_remove_all_wrong"] == pytest.approx(0.564 - (0.003 + 0.011) / 2)
+    assert np.exp(qwen["entropy_ratio"]["raftpp"]) == pytest.approx(0.053 / 0.373)
+    assert np.exp(qwen["kl_ratio"]["reinforce_rej"]) == pytest.approx(0.098 / 0.259)
+
+
+@pytest.mark.long
+def test_printed_chances_agree_with_verdicts_on_simulated_runs():
+    design = ("paper_small", 6, 1.0, printed_power.LOW)  # few seeds, so that the chances are far from 100%
+    rates = printed_power.simulated_rates(*design, studies=120)
+    assert printed_power.printed_chances(*design) == pytest.approx(rates, abs=0.1)
+
+
+@pytest.mark.long
+def test_the_printed_difference_is_found_on_other_seeds_of_real_runs():
+    _, rate = printed_power.detection_rate(built_in_runs("word_problems_tuned"), splits=15)
+    assert rate == pytest.approx(0.8, abs=0.1)
+
+
+def test_the_small_study_has_the_variants_of_its_statements_and_fits_its_budget(capsys):
+    spec = load_spec(init("paper_small"))
+    assert set(spec.variants) == set(load_statements().roles.values())
+    assert forecast_totals(expand(spec, missing=[])).gpu_hours == pytest.approx(250, rel=0.05)
+    printed = capsys.readouterr().out
+    assert "assumed" in printed
+    assert len(re.findall(r"%  [1-4]  ", printed)) == 4
+
+
+def test_a_statement_without_its_variants_gets_no_chance(capsys):
+    init("paper_small", variants=["grpo", "raftpp"], seeds="0-2")
+    printed = capsys.readouterr().out
+    assert re.findall(r"%  ([1-4])  ", printed) == ["1", "2"]
+    assert "needs reinforce_rej" in printed
+
+
+@pytest.mark.parametrize(("seeds", "is_warned"), [("0-1", True), ("0-2", False)])
+def test_two_seeds_get_a_warning(seeds, is_warned, capsys):
+    init("demo", seeds=seeds)
+    printed = capsys.readouterr().out
+    assert ("warning" in printed) == is_warned
+    assert ("80% power" in printed) != is_warned
+
+
+def test_a_budget_gets_the_most_seeds_that_fit():
+    spec = load_spec(init("clipping", scale="paper_24gb", variants=["raftpp"], gpu_hours=50))
+    more = replace(spec, seeds=(*spec.seeds, 1000))
+    hours, with_one_more = (forecast_totals(expand(sweep, missing=[])).gpu_hours for sweep in (spec, more))
+    assert hours <= 50 < with_one_more
+
+
+@pytest.mark.parametrize(
+    ("sweep", "options"),
+    [
+        *(("paper_small", {"gpu_hours": hours, "variants": ["grpo"]}) for hours in (0, float("nan"), 1, 1e9)),
+        ("paper_small", {"gpu_hours": 100, "seeds": "0-2"}),
+        ("demo", {"gpu_hours": 100}),
+        ("trl_parity", {"gpu_hours": 100}),
+    ],
+)
+def test_an_impossible_budget_writes_nothing(sweep, options, tmp_path):
+    with pytest.raises(ConfigError, match="--gpu-hours"):
+        init(sweep, **options)
+    assert not list(tmp_path.iterdir())
