@@ -30,6 +30,7 @@ LONGEST = (
     "test_training.py",
     "test_slurm.py",
     "test_page.py",
+    "test_network.py",
     "test_interrupt.py",
     "test_sweep.py",
     "test_tune.py",

@@ -16,6 +16,8 @@ from urllib.parse import unquote
 from minrl.analysis.figures.grid import Spec
 
 TIMEOUT = 120  # seconds for one request to the browser
+# Chromium contacts Google's servers when it starts. With these options, it can reach no host but this machine.
+OFFLINE_OPTIONS = ("--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server")
 _SHOW = """(async (url, width, height) => {
     const style = `@page { size: ${width}px ${height}px; margin: 0 } body { margin: 0 } img { display: block }`;
     document.body.innerHTML = `<style>${style}</style><img width=${width} height=${height}>`;
@@ -50,9 +52,14 @@ def render(images: Sequence[Image]) -> list[bytes]:
 
 async def _render(images: Sequence[Image]) -> list[bytes]:
     from choreographer import Browser
+    from choreographer.browsers.chromium import Chromium
     from plotly.offline import get_plotlyjs
 
-    async with Browser() as chrome:
+    class OfflineChromium(Chromium):
+        def get_cli(self) -> Sequence[str]:
+            return [*super().get_cli(), *OFFLINE_OPTIONS]
+
+    async with Browser(browser_cls=OfflineChromium) as chrome:
         tab = await chrome.create_tab("")
         await _evaluate(tab, f"{get_plotlyjs()}\n;0")
         return [await _content(tab, image) for image in images]

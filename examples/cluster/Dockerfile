@@ -8,6 +8,10 @@ RUN apt-get update && apt-get install -y --no-install-recommends g++ wget && rm 
 # NVIDIA's container runtime adds the host's driver. The CUDA libraries come with PyTorch.
 ENV NVIDIA_DRIVER_CAPABILITIES=compute,utility
 
+# KubeRay runs `ray start` itself. With this file, Ray does not ask for cloud metadata. Without a URL, it sends no report.
+RUN echo "{}" > /root/ray_bootstrap_config.yaml
+ENV RAY_USAGE_STATS_ENABLED=0 RAY_USAGE_STATS_REPORT_URL=none
+
 WORKDIR /minrl
 COPY . .
 RUN pip install --no-cache-dir --constraint constraints-gpu.txt ".[gpu,data,cluster,s3]"

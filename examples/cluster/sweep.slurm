@@ -41,13 +41,14 @@ wait_for() {
 }
 
 shielded=(python3 -P -m minrl.sweeps.ray_tune.clusters.shielded)  # -P: not a module of this folder
-"${shielded[@]}" ray start --head --port="${head#*:}" --include-dashboard=false --block > /dev/null &
+ray_start=(python3 -P -m minrl.sweeps.ray_tune.clusters.start)  # `ray start` without requests to other hosts
+"${shielded[@]}" "${ray_start[@]}" --head --port="${head#*:}" --include-dashboard=false --block > /dev/null &
 started=($!)
 wait_for 1
 if ((SLURM_NNODES > 1)); then
     others=$((SLURM_NNODES - 1))
     srun --export=ALL --nodes=$others --ntasks=$others --relative=1 \
-        "${shielded[@]}" ray start --address="$head" --block > /dev/null &
+        "${shielded[@]}" "${ray_start[@]}" --address="$head" --block > /dev/null &
     started=($! "${started[@]}")
 fi
 wait_for "$SLURM_NNODES"

@@ -33,6 +33,7 @@ ENVIRONMENT = {
     "PYTHONWARNINGS": "ignore",
     "MLFLOW_SERVER_ENABLE_JOB_EXECUTION": "false",
     "MLFLOW_DISABLE_TELEMETRY": "true",
+    "MLFLOW_MODEL_CATALOG_URI": "",  # otherwise its pages on model providers download a catalog
 }
 # Not passed as an argument, because all users of the machine can see arguments, including passwords.
 STORE = "MLFLOW_BACKEND_STORE_URI"

@@ -24,6 +24,7 @@ from ray.job_config import JobConfig
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.installation import install_command
 from minrl.core.signals import signals_blocked
+from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.machine import available_cores
@@ -165,6 +166,7 @@ def _start(trials: Sequence[TrialConfig], concurrency: int | None) -> None:
     os.environ.update(RAY_prestart_worker_first_driver="0")  # Tune starts new processes for its trials in any case
     # Ray lowers the priority of its workers. On a busy machine, trials would then take several times as long.
     os.environ.setdefault("RAY_worker_niceness", "0")
+    disable_usage_stats()
     try:
         # With the first, anyone in the network could read Ray's metrics. With the second, `uv run` would make Ray pack
         # the current folder for workers that can already read it.

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 import uvicorn
 
+from minrl.analysis.figures.images import OFFLINE_OPTIONS
 from minrl.dashboards.documents.session import Session
 from minrl.dashboards.ports import HOST
 from minrl.dashboards.server import application
@@ -30,7 +31,7 @@ def browser() -> Iterator[Browser]:
     if chromium is None:
         pytest.skip("there is no Chromium")
     with playwright.sync_playwright() as started:
-        browser = started.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
+        browser = started.chromium.launch(executable_path=chromium, args=["--no-sandbox", *OFFLINE_OPTIONS])
         yield browser
         browser.close()
 

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 import pytest
 import typer
@@ -114,6 +115,8 @@ def test_a_browser_opens_at_the_sweeps_curves_by_variant(store_uri: str, tmp_pat
     with _served(tmp_path, signal.SIGINT) as address:
         page = browser.new_page(viewport={"width": 1440, "height": 900})
         page.set_default_timeout(300_000)  # MLflow's page is three megabytes, and another test may have the cores
+        requests = []
+        page.on("request", lambda request: requests.append(request.url))
         page.goto(address)
         page.wait_for_selector("text=by variant")
         until(page, "document.querySelectorAll('.js-plotly-plot').length >= 3")
@@ -123,6 +126,7 @@ def test_a_browser_opens_at_the_sweeps_curves_by_variant(store_uri: str, tmp_pat
             "all => all.slice(0, 3).map(it => ({ ...it.getBoundingClientRect().toJSON(), text: it.innerText }))"
         )
         page.close()
+    assert {urlsplit(url).hostname for url in requests} - {None} == {"127.0.0.1"}
     assert "Models\n" in text  # only in the side bar of the mode for model training
     assert (cut, len({card["top"] for card in cards})) == (0, 1)
     for card, metric in zip(cards, FIRST_ROW, strict=True):

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from tests.ports import wait_for_port
 from tests.sweeps.conftest import COMMAND, ROOT
-from tests.sweeps.ray_nodes import SIGNED
+from tests.sweeps.ray_nodes import RAY_START, SIGNED
 
 PORT = 6379  # each machine has all ports to itself
 OUTSIDE = "10.77.0.254"  # where they reach this host
@@ -88,9 +88,9 @@ def cluster(count: int, scratch: Path) -> Iterator[list[Machine]]:
                 if number == 0
                 else [f"--address={machines[0].ip}:{PORT}"]
             )
-            small = ["--num-cpus=2", "--object-store-memory=100000000", "--disable-usage-stats"]
+            small = ["--num-cpus=2", "--object-store-memory=100000000"]
             where = [f"--node-ip-address={machine.ip}", f"--temp-dir={short}"]
-            machine.start(["ray", "start", "--block", *joins, *small, *where], scratch)
+            machine.start([*RAY_START, "--block", *joins, *small, *where], scratch)
             _wait_for(machines[: number + 1], scratch)
         yield machines
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from tests.ports import free_port
 from tests.sweeps.conftest import ROOT
 
+RAY_START = [sys.executable, "-P", "-m", "minrl.sweeps.ray_tune.clusters.start"]
 # A cluster's nodes and whoever talks to them have these in their surroundings.
 SIGNED = {"RAY_AUTH_MODE": "token", "RAY_AUTH_TOKEN": "0123456789abcdef" * 4}
 # What the ports of a node's agents are called.
@@ -52,15 +53,14 @@ def node(scratch: Path, *options: str, **environment: str) -> Iterator[None]:
 def _started(
     scratch: Path, options: Sequence[str], environment: Mapping[str, str], log: Path
 ) -> Iterator[subprocess.Popen[bytes]]:
-    ray = Path(sys.executable).with_name("ray")
-    small = ["--num-cpus=2", "--object-store-memory=100000000", "--disable-usage-stats"]
+    small = ["--num-cpus=2", "--object-store-memory=100000000"]
     # A usual port may be another Ray's, which takes no jobs. If a port is not given, Ray waits until the agent has
     # loaded and chosen one, and gives up after 15 s.
     small += [f"--{name}-port={free_port()}" for name in AGENTS]
-    paths = {"PATH": f"{ray.parent}{os.pathsep}{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
+    paths = {"PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}", "PYTHONPATH": str(ROOT)}
     with log.open("wb") as output:
         process = subprocess.Popen(
-            [ray, "start", "--block", *small, *options],
+            [*RAY_START, "--block", *small, *options],
             env={**os.environ, **SIGNED, **PATIENT, **paths, "PYTHONUNBUFFERED": "1", **environment},
             cwd=scratch,
             stdout=output,

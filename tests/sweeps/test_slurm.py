@@ -29,13 +29,13 @@ exec "$@"
 """
 HOSTNAME = "#!/bin/bash\necho 127.0.0.1\n"  # under Slurm a name that all nodes know; here it may be known to none
 # Where the ports of its agents are not given, Ray waits for 15 s until they have loaded, and then gives up.
-RAY = """#!/bin/bash
-if [ "$1" = start ]; then
+PYTHON = """#!/bin/bash
+if [[ "$3" == *.clusters.start ]]; then
     ports=() free=$((26000 + $$ % 1600 * 4))
     for name in {agents}; do ports+=("--$name-port=$((free++))"); done
     set -- "$@" "${{ports[@]}}"
 fi
-exec {ray} "$@"
+exec {python} "$@"
 """
 SCONTROL = '#!/bin/bash\necho "$@" >> {told}\n'
 # A custom trainer starts at once, and the script runs the same commands for it. Its name is that of a package of minrl.
@@ -64,8 +64,8 @@ def test_a_job_that_is_stopped_keeps_its_checkpoints(
     told.touch()
     commands = tmp_path / "slurm"
     commands.mkdir()
-    ray = RAY.format(agents=" ".join(AGENTS), ray=Path(sys.executable).with_name("ray"))
-    stand_ins = {"srun": SRUN, "hostname": HOSTNAME, "scontrol": SCONTROL.format(told=told), "ray": ray}
+    python = PYTHON.format(agents=" ".join(AGENTS), python=sys.executable)
+    stand_ins = {"srun": SRUN, "hostname": HOSTNAME, "scontrol": SCONTROL.format(told=told), "python3": python}
     for name, text in stand_ins.items():
         (commands / name).write_text(text)
         (commands / name).chmod(0o755)

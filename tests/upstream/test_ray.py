@@ -20,7 +20,9 @@ ray = pytest.importorskip("ray")
 
 START = """
 import ray
+from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
 
+disable_usage_stats()
 ray.init(address="local", num_cpus=1, include_dashboard=False, log_to_driver=False, logging_level="ERROR")
 """
 
@@ -80,6 +82,24 @@ ray_constants.ENABLE_RAY_CLUSTER = False
 print(before, services.get_node_ip_address())
 """
     assert last_line(script, tmp_path) == "the machine's 127.0.0.1"
+
+
+def test_usage_stats(tmp_path: Path) -> None:
+    """Ray asks for cloud metadata although usage statistics are off. Workaround: sweeps/ray_tune/usage_stats.py."""
+    script = """
+import asyncio
+from unittest.mock import AsyncMock
+from ray.dashboard.modules.usage_stats import usage_stats_head
+import requests
+
+def fail(*arguments, **options):
+    print("a request")
+    raise requests.ConnectionError
+
+requests.Session.request = fail
+asyncio.run(usage_stats_head.UsageStatsHead.run(AsyncMock(usage_stats_enabled=False)))
+"""
+    assert last_line(script, tmp_path) == "a request"
 
 
 STOPPED = f"""

@@ -52,6 +52,8 @@ def test_the_workers_of_a_trial_have_its_own_job_id() -> None:
     script = """
 import os, ray, verl_main
 verl_main.use_own_job_id()
+from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
+disable_usage_stats()
 ray.init(address="local", num_cpus=1, include_dashboard=False)
 class Worker:
     def job_id(self):

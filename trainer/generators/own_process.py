@@ -29,6 +29,7 @@ ENVIRONMENT = {
     # FlashInfer's sampler compiles with nvcc when vLLM starts, and requests with seeds never use it.
     "VLLM_USE_FLASHINFER_SAMPLER": "0",
     "VLLM_NO_USAGE_STATS": "1",
+    "VLLM_HOST_IP": "127.0.0.1",  # otherwise vLLM may open a socket to a public DNS server to find its own address
     "VLLM_LOGGING_LEVEL": "ERROR",
 }
 RESTORED = ("LD_PRELOAD", "LOCAL_WORLD_SIZE", "VLLM_BATCH_INVARIANT")

@@ -125,6 +125,8 @@ def test_ray_starts_after_one_that_had_another_token() -> None:
     """As in a notebook that has used Ray before."""
     earlier = """
 import os, ray
+from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
+disable_usage_stats()
 ray.init(address="local", num_cpus=1, include_dashboard=False)
 ray.shutdown()
 del os.environ["RAY_AUTH_TOKEN"]
