@@ -28,7 +28,8 @@ def prepare_command(
         str,
         typer.Argument(
             help="A sweep file, for all of its sets. Or one set: gsm8k, svamp, mawps, asdiv, aime24, amc23, "
-            "college_math, numina_math, math, math500, minerva_math, olympiad_bench, or own for any other.",
+            "college_math, numina_math, numina_authors, math, math500, minerva_math, olympiad_bench, or own for any "
+            "other.",
             show_default=False,
         ),
     ],
@@ -80,7 +81,8 @@ def prepare_command(
     processes: Annotated[int, typer.Option(min=1, help="Processes that check reference answers.")] = 2,
     test_all: Annotated[bool, typer.Option("--test-all", help="Test every reference answer, however slow.")] = False,
     replace: Annotated[
-        bool, typer.Option("--replace", help="For a sweep file: prepare sets again if they do not fit its task.")
+        bool,
+        typer.Option("--replace", help="For a sweep file: prepare sets again if their task or source has changed."),
     ] = False,
 ) -> None:
     """Turn a data set into problems with checkable answers.

@@ -82,6 +82,8 @@ def _of(reading: Reading, text: str) -> list[str]:
             return [rf"\text{{{reading.text}}}", reading.text.upper() + "."]
         case Choice():
             return [f"({reading.letter})", rf"\text{{{reading.letter}}}", rf"\textbf{{({reading.letter})}}"]
+        case Named() | Relation() if len(_sides(text)) < 2:  # the sign is inside brackets, as in \{x | x = 3\}
+            return []
         case Named():
             left, *_, right = _sides(text)
             value = right if name_of(left) == reading.name else left

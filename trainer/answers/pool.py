@@ -59,15 +59,25 @@ class CheckerPool:
 
     def try_quickly(self, references: Sequence[Reference]) -> list[Verdict]:
         """`trainer.answers.judge.try_quickly` for each reference."""
-        requests = [json.dumps(((each.text, each.expects, each.tolerance), None, True)) for each in references]
-        return [Verdict.timed_out if reply is None else Verdict(reply) for reply in self._pool.ask(requests)]
+        replies = self._pool.ask([_request(reference, None, "try_quickly") for reference in references])
+        return [Verdict.timed_out if reply is None else Verdict(reply) for reply in replies]
+
+    def write_tests(self, references: Sequence[Reference]) -> list[list[tuple[str, bool]] | None]:
+        """`trainer.answers.forms.tests_of` for each reference; None if that fails or exceeds a limit."""
+        tests: list[list[tuple[str, bool]] | None] = []
+        for reply in self._pool.ask([_request(reference, None, "tests_of") for reference in references]):
+            if reply is None or reply == Verdict.unparsable:
+                tests.append(None)
+            else:
+                tests.append([(text, is_right) for text, is_right in json.loads(reply)])
+        return tests
 
     def close(self) -> None:
         self._pool.close()
 
 
-def _request(reference: Reference, answer: str | None) -> str:
-    return json.dumps(((reference.text, reference.expects, reference.tolerance), answer))
+def _request(reference: Reference, answer: str | None, *function: str) -> str:
+    return json.dumps(((reference.text, reference.expects, reference.tolerance), answer, *function))
 
 
 def require_math_verify() -> None:

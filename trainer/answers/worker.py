@@ -2,7 +2,7 @@ r"""The script of the process that compares answers with references. `trainer.an
 
 It imports only other files of this package, so it starts as fast as SymPy. For each line ``[[<text>, <expects>,
 <tolerance>], <answer>]`` it writes the verdict. An answer of null asks whether the reference itself can be used:
-``correct`` or ``unparsable``. A third value, true, asks for `judge.try_quickly`.
+``correct`` or ``unparsable``. A third value names another function to call: `try_quickly` or `tests_of`.
 `trainer.answers.guard` enforces the limits.
 """
 
@@ -20,15 +20,18 @@ ROOT = str(Path(__file__).absolute().parents[3])
 Check = Callable[[Sequence[str], str | None], str]
 
 
-def check(reference: Sequence[str], answer: str | None, quickly: bool = False) -> str:
+def check(reference: Sequence[str], answer: str | None, function: str | None = None) -> str:
     """The name of the verdict. For an answer of None, whether the reference can be used: correct or unparsable."""
     # Imported here, so that `main` can report a missing or broken Math-Verify.
     from minrl.trainer.answers import Expects, Reference
+    from minrl.trainer.answers.forms import tests_of
     from minrl.trainer.answers.judge import can_judge, judge, try_quickly
 
     text, expects, tolerance = reference
     wanted = Reference(text, Expects(expects), tolerance)
-    if quickly:
+    if function == "tests_of":
+        return json.dumps(tests_of(wanted))
+    if function == "try_quickly":
         return str(try_quickly(wanted))
     if answer is None:
         return "correct" if can_judge(wanted) else "unparsable"

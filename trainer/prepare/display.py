@@ -13,7 +13,7 @@ from rich.console import Console
 from minrl.core.text_table import TextTable
 from minrl.trainer.prepare.prepare import Request, prepare
 from minrl.trainer.prepare.sets import DATA_SETS
-from minrl.trainer.tasks.cleaning.counts import DOUBTFUL, UNTESTED, Counts, reasons, shown
+from minrl.trainer.tasks.cleaning.counts import DOUBTFUL, Counts, reasons, shown
 from minrl.trainer.tasks.cleaning.filters import is_placeholder
 from minrl.trainer.tasks.cleaning.judge import OnProgress
 
@@ -46,7 +46,7 @@ def _show(console: Console, manifest: Mapping[str, Any], out: Path) -> None:
     if counts.doubtful:
         rows[DOUBTFUL] = counts.doubtful
     if counts.untested:
-        rows[UNTESTED] = counts.untested
+        rows["readable, other notations not tested"] = counts.untested
     lines = [(reason, f"{number:,}") for reason, number in rows.items()]
     console.print(f"{manifest['set']} from {manifest['source']}: {describe_split(manifest)}", soft_wrap=True)
     console.print(TextTable(["", ""], lines, "lr", framed=True))
@@ -57,7 +57,7 @@ def _show(console: Console, manifest: Mapping[str, Any], out: Path) -> None:
     if placeholders:
         print(f"left out, because these words stand for a missing answer: {', '.join(map(repr, sorted(placeholders)))}")
     if counts.untested:
-        print("--test-all also tests the slow answers, at a few each second")
+        print("--test-all also tests other notations of rare answers, which takes several times as long")
     described = DATA_SETS.get(manifest["set"])
     if described is not None and described.sizes and counts.read not in described.sizes:
         sizes = " or ".join(f"{size:,}" for size in described.sizes)

@@ -41,6 +41,11 @@ class NeededSet:
     is_training: bool = False
 
     @property
+    def has_usual_source(self) -> bool:
+        """Whether the source is where the set is published. A local copy can then stand in for it."""
+        return self.kind in DATA_SETS and self.source == DATA_SETS[self.kind].hub
+
+    @property
     def command(self) -> str:
         """The command that prepares only this set."""
         words = ["minrl", "data", "prepare", self.kind, "--source", self.source, "--split", self.split]
@@ -116,6 +121,28 @@ def check_splits(task: TaskConfig) -> list[str]:
             if stated is None and split == unusual:
                 notes.append(f"{folder} has the {split} split of its data set, and is {use}")
     return notes
+
+
+def check_sources(task: TaskConfig) -> list[str]:
+    """Returns a note for each prepared folder that has another published set or source than the task states."""
+    notes = []
+    for needed in needed_sets(task):
+        manifest = read_manifest(needed.folder) or {}
+        source = manifest.get("source")
+        if source is None or Path(source).resolve() == Path(needed.source).expanduser().resolve():
+            continue
+        if other_set(needed) or not needed.has_usual_source:
+            notes.append(
+                f"{needed.folder} has {manifest.get('set')} from {source}, but the task names {needed.kind} from "
+                f"{needed.source}: prepare it again, or set task.data.{needed.folder.name}.source={source}"
+            )
+    return notes
+
+
+def other_set(needed: NeededSet) -> str | None:
+    """The published set in the folder, if it is not the published set that is needed."""
+    kind: str = (read_manifest(needed.folder) or {}).get("set", OWN)
+    return None if kind == needed.kind or OWN in (kind, needed.kind) else kind
 
 
 def split_of(folder: Path) -> str | None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -12,16 +13,17 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.core.former import hint
+from minrl.core.values import plural
 from minrl.trainer.answers.pool import CheckerPool, require_math_verify
 from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
 from minrl.trainer.policy.prompts import encode_prompt
 from minrl.trainer.prepare.rows import Reading, Unusable, choose_columns, problem_of
-from minrl.trainer.prepare.sets import NOT_OWN, OWN, DataSet, OwnColumns, data_set
-from minrl.trainer.prepare.sources import Source, open_source
+from minrl.trainer.prepare.sets import DATA_SETS, NOT_OWN, OWN, DataSet, OwnColumns, data_set
+from minrl.trainer.prepare.sources import Row, Source, open_source
 from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks.cleaning.counts import MOST_LOST, Counts, Ledger
 from minrl.trainer.tasks.cleaning.filters import cleaned, frequent_words, not_too_long, whole_text, without_overlap
-from minrl.trainer.tasks.cleaning.judge import MOST_SLOW, Judge, OnProgress, versions
+from minrl.trainer.tasks.cleaning.judge import MOST_SHAPES, Judge, OnProgress, versions
 from minrl.trainer.tasks.data_files import is_raw, read_data_file
 from minrl.trainer.tasks.layouts import mostly_decimal_commas, report_total
 from minrl.trainer.tasks.math import INSTRUCTION
@@ -44,7 +46,7 @@ class Request:
     """What to prepare. `exclude` are prepared folders or data files. A limit on tokens needs a tokenizer.
 
     `allow_loss` is the share of rows that may be lost for reasons other than duplicates, length and `exclude`.
-    `test_all` tests every reference, however slow. With `split_if_any`, files that name no split are taken as they are.
+    `test_all` also tests rare references. With `split_if_any`, files that name no split are taken as they are.
     `keep_all` keeps answers that cannot be read, as a benchmark always does.
     """
 
@@ -76,14 +78,23 @@ def prepare(
     if len(evaluation) < len(request.exclude):
         raise ConfigError("two folders of --exclude have the same name, under which the manifest would count them")
     source = open_source(request.source, described, request.split, request.split_if_any)
-    reading = choose_columns(request.name, described, source.columns, source.name, source.shown)
+    name, reading = recognize_set(request.name, described, source)
+    if name != request.name:
+        described = DATA_SETS[name]
+        hint(f"{source.name} is read as {name}, the version of {request.name} in {described.hub}")
+        request = replace(request, name=name)
     ledger = Ledger()
     with CheckerPool(request.processes) as pool:
-        judge = Judge(pool, described.expects, None if request.test_all else MOST_SLOW, on_progress)
+        most_shapes = None if request.test_all else MOST_SHAPES
+        judge = Judge(pool, described.expects, on_progress=on_progress, most_shapes=most_shapes)
         problems = without_overlap(_problems(request, described, source, reading, ledger, on_row), evaluation, ledger)
         if request.tokenizer is not None and request.max_prompt_tokens is not None:
             problems = not_too_long(problems, _token_counter(request.tokenizer), request.max_prompt_tokens, ledger)
-        kept = _with_unique_ids(cleaned(problems, judge, ledger, described.keep_all or request.keep_all))
+        if described.is_sorted:
+            problems = iter(sorted(problems, key=lambda row: (_hash_question(row), row.answer, row.source)))
+        kept = cleaned(problems, judge, ledger, described.keep_all or request.keep_all)
+    if described.is_sorted or len({problem.id for problem in kept}) < len(kept):
+        kept = [replace(problem, id=_hash_question(problem)) for problem in kept]
     if kept and described.is_own:
         report_total(Path(source.name), kept[-1].prompt)
         if described.expects != NUMBER and mostly_decimal_commas([each.answer for each in kept]):
@@ -105,6 +116,20 @@ def prepare(
     return read_manifest(request.out) or {}
 
 
+def recognize_set(name: str, described: DataSet, source: Source) -> tuple[str, Reading]:
+    """Which version of the set `name` the source has, and its columns. Raises `ConfigError` if it has none."""
+    other = described.other_version
+    if other is not None and source.name == DATA_SETS[other].hub:
+        return recognize_set(other, DATA_SETS[other], source)
+    try:
+        return name, choose_columns(name, described, source.columns, source.name, source.shown)
+    except ConfigError:
+        if other is not None:
+            with suppress(ConfigError):  # the error should describe the set that the user has named
+                return recognize_set(other, DATA_SETS[other], source)
+        raise
+
+
 def _held_out(path: Path) -> list[PreparedProblem]:
     return read_data_file(path).problems if is_raw(path) else read_prepared(path)
 
@@ -122,18 +147,33 @@ def _with_known_split(source: Source, described: DataSet, request: Request, rows
 def _problems(
     request: Request, described: DataSet, source: Source, reading: Reading, ledger: Ledger, on_row: OnRow
 ) -> Iterator[PreparedProblem]:
+    """The rows as problems. Values of a wrong type raise `ConfigError` in a benchmark, or if too many rows have one."""
+    first_error, malformed = "", 0
     for number, (place, row) in enumerate(source.placed_rows(reading.columns)):
         ledger.counts.read += 1
         on_row(ledger.counts)
         try:
             problem = problem_of(row, reading, described, request.name, number)
         except TypeError as error:
-            columns = ", ".join(reading.columns)
-            raise ConfigError(f"{source.name}, {place}: {error} in one of {columns}: is it another set?") from None
+            if not first_error:
+                first_error = f"{source.name}, {place}: {error} in one of {', '.join(reading.columns)}"
+            malformed += 1
+            problem = _describe_malformed(row, reading, f"{request.name}-{number}")
         if isinstance(problem, Unusable):
             ledger.name(problem.why, problem.id, problem.answer, place)
         else:
             yield problem
+    allowed = 0 if described.keep_all or request.keep_all else request.allow_loss * ledger.counts.read
+    if malformed > allowed:
+        raise ConfigError(f"{first_error}: is it another set?")
+    if malformed:
+        hint(f"left out {plural(malformed, 'row')} with a value of a wrong type, such as {first_error}")
+
+
+def _describe_malformed(row: Row, reading: Reading, id: str) -> Unusable:
+    has_question = all(isinstance(row[column], str) for column in reading.question)
+    answer = ascii(row.get(reading.answer or reading.solution or ""))
+    return Unusable("unparsable_gold" if has_question else "no_question", id, answer)
 
 
 def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
@@ -154,17 +194,15 @@ def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
     )
 
 
-def _with_unique_ids(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:
-    """Keeps the ids of a data set if they are unique, and otherwise replaces them by hashes of the questions."""
-    if len({problem.id for problem in problems}) == len(problems):
-        return list(problems)
-    return [replace(problem, id=hashlib.sha256(whole_text(problem).encode()).hexdigest()[:16]) for problem in problems]
+def _hash_question(problem: PreparedProblem) -> str:
+    return hashlib.sha256(whole_text(problem).encode()).hexdigest()[:16]
 
 
 def _origin(request: Request, described: DataSet, source: Source, reading: Reading) -> dict[str, Any]:
     return {
         "set": request.name,
         "source": source.name,
+        "source_sha256": source.hash_files(),
         "split": source.split,
         "columns": asdict(reading),
         "answer_pattern": described.pattern,

@@ -136,9 +136,13 @@ def problem_of(
     misses = described.form and not re.fullmatch(described.form, reference)
     if misses or WORKED_OUT in reference or (described.expects == NUMBER and not names_a_number(reference)):
         return Unusable("unparsable_gold", id, told)
+    prompt = _joined([part for part in parts if part])
+    published = row[reading.question[0]]
+    if described.keeps_spaces and isinstance(published, str) and published.strip() == prompt:
+        prompt = published
     return PreparedProblem(
         id=id,
-        prompt=_joined([part for part in parts if part]),
+        prompt=prompt,
         answer=reference,
         source=_value(row, reading.source) or name,
         difficulty=_level(_value(row, reading.difficulty)) or name,

@@ -38,6 +38,9 @@ class DataSet:
     - `splits`: the number of rows in each split, if known. Empty for a set that has only one, whatever its name.
     - `config`: the subset of the hub repository; None for all
     - `hub`: where the data set is published
+    - `other_version`: a set that is published under the same name. A source with only its columns is prepared as it.
+    - `keeps_spaces`: questions keep the white space around them, as in the code that the set was published for
+    - `is_sorted`: problems are sorted and named by their content, so that copies in any order give the same file
     - `is_own`: a user's data set, whose columns are found by their usual names if the user gives none
     """
 
@@ -60,6 +63,9 @@ class DataSet:
     config: str | None = None
     is_own: bool = False
     splits: Mapping[str, int | None] = field(default_factory=dict)
+    other_version: str | None = None
+    keeps_spaces: bool = False
+    is_sorted: bool = False
 
     def split_with(self, rows: int) -> str | None:
         """The split that is published with this number of rows, if there is one."""
@@ -76,6 +82,7 @@ DATA_SETS = {
         difficulty=("source",),  # the set has only the competition
         needs=("source",),
         splits={"train": None, "test": None},
+        other_version="numina_authors",
     ),
     # The version of NuminaMath on which the code of arXiv 2504.11343 trains.
     "numina_authors": DataSet(
@@ -86,6 +93,8 @@ DATA_SETS = {
         source=("source",),
         difficulty=("source",),
         splits={"train": None},
+        keeps_spaces=True,
+        is_sorted=True,
     ),
     "math": DataSet(
         hub="EleutherAI/hendrycks_math",

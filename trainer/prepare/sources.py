@@ -19,7 +19,7 @@ from minrl.core.tables import Table, open_table
 from minrl.trainer.config.hub import is_hub_name, why_not_on_hub
 from minrl.trainer.prepare.sets import DataSet
 from minrl.trainer.tasks.layouts import field, first_rows, resolve, with_nested
-from minrl.trainer.tasks.prepared import first_line
+from minrl.trainer.tasks.prepared import first_line, sha256_of
 
 # Only the files of the first type that occurs in a folder are read: next to Parquet files, JSON files are descriptions.
 SUFFIXES = (".parquet", ".arrow", ".jsonl", ".ndjson", ".json", ".csv", ".tsv", ".xlsx", ".xls", ".feather")
@@ -45,6 +45,10 @@ class Source:
     columns: Sequence[str]
     shown: str = ""
     expected: Sequence[str] = ()
+
+    def hash_files(self) -> list[str]:
+        """The SHA-256 of each file; empty for a data set of the hub."""
+        return [sha256_of(part) or "" for part in self.parts if isinstance(part, Path)]
 
     def rows(self, columns: Sequence[str]) -> Iterator[Row]:
         """Every row with these columns, None where a row lacks one. Raises `ConfigError` for a broken file."""
@@ -85,7 +89,7 @@ def open_source(name: str, described: DataSet, split: str | None, if_any: bool =
     wanted = split or described.split
     path = local_path(name, "--source")
     if path.exists():
-        files: Sequence[Path] = _files(path)
+        files: Sequence[Path] = _of_subset(path, _files(path), described.config)
         named = {_told_split(_relative(file, path)) for file in files}
         has_one_split = len(named) == 1 and not described.splits and not described.is_own
         if if_any and (named == {None} or has_one_split):
@@ -114,6 +118,14 @@ def _files(path: Path) -> list[Path]:
         raise ConfigError(f"--source {path} holds no file of {', '.join(SUFFIXES)}")
     best = min(SUFFIXES.index(file.suffix.lower()) for file in files)
     return [file for file in files if file.suffix.lower() == SUFFIXES[best]]
+
+
+def _of_subset(path: Path, files: list[Path], subset: str | None) -> list[Path]:
+    """The files of the subset that the Hub would give, if a folder or file has its name. Otherwise all files."""
+    if subset is None:
+        return files
+    name = re.compile(rf"(?:^|/){re.escape(subset)}(?:[/.-]|_(?:{'|'.join(SPLITS)}))", re.IGNORECASE)
+    return [file for file in files if name.search(_relative(file, path).as_posix())] or files
 
 
 def _is_saved(file: Path) -> bool:

@@ -20,6 +20,8 @@ from minrl.trainer.tasks.cleaning.judge import Judge, versions
 from minrl.trainer.tasks.data_files import DataFile
 from minrl.trainer.tasks.prepared import PreparedProblem
 
+# References that are tested with the slow, general parser. Another number would change the ids of existing trials.
+MOST_SLOW = 100
 RULES = 1  # part of the cache's key: raise it when other rows would be left out
 
 
@@ -59,12 +61,14 @@ def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int) -> 
     bad = {row.id for row in file.bad_rows}
     with CheckerPool(processes) as pool:
         usable = [problem for problem in file.problems if problem.id not in bad]
-        kept = cleaned(usable, Judge(pool, expects), ledger, is_benchmark)
+        kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), ledger, is_benchmark)
     notes = []
     for why, rows in ledger.told()["rows"].items():
         reason = {"doubtful": DOUBTFUL, "untested": UNTESTED}.get(why) or f"left out, {LOSSES[why]}"
         example = shown({**rows[0], "place": rows[0]["id"].replace("-", " ")})
         notes.append(f"{reason}: {plural(getattr(ledger.counts, why), 'row')}, such as {example}")
+    if ledger.counts.untested:
+        notes.append("to leave out all unreadable answers, prepare the file with `minrl data prepare own`")
     if any(row.why == "unparsable_gold" for row in file.bad_rows):
         notes.append("nearly all answers are numbers. To keep the others, add task.params.expects=expression")
     if ledger.counts.duplicates:

@@ -67,15 +67,15 @@ _WITH_DECIMAL_COMMA = re.compile(
 _FRAMES = (
     re.compile(
         r"Solve the following math problem step by step\. The last line of your response should be of the form "
-        r"Answer: \$answer \(without quotes\) where \$answer is the answer to the problem\.\s*(.+?)\s*"
+        r"Answer: \$answer \(without quotes\) where \$answer is the answer to the problem\.\s*(.*?\S)\s*"
         r"(?:Remember to put your answer on its own line after \"Answer:\"\.)?",
         re.DOTALL | re.IGNORECASE,
     ),
     re.compile(
-        r"(.+?)\s*Let's think step by step and output the final answer (?:after \"####\"|within \\boxed\{\})\.",
+        r"(.*?\S)\s*Let's think step by step and output the final answer (?:after \"####\"|within \\boxed\{\})\.",
         re.DOTALL,
     ),
-    re.compile(r"(.+?)\s*Please reason step by step,? and put your final answer within \\boxed\{\}\.", re.DOTALL),
+    re.compile(r"(.*?\S)\s*Please reason step by step,? and put your final answer within \\boxed\{\}\.", re.DOTALL),
 )  # fmt: skip
 
 
@@ -293,7 +293,7 @@ def structure(value: object) -> object:
 def _parsed(text: str) -> object:
     """The value of a text in JSON or as Python prints it; the text itself if it is neither."""
     for read in (json.loads, ast.literal_eval):
-        with suppress(ValueError, SyntaxError, RecursionError, MemoryError):
+        with suppress(ValueError, TypeError, SyntaxError, RecursionError, MemoryError):
             return read(text.strip())
     return text
 

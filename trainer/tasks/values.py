@@ -14,7 +14,7 @@ WRITTEN_OUT = 20  # digits before or after the point up to which numbers have no
 NOISE = range(16, 18)  # digits of a float with rounding noise, like 0.1 + 0.2
 CLEAN = 12  # most digits that a number may have without its noise, to be taken as the intended one
 
-_DOLLARS = re.compile(r"\$+((?:[^$\\]|\\.)*)\$+\.?", re.DOTALL)
+_DOLLARS = re.compile(r"\$++((?:[^$\\]|\\.)*)\$++\.?|\$\$++\.?", re.DOTALL)
 _NOT_A_NUMBER = re.compile(r"[-+]?(nan|inf|infinity)", re.IGNORECASE)
 
 
@@ -77,7 +77,9 @@ def _answer(text: str) -> str | None:
     if any(mark in text for mark in MARKS):
         return last_boxed(text)
     marked = _DOLLARS.fullmatch(text)
-    return (marked.group(1) if marked else text).strip()
+    if marked:
+        text = marked.group(1) or ""
+    return text.strip()
 
 
 def _digits(number: Decimal) -> int:

@@ -62,3 +62,10 @@ def test_only_so_many_slow_references_are_tested() -> None:
     with CheckerPool(1) as fresh:
         assert Judge(fresh, EXPRESSION, most_slow=1).readable(problems) == [True, True, None, True]
         assert None not in Judge(fresh, EXPRESSION, most_slow=None).readable(problems)
+
+
+def test_rare_references_are_read_in_any_order(pool: CheckerPool) -> None:
+    problems = [problem(text) for text in ("y^2", "x + 1", r"x^2 + 3x \quad (x \neq 3)", "x + 25")]
+    assert Judge(pool, EXPRESSION, most_shapes=1).readable(problems) == [None, True, False, True]
+    assert Judge(pool, EXPRESSION, most_shapes=1).readable(problems[::-1]) == [True, False, True, None]
+    assert Judge(pool, EXPRESSION, most_shapes=None).readable(problems) == [True, True, False, True]

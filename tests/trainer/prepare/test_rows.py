@@ -21,6 +21,10 @@ ROWS: dict[str, tuple[dict[str, Any], tuple[str, ...]]] = {
         },
         ("numina_math-0", "Find $x$ if $2x=6$.", "3", "cn_k12", "cn_k12"),
     ),
+    "numina_authors": (
+        {"problem": "Find $x$ if $2x=6$.\n", "answer": "3"},
+        ("numina_authors-0", "Find $x$ if $2x=6$.\n", "3", "numina_authors", "numina_authors"),
+    ),
     "math": (
         {"problem": "What is $1/2+1/3$?", "level": "Level 3", "type": "Algebra", "solution": r"$\boxed{\frac{5}{6}}$"},
         ("math-0", "What is $1/2+1/3$?", r"\frac{5}{6}", "Algebra", "3"),
@@ -220,7 +224,7 @@ def test_a_set_of_ones_own_is_read_by_its_columns_and_pattern() -> None:
         ("own", OwnColumns(("q",), "a", "("), "is not a regular expression (missing ), unterminated subpattern"),
         ("own", OwnColumns(("q",), "a", None, "words"), "--expects 'words' is unknown: write number or expression"),
         ("svamp", OwnColumns(("q",)), "describe a set that is called own"),
-        ("gsm9k", OwnColumns(), "unknown data set 'gsm9k'; known: numina_math, math, math500"),
+        ("gsm9k", OwnColumns(), "unknown data set 'gsm9k'; known: numina_math, numina_authors"),
     ],
 )
 def test_what_describes_no_set_is_told(name: str, own: OwnColumns, says: str) -> None:

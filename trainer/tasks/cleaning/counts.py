@@ -31,7 +31,7 @@ class Counts:
 
     `read` is the sum of `kept` and the rows left out; `overlap` counts per held-out set. `doubtful` rows are part of
     `kept`: only a response with exactly the text of their reference can be correct. The references of `untested` rows
-    were taken as readable (`Judge.readable`).
+    were not tested in other notations (`Judge.readable`).
     """
 
     read: int = 0
