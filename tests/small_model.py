@@ -54,4 +54,6 @@ def write_copies(folder, longest=0):
     rows[-1]["problem"] += "." * min(longest, 900)
     (folder / "NuminaMath-CoT").mkdir()
     pq.write_table(pa.Table.from_pylist(rows), folder / "NuminaMath-CoT" / "train-00000.parquet")
+    authors = [{"problem": row["problem"], "answer": str(2 * n)} for n, row in enumerate(rows)]
+    write_rows(folder / "numina_authors.jsonl", authors)
     return folder

@@ -48,7 +48,7 @@ def check_data(config: TrialConfig, task: Task, base: Path | None = None) -> Che
     Raises `ConfigError` for a set of the wrong split, for held-out problems that are trained on, for too few problems,
     and for prompts that the model cannot take.
     """
-    notes = _notes_on_splits(config)
+    notes = _notes_on_sets(config)
     try:
         training, heldout = split(task, config.evaluation.tuning)
     except ConfigError:
@@ -80,12 +80,12 @@ def model_files(model: ModelConfig) -> Path | None:
     return model_folder(model.path) or cached_folder(model.path) or files_without_weights(model.path)
 
 
-def _notes_on_splits(config: TrialConfig) -> list[str]:
+def _notes_on_sets(config: TrialConfig) -> list[str]:
     if not data_parameters(config.task.name):
         return []
-    from minrl.trainer.prepare.needed import check_splits  # only here, because it brings pyarrow
+    from minrl.trainer.prepare.needed import check_sources, check_splits  # only here, because it brings pyarrow
 
-    return check_splits(config.task)
+    return check_splits(config.task) + check_sources(config.task)
 
 
 def _evaluated(config: TrialConfig, task: Task, heldout: Sequence[Problem]) -> list[Problem]:

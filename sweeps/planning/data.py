@@ -14,10 +14,10 @@ from minrl.core.files import local_path
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import tasks_of
 from minrl.trainer.prepare.display import describe_split, prepare_and_show
-from minrl.trainer.prepare.needed import NeededSet, needed_sets, split_of
-from minrl.trainer.prepare.prepare import Request
-from minrl.trainer.prepare.sets import NOT_OWN, data_set
-from minrl.trainer.prepare.sources import open_source
+from minrl.trainer.prepare.needed import NeededSet, needed_sets, other_set, split_of
+from minrl.trainer.prepare.prepare import Request, recognize_set
+from minrl.trainer.prepare.sets import DATA_SETS, NOT_OWN, data_set
+from minrl.trainer.prepare.sources import Source, open_source
 from minrl.trainer.tasks import data_parameters, data_paths
 from minrl.trainer.tasks.prepared import read_manifest, was_excluded
 
@@ -44,21 +44,29 @@ def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list
     Raises `ConfigError` before anything is written for a source that cannot be opened, and for a set that is there but
     does not fit the task. Replacing it would give other ids to the trials that have used it.
     """
-    needed = _with_copies(_sets_of(spec), options.sources)
+    stated = _sets_of(spec)
+    given = _find_given_sources(stated, options.sources)
+    needed = [replace(one, source=given.get(one.folder, one.source)) for one in stated]
     if not needed:
         console.print(f"{spec.name} has no data set to prepare")
         return []
     to_prepare: list[NeededSet] = []
     for each in needed:
         is_there = read_manifest(each.folder) is not None
-        fault = _fault(each, [other.folder for other in to_prepare]) if is_there else None
+        fault = None
+        if is_there:
+            fault = (
+                _fault(each, [other.folder for other in to_prepare])
+                or _compare_source(each, is_given=each.folder in given)
+                or _compare_options(_request(each, options))
+            )
         if fault is not None and not options.replace:
             raise ConfigError(
                 f"{each.folder} {fault}: add --replace to prepare it again. Sweeps that have used it would then train "
                 "anew; to avoid that, work in another folder"
             )
         if fault is not None or not is_there:
-            _check_source(each)
+            _open_checked(each)
             to_prepare.append(each)
     for each in to_prepare:
         console.print(f"preparing {each.folder}", style="bold", soft_wrap=True)
@@ -92,9 +100,10 @@ def _sets_of(spec: SweepSpec) -> list[NeededSet]:
     return sorted(sets.values(), key=lambda needed: needed.is_training)
 
 
-def _with_copies(needed: Sequence[NeededSet], sources: Sequence[str]) -> list[NeededSet]:
-    """The sets, with local copies as their sources where there are any."""
+def _find_given_sources(needed: Sequence[NeededSet], sources: Sequence[str]) -> dict[Path, str]:
+    """The sources that --source gives, by the folder of their set. A set also has the name of its repository."""
     names = [each.folder.name for each in needed]
+    repositories = [Path(one.source).name for one in needed]
     named, folders = {}, []
     for source in sources:
         name, is_pair, path = source.partition("=")
@@ -102,15 +111,16 @@ def _with_copies(needed: Sequence[NeededSet], sources: Sequence[str]) -> list[Ne
             folders.append(local_path(source, "--source"))
         elif not is_pair:
             raise ConfigError(f"--source {source} is no folder: for one set, write --source SET=PATH")
+        elif name not in names and repositories.count(name) == 1:
+            named[names[repositories.index(name)]] = path
         elif name not in names:
             raise ConfigError(
                 f"--source {source}: no set {name!r}{nearest(name, names)}; the sweep has {', '.join(names)}"
             )
         else:
             named[name] = path
-    return [
-        replace(each, source=named.get(each.folder.name) or _copy_in(folders, each) or each.source) for each in needed
-    ]
+    given = {one.folder: named.get(one.folder.name) or _copy_in(folders, one) for one in needed}
+    return {folder: source for folder, source in given.items() if source}
 
 
 def _copy_in(folders: Sequence[Path], needed: NeededSet) -> str | None:
@@ -119,6 +129,8 @@ def _copy_in(folders: Sequence[Path], needed: NeededSet) -> str | None:
     names |= {name + _letters(needed.split) for name in names}
     entries = [entry for folder in folders for entry in sorted(folder.iterdir()) if read_manifest(entry) is None]
     found = [entry for entry in entries if _letters(entry.name.partition(".")[0]) in names]
+    other_sets = set(DATA_SETS) - {needed.kind, needed.folder.name}  # two versions can share a repository's name
+    found = [entry for entry in found if entry.name.partition(".")[0] not in other_sets] or found
     if len(found) > 1:
         name = needed.folder.name
         raise ConfigError(f"both {found[0]} and {found[1]} may be {name}: choose with --source {name}=PATH")
@@ -140,13 +152,51 @@ def _fault(needed: NeededSet, changing: Sequence[Path]) -> str | None:
     return None
 
 
-def _check_source(needed: NeededSet) -> None:
+def _compare_source(needed: NeededSet, is_given: bool) -> str | None:
+    """How the source of a prepared set differs from the wanted one. `is_given`: whether --source names that one."""
+    manifest = read_manifest(needed.folder) or {}
+    before = manifest.get("source", "an unknown source")
+    if needed.has_usual_source and not is_given:
+        kind = other_set(needed)
+        return None if kind is None else f"has {kind} from {before}, but the task needs {needed.kind}"
+    path = local_path(needed.source, "--source")
+    has_same_name = path.resolve() == Path(before).resolve()
+    is_same = has_same_name
+    if path.exists():
+        source = _open_checked(needed)
+        if "source_sha256" in manifest:
+            is_same = source.hash_files() == manifest["source_sha256"]
+        elif has_same_name:  # earlier releases recorded no hashes
+            is_same = sum(1 for _ in source.rows(source.columns[:1])) == manifest.get("counts", {}).get("read")
+    if is_same:
+        return None
+    if has_same_name:
+        return f"was prepared before {needed.source} changed"
+    return f"was prepared from {before}, not from {needed.source}"
+
+
+def _compare_options(request: Request) -> str | None:
+    """Names an option of the command line with which the set was not prepared."""
+    manifest = read_manifest(request.out) or {}
+    for key, value in (("max_prompt_tokens", request.max_prompt_tokens), ("tokenizer", request.tokenizer)):
+        if value not in (None, manifest.get(key)):
+            return f"was prepared without --{key.replace('_', '-')} {value}"
+    if request.test_all and not request.keep_all and manifest.get("counts", {}).get("untested"):
+        return "was prepared without --test-all"
+    return None
+
+
+def _open_checked(needed: NeededSet) -> Source:
+    """Opens the source. Raises `ConfigError` if it cannot be read, or lacks the columns of the set."""
+    described = data_set(needed.kind, NOT_OWN)
     try:
-        open_source(needed.source, data_set(needed.kind, NOT_OWN), needed.split, if_any=True)
+        source = open_source(needed.source, described, needed.split, if_any=True)
     except ConfigError as error:
         name = needed.folder.name
         cause = str(error).removeprefix("--source ").replace("--split", f"task.data.{name}.split")
         raise ConfigError(f"{name}: {cause}. For a local copy, add --source {name}=PATH") from error
+    recognize_set(needed.kind, described, source)
+    return source
 
 
 def _request(needed: NeededSet, options: DataOptions) -> Request:

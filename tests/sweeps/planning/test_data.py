@@ -112,3 +112,29 @@ def test_a_prompt_with_a_token_that_the_model_lacks_is_named(minrl, write_spec, 
     code, printed = minrl("sweep", str(write_spec(overrides=small_settings("model", train))), "--dry-run")
     assert code == 2
     assert "row-10 has the token '<image>'" in printed
+
+
+@pytest.mark.parametrize("second", ["sample.jsonl", "full.jsonl"])
+def test_a_source_with_other_rows_is_not_ignored(minrl, paper, tmp_path, second):
+    def prepare_from(file, size, *options):
+        write_rows(tmp_path / file, [{"problem": f"Add 0 to {n}.", "answer": n} for n in range(size)])
+        sweep = paper("paper_24gb", "task=authors_math")
+        code, _ = minrl("data", "prepare", sweep, "--source", "copies", "--source", f"numina_math={file}", *options)
+        return code, read_manifest(tmp_path / "data" / "numina_authors")["problems"]
+
+    assert prepare_from("sample.jsonl", 20) == (0, 20)
+    assert prepare_from(second, 20) == (0, 20)
+    assert prepare_from(second, 20, "--tokenizer", "model", "--max-prompt-tokens", "99") == (2, 20)
+    assert prepare_from(second, 60) == (2, 20)
+    assert prepare_from(second, 60, "--replace") == (0, 60)
+
+
+def test_the_other_version_of_a_set_is_not_used_silently(minrl, paper, tmp_path):
+    assert minrl("data", "prepare", paper("paper_24gb"), "--source", "copies")[0] == 0
+    assert "but the task names" not in minrl("sweep", paper("paper_24gb"), "--dry-run")[1]
+    (tmp_path / "data" / "numina_math").rename(tmp_path / "data" / "numina_authors")
+    sweep = paper("paper_24gb", "task=authors_math")
+    assert "but the task names numina_authors" in minrl("sweep", sweep, "--dry-run")[1]
+    assert minrl("data", "prepare", sweep)[0] == 2
+    assert minrl("data", "prepare", sweep, "--source", "copies", "--replace")[0] == 0
+    assert read_manifest(tmp_path / "data" / "numina_authors")["set"] == "numina_authors"
