@@ -1,13 +1,15 @@
-"""The settings that `minrl init` adds to a sweep on GPUs, because they save hours (docs/reference/gpu.md).
+"""The settings that `minrl init` adds to a sweep on GPUs: the authors' data and prompt, and savings of time and disk.
 
-They change a trial's numbers. So they are no defaults of the scales, whose trials keep their ids.
+Most change a trial's numbers. So they are no defaults of the scales, whose trials keep their ids.
 """
 
 from __future__ import annotations
 
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 
 from minrl.sweeps.file.spec import SweepSpec
+from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.config.compose import compose, key_of
 
@@ -27,10 +29,16 @@ BY_SCALE = {
     "one_gpu": _ON_ONE_GPU,
 }
 RESAMPLE_AHEAD = "rollout.resample_ahead=true"
+AUTHORS_TASKS = {
+    "paper_qwen_7b": "task=authors_math",
+    "paper_llama_3b": "task=authors_math",
+    "paper_qwen_1_5b": "task=authors_code",
+    "paper_24gb": "task=authors_math",
+}
 
 
 def economical(spec: SweepSpec) -> SweepSpec:
-    """The sweep with the savings of its scale. A setting that it has anywhere already stays as it is."""
+    """The sweep with these settings for its scale. A setting that it has anywhere already stays as it is."""
     if spec.program is not None or spec.scale not in BY_SCALE:
         return spec
     savings = list(BY_SCALE[spec.scale])
@@ -39,5 +47,34 @@ def economical(spec: SweepSpec) -> SweepSpec:
         savings.append(RESAMPLE_AHEAD)
     of_variants = [setting for own in spec.variants.values() for setting in own]
     taken = {key_of(setting) for setting in (*spec.overrides, *of_variants)} | set(spec.axes)
+    savings = [*_choose_task(spec, configs, taken), *savings, *_choose_disk_savings(configs)]
     added = [setting for setting in savings if key_of(setting) not in taken]
     return replace(spec, overrides=(*added, *spec.overrides))
+
+
+def _choose_task(spec: SweepSpec, configs: Sequence[TrialConfig], taken: Collection[str]) -> list[str]:
+    """The authors' data and prompt. With training data of the user's choice, only their instruction."""
+    scale = spec.scale
+    if scale not in AUTHORS_TASKS or "task" in taken or any(config.task.name != "math" for config in configs):
+        return []
+    usual = compose([f"scale={scale}"]).task
+    has_own_data = any(key.startswith(("task.params.train", "task.data.numina_math")) for key in taken)
+    for config in configs:  # a dictionary can set them, too
+        has_own_data |= config.task.params["train"] != usual.params["train"]
+        has_own_data |= config.task.data.get("numina_math") != usual.data["numina_math"]
+    if has_own_data:
+        instruction = compose([f"scale={scale}", AUTHORS_TASKS[scale]]).task.params["instruction"]
+        return [f'task.params.instruction="{instruction}"']
+    if "task.params.chat" in spec.axes or not all(config.task.params["chat"] for config in configs):
+        return [AUTHORS_TASKS[scale], "task.params.system=null"]  # plain text has no system message
+    return [AUTHORS_TASKS[scale]]
+
+
+def _choose_disk_savings(configs: Sequence[TrialConfig]) -> list[str]:
+    """Finished trials keep no optimizer state, and with LoRA only their adapters."""
+    savings = []
+    if any(config.trainer.keep_state for config in configs):
+        savings.append("trainer.keep_state=false")
+    if all(config.model.lora_rank for config in configs):
+        savings.append("model.lora_merge=false")
+    return savings

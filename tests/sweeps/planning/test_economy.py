@@ -46,3 +46,29 @@ def test_the_forecast_includes_dynamic_sampling():
     assert rounds[0] == pytest.approx(2 * 4096, rel=0.01)
     assert 2 * 4096 < ahead[0] < 2.1 * 4096
     assert once[1] < ahead[1] < rounds[1] / 2
+
+
+RELEASED = r" Let's think step by step and output the final answer within \boxed{}."
+
+
+@pytest.mark.parametrize("scale", ["paper_qwen_7b", "paper_llama_3b", "paper_qwen_1_5b", "paper_24gb"])
+def test_a_new_file_has_the_authors_data_and_prompt_and_keeps_little(scale, tmp_path):
+    config, usual = written(tmp_path, scale=scale), compose([f"scale={scale}"]).task.params
+    params = config.task.params
+    assert (params["train"], params["instruction"], params["eval"]) == ("data/numina_authors", RELEASED, usual["eval"])
+    assert (usual["train"], usual["instruction"][0]) == ("data/numina_math", "\n")
+    assert (config.trainer.keep_state, config.model.lora_merge) == (False, scale != "paper_24gb")
+
+
+@pytest.mark.parametrize(
+    ("setting", "expected"),
+    [
+        ("task=gsm8k", {"train": "data/gsm8k_train", "system": None}),
+        ("task.params.train=data/gsm8k", {"train": "data/gsm8k", "system": None, "instruction": RELEASED}),
+        ("task.data.numina_math.source=copy", {"train": "data/numina_math"}),
+        ("task.params.instruction=Go", {"train": "data/numina_authors", "instruction": "Go"}),
+        ("task.params.chat=false", {"train": "data/numina_authors", "system": None}),
+    ],
+)
+def test_the_data_and_prompt_of_the_user_stay(setting, expected, tmp_path):
+    assert expected.items() <= written(tmp_path, setting).task.params.items()

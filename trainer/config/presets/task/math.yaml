@@ -2,8 +2,7 @@
 #
 #   task=math task.params.train=data/numina_math task.params.eval.math500=data/math500
 # chat=true needs a chat template; chat=false sends plain text. The instruction is that of arXiv 2504.11343. Its released
-# scripts add a system message:
-#   'task.params.system="Please reason step by step, and put your final answer within \boxed{}."'
+# scripts put a space before it instead of a line break, and add a system message: see task=authors_math.
 name: math
 clean: true
 params:

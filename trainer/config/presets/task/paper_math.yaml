@@ -1,4 +1,4 @@
-# Training and test sets of arXiv 2504.11343, prepared in data/ by `minrl data prepare`.
+# NuminaMath-CoT and the benchmarks of arXiv 2504.11343. For the authors' training set and prompt, use authors_math.
 defaults: [math, _self_]
 
 params:

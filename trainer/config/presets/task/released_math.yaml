@@ -1,4 +1,4 @@
-# Data sets and system message of the code released with arXiv 2504.11343.
+# NuminaMath-CoT and MATH, with the system message of arXiv 2504.11343. For its code's data and prompt, use authors_code.
 defaults: [math, _self_]
 
 params:
