@@ -30,6 +30,7 @@ from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.evaluation import average_power
 from minrl.trainer.config.trunks import NO_FORKS, Forks
 from minrl.trainer.custom_code import custom_errors
+from minrl.trainer.evaluation.base import BaseEvaluation
 from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.loop import train_step
@@ -195,6 +196,7 @@ class _Trial:
         self._watch: Watch | None = None
         self._without_effect: list[str] = []
         self._base: Path
+        self._base_evaluation: BaseEvaluation
         self._saver: Saver
         self._final = False
 
@@ -271,7 +273,15 @@ class _Trial:
         self._tell(self._progress.step, "saving and evaluating the final policy")
         seed_generators(self._config, "final")
         finish_policies(
-            parts, self._record, self._progress.step, self._average, self._saver, self._mirror, self._tokenizer
+            parts,
+            self._record,
+            self._progress.step,
+            self._average,
+            self._saver,
+            self._mirror,
+            self._tokenizer,
+            self._base,
+            self._base_evaluation,
         )
         self._saver.wait()
         write_sums(self._record.path, self._record.kept_files())
@@ -326,6 +336,7 @@ class _Trial:
             raise MachineError(f"the checkpoint of {self._record.path} was damaged: run the same command again")
         parts.generator.load_weights(parts.engine.weights())
         self._record.write_environment({**found, **frame})
+        self._base_evaluation = BaseEvaluation(self._config, self._record, self._bases_dir, self._base_id)
         self._watch = Watch(self._config, parts.task) if has_custom_code(self._config) else None
         self._take_twice(parts)
         return parts

@@ -56,6 +56,7 @@ METRIC_KEYS = (
     keys.final(keys.VAL_ALL, keys.PROBLEMS),
     keys.BATCH_FURTHER_PROMPTS,
     "averaged/*/average_at_*",
+    "base_final/*/average_at_*",
     keys.AVERAGE_POWER,
     keys.BATCH_EXTRA_RESPONSES,
     keys.BATCH_EXTRA_UPDATES,

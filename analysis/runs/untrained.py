@@ -22,6 +22,24 @@ from minrl.core import keys
 UNTRAINED = "base"
 
 
+def read_base_evaluation(runs: Runs, key: str) -> pd.Series[float] | None:
+    """The base model's value of `key`, a metric of the final evaluation, by the run_id of each run that has `key`.
+
+    None for other metrics, and if one of these runs lacks the value, as runs of earlier releases do.
+    """
+    if not key.startswith(keys.AFTER_TRAINING):
+        return None
+    after, before = (_last_values(runs, name) for name in (key, keys.base_counterpart(key)))
+    before = before.reindex(after.index)
+    return None if before.empty or before.isna().any() else before
+
+
+def _last_values(runs: Runs, key: str) -> pd.Series[float]:
+    rows = runs.metrics[runs.metrics["key"] == key]
+    rows = rows[rows["run_id"].isin(runs.runs["run_id"])]
+    return rows["value"].groupby(rows["run_id"].astype(str)).last()
+
+
 def with_untrained(runs: Runs, variants: Collection[str]) -> Runs:
     """Adds a run of the variant `base` for each seed, base model and value of the axes, if `variants` contains it.
 

@@ -6,12 +6,14 @@ import math
 import shlex
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pandas as pd
 
 from minrl.analysis.compare.beside import Column
+from minrl.analysis.compare.comparisons import Comparisons
 from minrl.analysis.compare.contrast import has_endpoints
 from minrl.analysis.compare.methods import condition_lines, method_lines
 from minrl.analysis.compare.ranking import Ranked
@@ -19,11 +21,13 @@ from minrl.analysis.measures.benchmarks import MEAN, base_variant
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.ends import END, EVALUATED_AFTER
 from minrl.analysis.measures.headlines import headlines
+from minrl.analysis.measures.histories import full_key
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.outcomes import held_out_keys
 from minrl.analysis.measures.statuses import Status
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.completeness import RunState, completeness
+from minrl.analysis.runs.untrained import read_base_evaluation
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
 from minrl.core.commands import command
@@ -33,6 +37,7 @@ from minrl.dashboards.documents.session import Session, Snapshot
 from minrl.sweeps.file.spec import shipped_specs
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.progress.conclusion import more_seeds
+from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 
 NOTE = (
     "Means over finished runs. \N{PLUS-MINUS SIGN} half of the 95% interval of the difference. *: significant after "
@@ -58,6 +63,8 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     measured = comparisons.measured(endpoint)
     scale = comparisons.scale(endpoint)
     before, newest = _before_and_newest(runs, evaluated[0] if evaluated else measured.key)
+    final_bases = _read_final_bases(comparisons, endpoint)
+    before = {**before, **{variant: value for variant, value in final_bases.items() if value is not None}}
     is_final = is_imported(runs) and runs.has_one_step
     has_before = not is_imported(runs) or (bool(before.keys() - {base_variant(runs)}) and not is_final)
     level = notation.level if notation else lambda value: number(value, scale, 3)
@@ -98,6 +105,8 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
         head.append(f"minus {names[against]}{unit}")
 
     notes = [PROVISIONAL] if any(text.startswith("(") for text in after.values()) else []
+    if has_before and any(value is None and variant in before for variant, value in final_bases.items()):
+        notes.append(NO_BASE_EVALUATION)
     notes += method_lines([entry.difference for entry in ranked], names)
     notes += condition_lines(entry.difference for entry in ranked)
     method = " ".join(notes)
@@ -116,6 +125,18 @@ def _starred_sizes(ranked: Sequence[Ranked], notation: Notation) -> dict[str, st
             text += " *"
         sizes[entry.difference.of] = text
     return sizes
+
+
+def _read_final_bases(comparisons: Comparisons, endpoint: str) -> dict[str, float | None]:
+    """The base model's value for each variant whose `endpoint` is from the final evaluation; None if it has none."""
+    runs = comparisons.runs
+    means: dict[str, float | None] = {}
+    for variant, table in runs.runs.groupby("variant", observed=True):
+        key = comparisons.measured(comparisons.endpoint(endpoint, str(variant))).key
+        if key.startswith(keys.AFTER_TRAINING) and table["state"].isin(keys.ENDED).any():
+            values = read_base_evaluation(replace(runs, runs=table), full_key(key, runs.logged))
+            means[str(variant)] = None if values is None else float(values.mean())
+    return means
 
 
 def _before_and_newest(runs: Runs, key: str) -> tuple[Mapping[str, float], Mapping[str, float]]:

@@ -13,7 +13,8 @@ from typing import Any
 
 # What the metrics of each section are measured on.
 SECTIONS = {
-    "rollout": "All sampled responses of the step, before any filter. Compare variants by these.",
+    "rollout": "All sampled responses of the step, before any filter. Compare variants by these. With "
+    "`rollout.score_problems`, entropy and KL come from a random sample of the problems.",
     "reward": "All sampled responses of the step, before any filter.",
     "group": "All groups of the step. A group has the `rollout.n` responses to one problem.",
     "verify": "All sampled responses of the step.",
@@ -24,6 +25,7 @@ SECTIONS = {
     "final": "Held-out problems after training, with more responses than in `val`: `evaluation.final_k`, or "
     "`minrl reevaluate`.",
     "averaged": "The same evaluation of the averaged weights (`evaluation.average_power`), with the same names.",
+    "base_final": "The same evaluation of the base model. Trials share it, and each logs it at its last step.",
     "batch": "What the step trains on. Metrics of a custom advantage function are here, too.",
     "trained": "Samples that were trained on. Variants select different samples: compare them by `rollout/entropy`.",
     "actor": "The policy's updates in this step. Metrics of a custom loss are here, too.",
@@ -196,7 +198,7 @@ FINAL = {  # final/<set>/<name>
 }
 AVERAGE_POWER = "averaged/all/power"
 """The `evaluation.average_power` with which the weights were averaged."""
-AFTER_TRAINING = ("final/", "averaged/")  # the sections of the final evaluation
+AFTER_TRAINING = ("final/", "averaged/", "base_final/")  # the sections of the final evaluation
 
 # Former names of metrics. Runs and archives of earlier versions are read with the current names.
 FORMER = {"actor/entropy": TRAINED_ENTROPY}
@@ -287,6 +289,16 @@ def final(split_set: str, name: str) -> str:
 def averaged(split_set: str, name: str) -> str:
     """``averaged/<set>/<name>``: the same for the averaged weights."""
     return f"averaged/{accepted(split_set)}/{name}"
+
+
+def base_final(split_set: str, name: str) -> str:
+    """``base_final/<set>/<name>``: the same for the base model."""
+    return f"base_final/{accepted(split_set)}/{name}"
+
+
+def base_counterpart(key: str) -> str:
+    """The base model's metric that corresponds to this metric of the final evaluation."""
+    return f"base_final/{key.partition('/')[2]}"
 
 
 def accepted(name: str) -> str:

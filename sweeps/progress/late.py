@@ -33,19 +33,24 @@ def late_means(rows: Sequence[TrialRow]) -> Late:
     return _by_point(rows, runs, {key: late_by_run(runs, key) for key in shown})
 
 
-def levels(rows: Sequence[TrialRow]) -> dict[str, list[list[float]]]:
-    """The held-out accuracy at the end, the late entropy and the late KL of each point's finished trials."""
+def levels(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool]:
+    """The held-out accuracy at the end, the late entropy and the late KL of each point's finished trials.
+
+    Also returns whether the accuracy is from the final evaluation.
+    """
     runs = _finished(rows)
     if runs is None:
-        return {}
+        return {}, False
     from minrl.analysis.measures.endpoints import endpoint_of
-    from minrl.analysis.measures.ends import STEADY, Ends
+    from minrl.analysis.measures.ends import EVALUATED_AFTER, STEADY, Ends
     from minrl.analysis.measures.histories import Histories
 
     histories = Histories(runs)
     names = (Ends(histories).endpoint(STEADY, list(runs.runs["run_id"])), "entropy_late", "kl_late")
     found = _by_point(rows, runs, {name: histories.measure(endpoint_of(name)) for name in names})
-    return {label: [values.get(name, []) for name in names] for label, values in found.items()}
+    return {label: [values.get(name, []) for name in names] for label, values in found.items()}, names[
+        0
+    ] in EVALUATED_AFTER
 
 
 def _finished(rows: Sequence[TrialRow]) -> Runs | None:

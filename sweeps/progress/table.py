@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import statistics
 import time
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from rich.console import Console
+from rich.console import Console, Group
 from rich.text import Text
 
+from minrl.core import keys
 from minrl.core.durations import duration
 from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.core.values import few
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.progress.late import SHOWN, levels
 from minrl.sweeps.progress.matrix import COLOURS, mean, metric, share_done
+from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 from minrl.trainer.display.progress import held_out_accuracy
 from minrl.trainer.record.directory import TrialRecord
 
@@ -55,7 +57,7 @@ class Outcome:
 
     levels: accuracy, entropy and KL of each variant, as means over runs. finding: the answer.
     lines: the table of differences from `against`, and the caveats. is_tested: there are enough seeds for intervals.
-    marks: what a variant's row must say about its runs.
+    marks: what a variant's row must say about its runs. final_variants: those with the final evaluation's accuracy.
     """
 
     against: str
@@ -64,29 +66,40 @@ class Outcome:
     lines: Sequence[str]
     is_tested: bool
     marks: Mapping[str, str] = field(default_factory=dict)
+    final_variants: Collection[str] = ()
 
 
-def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> TextTable:
-    """One row per variant: means over finished seeds of held-out accuracy before and after, entropy and KL."""
+def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> Group:
+    """One row per variant: means over finished seeds of held-out accuracy before and after, entropy and KL.
+
+    A note follows if before and after are from different evaluations.
+    """
     numbers = ["\nseeds", "held-out\nbefore", "accuracy\nafter", "\nentropy", "\nKL"]
     marks = {**not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
         if row.standing in FINISHED:
             by_label[row.label].append(row)
-    trial_levels = levels(rows) if outcome is None else {}
+    trial_levels, is_final = levels(rows) if outcome is None else ({}, False)
+    notes = []
     lines = []
     for label, ended in by_label.items():
         if outcome is None:
             values = [metric(mean(of_trials)) for of_trials in trial_levels.get(label, [[]] * len(SHOWN))]
         else:
             values = list(map(metric, outcome.levels.get(label, [None] * len(SHOWN))))
+            is_final = label in outcome.final_variants
+        before = _base_accuracy(ended) if is_final else None
+        if before is None:
+            before = mean(map(_first_accuracy, ended))
+            if is_final and before is not None:
+                notes = [Text(NO_BASE_EVALUATION, "dim")]
         mark = [marks.get(label, "")] if marks else []
-        lines.append([label, str(len(ended)), metric(mean(map(_before, ended))), *values, *mark])
+        lines.append([label, str(len(ended)), metric(before), *values, *mark])
     head = ["\nvariant", *numbers]
     if marks:
         head.append("\nruns")
-    return TextTable(head, lines, f"l{'r' * len(numbers)}l")
+    return Group(TextTable(head, lines, f"l{'r' * len(numbers)}l"), *notes)
 
 
 def not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
@@ -98,8 +111,15 @@ def not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
     return {label: count_states(others) for label, others in found.items()}
 
 
-def _before(row: TrialRow) -> float | None:
-    """The held-out accuracy before training."""
+def _base_accuracy(rows: Sequence[TrialRow]) -> float | None:
+    """The mean accuracy of the trials' base models in the final evaluation; None unless all trials have it."""
+    prefix = keys.base_final(keys.VAL_ALL, keys.AVERAGE_AT)
+    values = [value for row in rows for key, value in row.metrics.items() if key.startswith(prefix)]
+    return mean(values) if len(values) == len(rows) else None
+
+
+def _first_accuracy(row: TrialRow) -> float | None:
+    """The held-out accuracy at step 0."""
     first = TrialRecord(row.path).first_metrics()
     return held_out_accuracy(first.metrics) if first and first.step == 0 else None
 

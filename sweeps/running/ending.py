@@ -45,7 +45,7 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
     from minrl.analysis.compare.comparisons import Comparisons
     from minrl.analysis.compare.ranking import ranking
     from minrl.analysis.figures.differences import reference
-    from minrl.analysis.measures.ends import STEADY
+    from minrl.analysis.measures.ends import EVALUATED_AFTER, STEADY
     from minrl.analysis.runs.source import open_sources
 
     try:
@@ -69,4 +69,5 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
         [*found.table, "", *found.caveats],
         all(each.difference.is_tested for each in ranked if each.difference.n),
         marks([column]),
+        [name for name in variants if comparisons.endpoint(comparisons.endpoint(STEADY), name) in EVALUATED_AFTER],
     )

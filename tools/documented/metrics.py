@@ -23,8 +23,8 @@ def reference() -> str:
 def _rows(section: str) -> list[tuple[str, ...]]:
     if section == "val":
         return [(f"`val/<set>/{name}`", text) for name, text in keys.HELDOUT.items()]
-    if section == "final":
-        return [(f"`final/<set>/{name}`", text) for name, text in keys.FINAL.items()]
+    if section in ("final", "base_final"):
+        return [(f"`{section}/<set>/{name}`", text) for name, text in keys.FINAL.items()]
     if section == keys.TIMING:
         return [(f"`{keys.timing(phase)}`", text) for phase, text in keys.PHASES.items()]
     known = texts("minrl/core/keys.py")

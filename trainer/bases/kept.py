@@ -12,7 +12,7 @@ from minrl.core.files import atomic_folder
 from minrl.core.locks import locked
 from minrl.trainer.record.sums import changed, write_sums
 
-ANSWERS = "answers"  # next to the base models: their responses before training
+ANSWERS = "answers"  # next to the base models: their responses before training, and their final evaluations
 TRUNKS = "trunks"  # next to the base models: the common beginnings of trials (`trainer.trial.trunks`)
 
 log = logging.getLogger(__name__)
@@ -22,9 +22,13 @@ def made_once(folder: Path, what: str, make: Callable[[Path], None]) -> Path:
     """Returns `folder`, and fills it with `make` if it is missing or corrupted. `what` names it in a warning."""
     with locked(folder.with_name(f"{folder.name}.lock")):
         if not _is_whole(folder, what):
-            with atomic_folder(folder) as temporary:
-                make(temporary)
-                write_sums(temporary, (file for file in temporary.rglob("*") if file.is_file()))
+            try:
+                with atomic_folder(folder) as temporary:
+                    make(temporary)
+                    write_sums(temporary, (file for file in temporary.rglob("*") if file.is_file()))
+            except OSError:
+                if not _is_whole(folder, what):  # otherwise a machine that cannot see the lock was faster
+                    raise
     return folder
 
 

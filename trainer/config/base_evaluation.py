@@ -8,6 +8,11 @@ from typing import Any
 from minrl.trainer.config.sampling import evaluation_sampling
 from minrl.trainer.config.schema import TrialConfig
 
+NO_BASE_EVALUATION = (
+    "Before and after training are different measurements: without a final evaluation of the base model, its value is "
+    "from step 0, which can have fewer problems and responses."
+)
+
 
 def base_evaluation_settings(config: TrialConfig) -> dict[str, Any]:
     """The settings outside `task` that change what this evaluation measures. The trial's seed is not among them."""
@@ -23,5 +28,6 @@ def base_evaluation_settings(config: TrialConfig) -> dict[str, Any]:
         "template": config.model.chat_template_kwargs,
         "sampler": config.rollout.backend.name,
         "dtype": config.engine.dtype.name,
+        "steps": config.trainer.steps if config.task.reward else None,  # a reward function can read them
         "gpu": config.resources.gpus > 0,
     }

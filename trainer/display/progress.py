@@ -149,6 +149,7 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
     KL (k3)                  0  0.0120
     final evaluation: held-out accuracy 0.391 (256 problems, 32 responses each)
     averaged weights: held-out accuracy 0.402
+    base model in the same evaluation: held-out accuracy 0.305
     in 0:42, evaluations included
     """
     during = keys.val(keys.VAL_ALL, "average_at_")
@@ -168,6 +169,8 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
             yield f"final evaluation: held-out accuracy {accuracy:.3f} ({size} each)"
         elif key.startswith(keys.averaged(keys.VAL_ALL, keys.AVERAGE_AT)):
             yield f"averaged weights: held-out accuracy {accuracy:.3f}"
+        elif key.startswith(keys.base_final(keys.VAL_ALL, keys.AVERAGE_AT)):
+            yield f"base model in the same evaluation: held-out accuracy {accuracy:.3f}"
     phases = [keys.timing(phase) for phase in ("step", "evaluate", "final")]
     spent = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
     yield f"in {clock(spent)}, evaluations included"

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 
 from minrl.core import keys
@@ -36,12 +36,17 @@ def keep_final(
     size: Size,
     seconds: float,
     averaged: Averaged | None = None,
+    base: Mapping[str, float] | None = None,
 ) -> MetricLine:
-    """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics."""
+    """Stores the evaluation of the policy after `step`, replaces an earlier one, and returns its metrics.
+
+    base: the metrics of the base model in the same evaluation.
+    """
     by_set = record.config().evaluation.mean_of_sets
     metrics = final_metrics(groups, size.k, keys.final, by_set) | {keys.timing("final"): seconds}
     if averaged is not None:
         metrics |= final_metrics(averaged.groups, size.k, keys.averaged, by_set) | {keys.AVERAGE_POWER: averaged.power}
+    metrics.update(base or {})
     line = MetricLine(step, time.time_ns() // 1_000_000, metrics)
     write(record, line, size.plain(), groups, () if averaged is None else averaged.groups)
     return line

@@ -170,6 +170,13 @@ def ids_of(config: TrialConfig) -> Ids:
     return Ids(digest([plain, further]) if further else plain, base, plain)
 
 
+def task_hash(config: TrialConfig) -> str:
+    """16 hex digits over what asks and grades a trial's problems: the task's settings, data and code."""
+    only_task = TrialConfig(task=config.task)
+    code = [_task_source(config), task_function_code(config.task), further_inputs(only_task)]
+    return digest([_content(only_task)["task"], *code])
+
+
 def _by_hashes(names: str, code: Mapping[str, str]) -> list[str]:
     """The functions in a setting. Hashes replace the names of their files, which may move."""
     named = (name.partition(":") for name in names_in(names))

@@ -1,5 +1,6 @@
 """Ends a trial: saves its policies, and evaluates them with more responses than during training.
 
+The base model gets the same evaluation. It comes last, so it cannot affect anything else that the trial computes.
 `minrl reevaluate` with the same size samples the same responses later, from the saved policies.
 """
 
@@ -7,26 +8,35 @@ from __future__ import annotations
 
 import shutil
 import time
+from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
+from pathlib import Path
 
+import torch
 from transformers import PreTrainedTokenizerBase
 
 from minrl.core import keys
 from minrl.core.allocator import give_back
 from minrl.core.seeds import derive
+from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.sampling import problems_in_a_call
+from minrl.trainer.evaluation.base import SEED, BaseEvaluation
 from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
 from minrl.trainer.evaluation.size import Size, final_size
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.parts import Parts
+from minrl.trainer.policy.lora import add_adapters, trained
+from minrl.trainer.policy.model import load_policy
 from minrl.trainer.record.directory import AVERAGED_POLICY, TrialRecord
 from minrl.trainer.record.reevaluation import asked, final_metrics
-from minrl.trainer.rollout import Group
+from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.tasks.sample import evaluated, fixed_sample
 from minrl.trainer.tasks.verify import TrainerState, verify
 from minrl.trainer.tracking.background import BackgroundMirror
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.checkpoints import Saver
+from minrl.trainer.trial.isolation import seed_generators
 
 
 def finish_policies(
@@ -37,10 +47,12 @@ def finish_policies(
     saver: Saver,
     mirror: BackgroundMirror | None,
     tokenizer: PreTrainedTokenizerBase,
+    base: Path,
+    base_evaluation: BaseEvaluation,
 ) -> None:
-    """Saves the policy after `step` and the averaged one, and evaluates both as `evaluation.final_k` sets.
+    """Saves the policy after `step` and the averaged one, and evaluates both and the model in `base`.
 
-    Afterwards the engine has the averaged weights, so it must take no more steps. Nothing is evaluated if the trial has
+    Afterwards the engine has other weights, so it must take no more steps. Nothing is evaluated if the trial has
     this evaluation already, because it was killed afterwards.
     """
     size = final_size(parts.config)
@@ -48,7 +60,8 @@ def finish_policies(
     if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.plain(), power):
         size = None
     saver.policy(record.path / "policy")
-    groups, seconds = _evaluate(parts, size, tokenizer)
+    seed = final_seed(parts.config.seed)
+    groups, seconds = _evaluate(parts, size, tokenizer, seed)
     averaged = None
     if power is None:
         shutil.rmtree(record.path / AVERAGED_POLICY, ignore_errors=True)  # from an earlier end of this trial
@@ -56,24 +69,52 @@ def finish_policies(
         parts.engine.set_trained_weights(parts.engine.average())
         parts.generator.load_weights(parts.engine.weights())
         saver.policy(record.path / AVERAGED_POLICY)
-        others, more = _evaluate(parts, size, tokenizer)
+        others, more = _evaluate(parts, size, tokenizer, seed)
         averaged, seconds = Averaged(others, power), seconds + more
     if size is None:
         return
-    line = keep_final(record, step, groups, size, seconds, averaged)
+    before = base_evaluation.measure_once(
+        _select_problems(parts, size), partial(_evaluate_base, parts, base, size, tokenizer)
+    )
+    line = keep_final(record, step, groups, size, seconds, averaged, before)
     if mirror is not None:
         mirror.log(line)
         mirror.log_artifacts(record.final_files())
 
 
-def _evaluate(parts: Parts, size: Size | None, tokenizer: PreTrainedTokenizerBase) -> tuple[list[Group], float]:
+def _evaluate_base(parts: Parts, base: Path, size: Size, tokenizer: PreTrainedTokenizerBase) -> list[Group]:
+    """Resets the engine and the sampler to the base model, and returns its verified groups."""
+    parts.engine.set_trained_weights(_load_untrained_weights(base, parts.config))
+    parts.generator.load_weights(parts.engine.weights())
+    seed_generators(replace(parts.config, seed=SEED), "final")
+    groups, _ = _evaluate(parts, size, tokenizer, SEED)
+    return groups
+
+
+def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.Tensor]:
+    """The base model's weights in the host's memory. With LoRA, these are new adapters, which change no output."""
+    if config.model.lora_rank:
+        model = load_policy(base, torch.bfloat16)  # only its shapes are needed
+        add_adapters(model, config.model, SEED)
+    else:
+        model = load_policy(base, torch.float32)
+    return {name: parameter.detach() for name, parameter in trained(model).items()}
+
+
+def _select_problems(parts: Parts, size: Size) -> Sequence[Problem]:
+    return fixed_sample(evaluated(parts.task, parts.config.evaluation.tuning), size.problems)
+
+
+def _evaluate(
+    parts: Parts, size: Size | None, tokenizer: PreTrainedTokenizerBase, seed: int
+) -> tuple[list[Group], float]:
     """The verified groups of the sampler's present weights, and their seconds. Empty without a `size`."""
     if size is None:
         return [], 0.0
     give_back()
     begun = time.perf_counter()
-    problems = fixed_sample(evaluated(parts.task, parts.config.evaluation.tuning), size.problems)
-    seed = derive(final_seed(parts.config.seed), "evaluate", 0)
+    problems = _select_problems(parts, size)
+    seed = derive(seed, "evaluate", 0)
     sampler = evaluating(parts.generator, parts.config, tokenizer)
     groups: list[Group] = []
     at_once = problems_in_a_call(parts.config, size.k)

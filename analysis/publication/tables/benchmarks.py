@@ -17,11 +17,12 @@ from minrl.analysis.figures.differences import reference
 from minrl.analysis.measures.benchmarks import MEAN, base_variant, mean_name
 from minrl.analysis.measures.numbers import number, scale_of
 from minrl.analysis.measures.outcomes import end_keys, evaluation_of
-from minrl.analysis.publication.tables.levels import final_table
+from minrl.analysis.publication.tables.levels import final_table, has_final_base
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.untrained import has_untrained
 from minrl.core import keys
 from minrl.core.errors import ConfigError
+from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
 
 DIFFERENCE = ["against", "effect", "effect_low", "effect_high", "p", "n", "significant"]
 
@@ -148,12 +149,16 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_d
         notes.append(f"*: differs from {against} after correction for the whole table (Holm, 5%).")
     if against and with_difference:
         notes.append(f"The difference has {PLUS_MINUS} half of its 95% interval.")
-    if (table["point"] == "").any():
+    has_base_row = (table["point"] == "").any()
+    if has_base_row:
         notes.append("Base: before the first step.")
     if base := base_variant(runs):
         notes.append(f"{base} is the untrained model.")
     if after := [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
-        notes.append(f"Trained models had {evaluation_of(after[0])}. The base model may have had fewer problems.")
+        notes.append(f"Trained models had {evaluation_of(after[0])}.")
+        if has_base_row:
+            same = "The base model had the same problems and number of responses."
+            notes.append(same if has_final_base(runs) else NO_BASE_EVALUATION)
     elif not runs.has_one_step:
         notes.append(f"Trained models: {LATE_MEAN}.")
     largest = table.groupby("set")["mean"].max()

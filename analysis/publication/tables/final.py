@@ -11,7 +11,7 @@ from minrl.analysis.figures.paper import ARXIV, TABLE_1_SETS, table_1
 from minrl.analysis.measures.benchmarks import benchmarks
 from minrl.analysis.measures.outcomes import end_keys, held_out_keys
 from minrl.analysis.publication.tables.benchmarks import as_text, benchmark_differences
-from minrl.analysis.publication.tables.levels import final_table
+from minrl.analysis.publication.tables.levels import final_table, has_final_base
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.names import columns_of, describe, kinds_of
 from minrl.analysis.runs.replicates import bases, own_bases
@@ -22,9 +22,10 @@ from minrl.core.text_table import TextTable
 
 
 def with_names(table: pd.DataFrame, runs: Runs) -> pd.DataFrame:
-    """`final_table` with the columns model, task and heldout_problems. The base model had no final evaluation."""
+    """`final_table` with the columns model, task and heldout_problems."""
     during, after = (columns_of(kinds_of(runs), final) for final in (False, end_keys(runs) != held_out_keys(runs)))
-    problems = [(after if point else during)["heldout_problems"] for point in table["point"]]
+    before = after if has_final_base(runs) else during
+    problems = [(after if point else before)["heldout_problems"] for point in table["point"]]
     return table.assign(**during).assign(heldout_problems=problems)
 
 

@@ -19,6 +19,7 @@ from minrl.analysis.measures.statuses import marks
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.names import described
 from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases
+from minrl.analysis.runs.scoring import note_scored_sample
 from minrl.analysis.statistics.estimators import interquartile_mean
 from minrl.core import keys
 from minrl.core.escapes import for_markdown
@@ -82,6 +83,7 @@ def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     text = [f"# {runs.sweep}: {title}"]
     if of:
         text.append(f"Runs of {of}.")
+    text += [f"{note}." for note in note_scored_sample(runs)]
     text += [for_markdown(f"{line}.") for line in remarks(runs, reference(runs))]
     marked = {key: marks(runs, endpoint_of(METRIC + key)) for key in tables}
     is_single = is_single_import(runs)

@@ -18,6 +18,7 @@ from minrl.analysis.measures.histories import Histories
 from minrl.analysis.measures.outcomes import base_values, bases_of_runs, end_keys, held_out_keys, late_by_run
 from minrl.analysis.measures.statuses import marks
 from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.untrained import read_base_evaluation
 from minrl.analysis.statistics.intervals import t_interval
 from minrl.core import keys
 
@@ -48,16 +49,19 @@ def final_table(runs: Runs, histories: Histories | None = None) -> pd.DataFrame:
     low, high: the 95% t interval of the mean; NaN for fewer than three units. Units are those of claims, because runs
     on one base model are not independent (`analysis.statistics.means`).
 
-    The base model comes first: step 0, or the untrained variant of an import. Base models of different architectures
-    have separate rows. histories: those of `runs`, which saves reading them again.
+    The base model comes first: its final evaluation (`has_final_base`), else step 0, or the untrained variant of an
+    import. Base models of different architectures have separate rows. histories: those of `runs`, which saves reading
+    them again.
     """
     runs, rows = with_mean(runs), []
     histories = histories or Histories(runs)
     of_points, base = runs.runs.groupby("point").indices, base_variant(runs)
     drawn = sorted(looks(runs.points).items(), key=lambda each: variant_of(each[0]) != base)
+    is_base_final = has_final_base(runs)
     for name, each in _sets(runs).items():
+        base_keys = each.end if is_base_final else each.during
         final = _mean([late_by_run(runs, key, histories) for key in each.end]).set_axis(pd.Index(bases_of_runs(runs)))
-        values = {} if base or (is_imported(runs) and runs.has_one_step) else _bases(runs, each.during)
+        values = {} if base or (is_imported(runs) and runs.has_one_step) else _bases(runs, base_keys)
         marked = marks(runs, endpoint_of(METRIC + (each.end[0] if len(each.end) == 1 else MEAN)))
         for point, look in drawn:
             if point in of_points:  # the runs of the untrained variant are copies of one evaluation
@@ -65,12 +69,18 @@ def final_table(runs: Runs, histories: Histories | None = None) -> pd.DataFrame:
                 values[look.name, point] = ends.dropna().drop_duplicates() if variant_of(point) == base else ends
         for (method, point), scores in values.items():
             mean, low, high, n = t_interval(scores.tolist(), bases=scores.index.tolist()) if len(scores) else _NOTHING
-            k = _k(each.end if point else each.during)
+            k = _k(each.end if point else base_keys)
             rows.append((method, point, name, k, mean, low, high, n, marked.get(point, "")))
     table = pd.DataFrame(rows, columns=COLUMNS)
     if is_imported(runs) and table.loc[table["point"] == "", "mean"].isna().all():
         return table[table["point"] != ""].reset_index(drop=True)
     return table
+
+
+def has_final_base(runs: Runs) -> bool:
+    """Whether `final_table` shows the final evaluation, and all its runs have that of their base model, too."""
+    final_keys = [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]
+    return bool(final_keys) and all(read_base_evaluation(runs, key) is not None for key in final_keys)
 
 
 def _sets(runs: Runs) -> dict[str, _Set]:
@@ -97,7 +107,7 @@ def _k(metrics: Sequence[str]) -> int:
 
 
 def _bases(runs: Runs, metrics: Sequence[str]) -> dict[tuple[str, str], pd.Series[Any]]:
-    """The mean of these metrics at step 0 for each base model, by (method, point)."""
+    """The mean of these metrics for each base model, by (method, point)."""
     families = runs.runs.get(ARCHITECTURE)
     parts: Mapping[str, Runs] = {BASE: runs}
     if families is not None and families.nunique() > 1:
@@ -106,7 +116,14 @@ def _bases(runs: Runs, metrics: Sequence[str]) -> dict[tuple[str, str], pd.Serie
             f"{BASE}, {name} = {family}": replace(runs, runs=runs.runs[families == family])
             for family in families.dropna().unique()
         }
-    return {
-        (method, ""): _mean([base_values(part, key) for key in metrics]).droplevel("seed")
-        for method, part in parts.items()
-    }
+    return {(method, ""): _measure_bases(part, metrics) for method, part in parts.items()}
+
+
+def _measure_bases(runs: Runs, metrics: Sequence[str]) -> pd.Series[Any]:
+    """One value for each measurement, by base model. A final evaluation that runs share counts once."""
+    final = [values for key in metrics if (values := read_base_evaluation(runs, key)) is not None]
+    if len(final) < len(metrics):
+        return _mean([base_values(runs, key) for key in metrics]).droplevel("seed")
+    by_run = _mean(final).reindex(runs.runs["run_id"])
+    table = pd.DataFrame({"base": bases_of_runs(runs), "value": by_run.to_numpy()})
+    return table.dropna(subset="value").drop_duplicates().set_index("base")["value"]

@@ -77,7 +77,10 @@ def test_the_steps_have_shares_by_the_power(undisturbed: TrialRecord) -> None:
 def test_training_and_the_last_policy_do_not_change(train: Train, undisturbed: TrialRecord, tmp_path: Path) -> None:
     plain = train(tmp_path, "evaluation.average_power=null")
     *steps, final = results(undisturbed)
-    assert results(plain) == [*steps, {key: value for key, value in final.items() if key.startswith("final/")}]
+    assert results(plain) == [
+        *steps,
+        {key: value for key, value in final.items() if key.startswith(("final/", "base_final/"))},
+    ]
     assert plain.identity() == undisturbed.identity()
     torch.testing.assert_close(weights(plain, "policy"), weights(undisturbed, "policy"), rtol=0, atol=0)
     assert not (tmp_path / AVERAGED_POLICY).exists()
@@ -113,14 +116,14 @@ def test_a_checkpoint_without_this_average_gives_none(
     with caplog.at_level(logging.WARNING):
         resumed = train(tmp_path)
     assert "evaluation.average_power=2" in caplog.text
-    assert {key.partition("/")[0] for key in final_metrics(resumed)} == {"final", keys.TIMING}
+    assert {key.partition("/")[0] for key in final_metrics(resumed)} == {"final", "base_final", keys.TIMING}
     assert not (tmp_path / AVERAGED_POLICY).exists()
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("dtype", ["float32", "bfloat16"])
 def test_with_lora_the_adapters_are_averaged_and_merged_later(
-    dtype: str, train: Train, minrl: Minrl, tmp_path: Path
+    dtype: str, train: Train, minrl: Minrl, tmp_path: Path, bases_dir: Path
 ) -> None:
     pytest.importorskip("peft")
     settings = ("model.lora_rank=2", "model.lora_merge=false", "optim.lr=0.01", f"engine.dtype={dtype}")
@@ -128,6 +131,7 @@ def test_with_lora_the_adapters_are_averaged_and_merged_later(
     assert_average(record, OF_THREE, "adapter/adapter_model.safetensors")
     at_once = results(record)
     assert minrl("model", "merge", "trial").returncode == 0
+    (tmp_path / ".bases").symlink_to(bases_dir)
     evaluate_policy(record.path, Size(4), tmp_path)
     assert results(record) == at_once
 

@@ -41,6 +41,7 @@ def test_it_samples_what_a_later_evaluation_would(
     assert at_once["averaged/all/problems"] == 10
     assert len(set(solved)) == 2, "the averaged weights give other responses"
 
+    (tmp_path / "runs" / ".bases").symlink_to(bases_dir)
     evaluate_policy(path, size, tmp_path / "runs")
     assert final(record) == at_once
     assert [file.read_bytes() for file in record.final_files()] == solved

@@ -1,0 +1,157 @@
+"""The base model gets the final evaluation once, and every view shows it as "before"."""
+
+import shutil
+from dataclasses import replace
+from importlib.util import find_spec
+from io import StringIO
+
+import pytest
+from rich.console import Console
+
+from minrl.analysis.figures import METRIC_KEYS
+from minrl.analysis.publication.tables.final import final_markdown, with_names
+from minrl.analysis.publication.tables.levels import final_table
+from minrl.analysis.runs import ALL_KEYS
+from minrl.analysis.runs.archiving import write_archive
+from minrl.analysis.runs.load import load_trials
+from minrl.dashboards.documents import answer
+from minrl.dashboards.documents.session import Session
+from minrl.sweeps.planning.ledger import TrialRow, TrialState
+from minrl.sweeps.progress.table import summary_table
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.bases.kept import ANSWERS, made_once
+from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
+from minrl.trainer.evaluation.policy import evaluate_policy
+from minrl.trainer.evaluation.size import Size
+from minrl.trainer.record.directory import MetricLine, TrialIdentity, TrialRecord
+from minrl.trainer.record.identity import task_hash, trial_id
+from minrl.trainer.record.reevaluation import asked, final_metrics, write_metrics
+from minrl.trainer.record.sums import write_sums
+from minrl.trainer.record.task_sources import foreign_source_hash
+from minrl.trainer.run import run_trial
+
+SETTINGS = ("evaluation.final_k=8", "evaluation.final_problems=10", "trainer.steps=2", "optim.lr=0.01")
+LORA = ("model.lora_rank=4", "evaluation.average_power=1")
+SHARDED = ("engine=deepspeed", "engine.ranks=2", "engine.zero_stage=3")
+SLOW = [
+    pytest.mark.deepspeed,
+    pytest.mark.long,
+    pytest.mark.thorough,
+    pytest.mark.skipif(find_spec("deepspeed") is None, reason="DeepSpeed is not installed"),
+]
+ACCURACY = "base_final/all/average_at_8"
+
+
+@pytest.fixture
+def train(tmp_path, tiny_config, bases_dir):
+    """Runs a trial in `tmp_path`, where nothing was evaluated yet."""
+    base = ensure_base(tiny_config(), bases_dir)
+    shutil.copytree(base, tmp_path / ".bases" / base.name)
+
+    def run(name, *overrides, resumes=False):
+        config = tiny_config(*SETTINGS, *overrides)
+        path = tmp_path / "sweep" / name
+        trial = (config, TrialIdentity("sweep", name, config.seed, trial_id(config)), path, tmp_path / ".bases", None)
+        if resumes:
+            statuses = run_trial(*trial)
+            next(status for status in statuses if status.step == 1)
+            statuses.close()
+        *_, status = run_trial(*trial)
+        assert status.state == "done"
+        return TrialRecord(path)
+
+    return run
+
+
+def base_metrics(record):
+    return {key: value for key, value in final_metrics(record).items() if key.startswith("base_final/")}
+
+
+def shared_files(runs_dir):
+    return {file: file.stat().st_mtime_ns for file in (runs_dir / ".bases" / ANSWERS).glob("final-*/metrics.json")}
+
+
+def test_trials_share_it_unless_they_are_evaluated_differently(train, tmp_path):
+    first = train("a")
+    written = shared_files(tmp_path)
+    assert base_metrics(train("b", "seed=1", "algorithm=raft", "rollout.n=2")) == base_metrics(first)
+    assert shared_files(tmp_path) == written
+    [file] = written
+    file.write_text("{")
+    assert base_metrics(train("c", "seed=2", resumes=True)) == base_metrics(first)
+    assert base_metrics(train("d", "evaluation.temperature=2")) != base_metrics(first)
+    assert len(shared_files(tmp_path)) == 2
+
+
+@pytest.mark.parametrize(
+    "overrides", [(), LORA, pytest.param(SHARDED, marks=SLOW), pytest.param((*SHARDED, *LORA), marks=SLOW)]
+)
+def test_it_measures_what_the_base_model_s_own_files_give(overrides, train, tmp_path):
+    record = train("a", *overrides)
+    in_trial = base_metrics(record)
+    assert in_trial[ACCURACY] != final_metrics(record)["final/all/average_at_8"]
+    shutil.rmtree(tmp_path / ".bases" / ANSWERS)
+    assert evaluate_policy(record.path, Size(8, 10), tmp_path) == []
+    assert base_metrics(record) == in_trial
+
+    shutil.rmtree(tmp_path / ".bases")
+    [warning] = evaluate_policy(record.path, Size(8, 5), tmp_path)
+    assert "base model is missing" in warning
+    assert not base_metrics(record)
+
+
+def test_other_grading_code_is_another_measurement(tiny_config, tmp_path):
+    hashes = set()
+    for reward in (0.0, 1.0):
+        (tmp_path / "grade.py").write_text(f"def grade(completions, **_):\n    return [{reward}] * len(completions)\n")
+        foreign_source_hash.cache_clear()  # a process reads each module once
+        hashes |= {task_hash(tiny_config(f"task.reward={tmp_path}/grade.py:grade", f"seed={seed}")) for seed in (0, 1)}
+    assert len(hashes) == 2
+
+
+def test_the_result_of_a_faster_machine_without_the_lock_stays(tmp_path):
+    def lose_race(folder):
+        (folder / "result").write_text("slow")
+        (tmp_path / "shared").mkdir()
+        (tmp_path / "shared" / "result").write_text("fast")
+        write_sums(tmp_path / "shared", [tmp_path / "shared" / "result"])
+
+    assert (made_once(tmp_path / "shared", "it", lose_race) / "result").read_text() == "fast"
+    with pytest.raises(FileNotFoundError):
+        made_once(tmp_path / "other", "it", lambda folder: (folder / "missing").read_text())
+
+
+def summarise(record):
+    metrics = final_metrics(record)
+    row = TrialRow("a", 0, {}, record.identity().trial_id, record.path, TrialState.done, 2, 2, metrics=metrics)
+    console = Console(file=StringIO(), width=300)
+    console.print(summary_table([row], None))
+    return console.file.getvalue()
+
+
+def show_answer(record):
+    """The dashboard's first table, from an archive of the trial."""
+    archive = record.path.parent / "exported.zip"
+    runs = load_trials([record.path], ALL_KEYS)
+    write_archive(archive, [replace(runs, folders=dict.fromkeys(runs.runs["run_id"], record.path))])
+    return answer(Session([str(archive)], archive.parent), "summary", {})["answer"]
+
+
+def test_tables_show_it_or_say_that_the_measurements_differ(train):
+    record, other = train("a"), train("b", "seed=1")
+    accuracy = base_metrics(record)[ACCURACY]
+    runs = load_trials([record.path, other.path], METRIC_KEYS)
+    row = with_names(final_table(runs), runs).iloc[0]
+    assert (row["method"], row["k"], row["runs"], int(row["heldout_problems"])) == ("Base", 8, 1, 10)
+    assert row["mean"] == pytest.approx(accuracy)
+    assert summarise(record).splitlines()[2].split()[2] == f"{accuracy:.3f}"
+    assert NO_BASE_EVALUATION not in final_markdown(runs) + summarise(record)
+    page = show_answer(record)
+    assert page["rows"][0][1] == f"{accuracy:.3f}"
+    assert NO_BASE_EVALUATION not in page["method"]
+
+    earlier = {key: value for key, value in final_metrics(record).items() if key not in base_metrics(record)}
+    write_metrics(record, MetricLine(2, 0, earlier), asked(record))
+    assert NO_BASE_EVALUATION in final_markdown(load_trials([record.path, other.path], METRIC_KEYS))
+    assert NO_BASE_EVALUATION in summarise(record)
+    assert NO_BASE_EVALUATION in show_answer(record)["method"]
