@@ -24,7 +24,7 @@ from minrl.analysis.figures.caption import caption, is_single_import
 from minrl.analysis.figures.findings import difference_from, names_of
 from minrl.analysis.figures.grid import Grid
 from minrl.analysis.figures.needs import labels_of
-from minrl.analysis.figures.panels import MEASURED_ON, Panel, add_curves, compared, drawn_looks, smoothing
+from minrl.analysis.figures.panels import Panel, add_curves, compared, describe_measured, drawn_looks, smoothing
 from minrl.analysis.figures.ranges import axis_range, by_point, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import INK, Look, is_built_in, looks, variant_of
 from minrl.analysis.measures.benchmarks import MEAN, base_variant, benchmarks
@@ -204,7 +204,7 @@ def _notes(runs: Runs, counts: Mapping[str, int], unmatched: Mapping[str, int], 
     if alone:
         notes.append(f"Without a run of {_name(against)} to compare with, and so not shown: {', '.join(alone)}")
     if not is_imported(runs):  # another trainer may measure differently
-        notes.append(MEASURED_ON)
+        notes.append(describe_measured(runs))
     return notes
 
 

@@ -27,6 +27,7 @@ from minrl.analysis.measures.ends import STEADY
 from minrl.analysis.measures.outcomes import late_by_run
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.frames import as_written
+from minrl.analysis.runs.scoring import note_scored_sample
 from minrl.analysis.runs.slices import averaged_axes
 from minrl.analysis.runs.tuning import is_tuning
 from minrl.core import keys
@@ -204,6 +205,7 @@ def _notes(runs: Runs, axes: Sequence[str], marks: Sequence[_Mark], baseline: st
     unpaired = [mark for mark in marks if not isnan(mark.share) and not mark.ranked.difference.n]
     if lacking := [f"{mark.ranked.difference.of} at {mark.place}" for mark in unpaired]:
         notes.append(f"Not drawn for lack of runs: {few(lacking, _MOST_NAMES, '; ')}")
+    notes += note_scored_sample(runs)
     return notes
 
 

@@ -26,6 +26,7 @@ from minrl.analysis.measures.ends import STEADY
 from minrl.analysis.measures.outcomes import end_key, is_averaged
 from minrl.analysis.measures.statuses import Status, counted
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.scoring import note_scored_sample
 from minrl.analysis.runs.settings import differing, no_switch, studied_settings, switches
 from minrl.analysis.runs.tuning import is_tuning
 from minrl.analysis.statistics.factorial import Levels, contrasts
@@ -167,6 +168,7 @@ def effects(runs: Runs) -> Drawing:
         "Late: mean over the last quarter of the steps; final: the evaluation after training; all over sampled "
         "responses, before any filter",
     ]
+    notes += note_scored_sample(runs)
     differences = [each for row in measured for each in row.differences.values()]
     if any(each.method is Method.welch or len(set(each.counts)) > 1 for each in differences):
         notes.append("Without enough pairs: each run minus the mean of the other variant, with Welch's interval")

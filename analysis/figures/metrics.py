@@ -12,8 +12,8 @@ from minrl.analysis.figures.needs import Needs
 from minrl.analysis.figures.panels import (
     ACCURACY,
     ENTROPY,
-    MEASURED_ON,
     curve_panels,
+    describe_measured,
     held_out,
     kl_panel,
     metric_panel,
@@ -28,6 +28,7 @@ from minrl.analysis.measures.metric_words import imported_names
 from minrl.analysis.measures.outcomes import base_values, late_by_run
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.scoring import note_scored_sample
 from minrl.core.errors import ConfigError, nearest
 
 # The paper's reward axis is (1 + mean of the -1/+1 reward) / 2, which equals the share correct.
@@ -48,7 +49,7 @@ def learning_curves(runs: Runs, x: XAxis) -> Drawing:
         panels.append(evaluated)
     panels += [ENTROPY, kl_panel(runs)]
     heading = Heading("Learning curves", _held_out_change(runs))
-    return curve_panels("learning_curves", runs, x, panels, 2, [MEASURED_ON], heading)
+    return curve_panels("learning_curves", runs, x, panels, 2, [describe_measured(runs)], heading)
 
 
 def no_curves(runs: Runs) -> str | None:
@@ -75,7 +76,7 @@ def ablation(runs: Runs, x: XAxis) -> Drawing:
     heading = Heading("Reward, KL and entropy of every variant", levels(runs, names_of_levels(runs)))
     panels = [REWARD, kl_panel(runs), ENTROPY]
     window, smoothed = smoothing(runs)
-    return curve_panels("ablation", runs, x, panels, 3, [smoothed, MEASURED_ON], heading, window)
+    return curve_panels("ablation", runs, x, panels, 3, [smoothed, describe_measured(runs)], heading, window)
 
 
 def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
@@ -90,7 +91,8 @@ def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
             raise ConfigError(f"sweep {runs.sweep!r} has logged no metric {key!r}{near}; it has {sections}")
     panels = [metric_panel(runs, key) for key in metric_keys]
     heading = Heading("Logged metrics", levels(runs, {panel.key: panel.title for panel in panels}))
-    return curve_panels("metrics", runs, x, panels, min(2, len(panels)), [], heading)
+    notes = note_scored_sample(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
+    return curve_panels("metrics", runs, x, panels, min(2, len(panels)), notes, heading)
 
 
 def _key_of(runs: Runs, name: str) -> str:

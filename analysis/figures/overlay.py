@@ -25,6 +25,7 @@ from minrl.analysis.figures.ranges import axis_range, ends_of, mark_beyond
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.scoring import note_scored_sample
 
 MOST = 3  # points that can be distinguished if each has two lines in a panel
 PAPER_PAIR = ("raftpp", "grpo")
@@ -42,7 +43,8 @@ def overlay(runs: Runs, x: XAxis) -> Drawing:
     note = "Solid: training accuracy, left axis; dotted: entropy or KL, right axis"
     entries = [look.name for look in drawn.values()]
     heading = Heading("Accuracy with entropy and KL", levels(runs, names_of_levels(runs)))
-    figure = sheet(TITLES, 2, 310, entries, caption(runs, note, smoothed, band=False), heading, **TWO_AXES)
+    text = caption(runs, note, smoothed, *note_scored_sample(runs), band=False)
+    figure = sheet(TITLES, 2, 310, entries, text, heading, **TWO_AXES)
     data = overlay_panels(figure, runs, x, ACCURACY, kl_panel(runs))
     finish_x(figure, data, x.label)
     add_legend(figure, drawn, dash="solid")

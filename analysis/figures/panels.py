@@ -23,6 +23,7 @@ from minrl.analysis.measures.metric_words import imported_names
 from minrl.analysis.measures.outcomes import held_out_keys
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 from minrl.core.escapes import for_figure
@@ -53,8 +54,8 @@ class Panel:
 ACCURACY = Panel(keys.REWARD_ACCURACY, "Training accuracy", SHARE)
 ENTROPY = Panel(keys.ROLLOUT_ENTROPY, "Entropy", "nats per token")
 KL = Panel(keys.ROLLOUT_KL_K3, "KL to the base", "nats per token (k3)")
-# Figures show k1, as claims do, because a single spike of k3 in one run can dominate a mean over ten. k3 is only for runs
-# without k1, and for the paper's own curves.
+# Figures show k1, as claims do, because a single spike of k3 in one run can dominate a mean over ten. k3 is only for
+# runs without k1, and for the paper's own curves.
 KL_K1 = Panel(keys.ROLLOUT_KL_K1, KL.title, "nats per token (k1)")
 # Names of these metrics in findings.
 LEVELS = {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy", KL.key: "KL to the base"}
@@ -65,7 +66,13 @@ _DENSE = 0.5  # share of the steps; a metric that is logged less often gets mark
 MOST_BANDS = 4  # curves with bands in a panel; more bands would merge into a grey block
 SMOOTHING = 5  # steps, for figures whose raw curves would be unreadable
 LATE = "the mean over the last quarter of the steps"
-MEASURED_ON = "Training accuracy, entropy and KL are over all sampled responses, before any filter"
+
+
+def describe_measured(runs: Runs) -> str:
+    """For captions: the responses on which the metrics of training were measured."""
+    if sample := describe_scored_sample(runs):
+        return f"Training accuracy is over all responses, before any filter. Entropy and KL come from {sample}"
+    return "Training accuracy, entropy and KL are over all sampled responses, before any filter"
 
 
 def smoothing(runs: Runs) -> tuple[int, str]:

@@ -25,7 +25,6 @@ from minrl.analysis.figures.panels import (
     ENTROPY,
     KL,
     LATE,
-    MEASURED_ON,
     SHARE,
     add_curves,
     add_panel,
@@ -33,6 +32,7 @@ from minrl.analysis.figures.panels import (
     curve_panels,
     curves_by_point,
     curves_caption,
+    describe_measured,
     drawn_looks,
     held_out,
     kl_panel,
@@ -47,6 +47,7 @@ from minrl.analysis.measures.curves import COLUMNS, curves
 from minrl.analysis.measures.outcomes import bases_of_runs, end_key, evaluation_of, is_averaged, late_by_run
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.scoring import note_scored_sample
 from minrl.analysis.statistics.intervals import t_interval
 
 # The presets that each figure shows. Figure 3 shows `PAPER_PAIR`.
@@ -176,7 +177,7 @@ def paper_figure_2(runs: Runs, x: XAxis) -> Drawing:
     finding = levels(runs, {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy"})
     heading = Heading("What ratio and clip do to RAFT (the paper's figure 2)", finding)
     window, smoothed = smoothing(runs)
-    return curve_panels("paper_figure_2", runs, x, panels, 3, [smoothed, MEASURED_ON], heading, window)
+    return curve_panels("paper_figure_2", runs, x, panels, 3, [smoothed, describe_measured(runs)], heading, window)
 
 
 def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
@@ -187,6 +188,7 @@ def paper_figure_3(runs: Runs, x: XAxis) -> Drawing:
     models = [QWEN, LLAMA] if x is XAxis.step else []
     titles = [f"Paper, {SHORT[model]}: accuracy and {name}" for model in models for name in ("entropy", "KL loss")]
     notes = [f"Solid: {accuracy.title.lower()}, left axis; dotted: entropy or KL, right axis"]
+    notes += note_scored_sample(runs)
     if models:
         notes.append(f"{_source(3)}; the entropies of {SHORT[LLAMA]} show the order of methods, not a level in nats")
     entries = [look.name for look in drawn.values()]
@@ -226,7 +228,7 @@ def paper_figure_4(runs: Runs, x: XAxis) -> Drawing:
     panels = _FIGURE_4_PANELS | {"kl_loss": kl_panel(runs)}
     window, smoothed = smoothing(runs)
     of_runs = {metric: curves(runs, panel.key, x, window).assign(source=RUNS) for metric, panel in panels.items()}
-    notes = [smoothed, MEASURED_ON]
+    notes = [smoothed, describe_measured(runs)]
     titles = [panel.title for panel in panels.values()]
     if with_paper:
         notes.append(f"{_source(4)}; {_FIGURE_4_LIMITS}")

@@ -12,7 +12,7 @@ from minrl.analysis.figures.canvas import Drawing, Heading, add_legend, point_tr
 from minrl.analysis.figures.caption import caption
 from minrl.analysis.figures.findings import levels
 from minrl.analysis.figures.grid import Grid, Spec
-from minrl.analysis.figures.panels import ACCURACY, ENTROPY, LEVELS, MEASURED_ON, Panel, drawn_looks, kl_panel
+from minrl.analysis.figures.panels import ACCURACY, ENTROPY, LEVELS, Panel, describe_measured, drawn_looks, kl_panel
 from minrl.analysis.figures.ranges import Ends, axis_range, mark_beyond, usual_ends, within
 from minrl.analysis.figures.style import Look
 from minrl.analysis.measures.curves import curves
@@ -40,7 +40,7 @@ def _plane(name: str, title: str, runs: Runs, x: Panel, y: Panel) -> Drawing:
     notes = [
         "Left: means over runs and over parts of the steps that double in length, from the open circle on; right: "
         "every run's mean over the last quarter of the steps (small) and the mean of those (large)",
-        MEASURED_ON,
+        describe_measured(runs),
     ]
     entries = [look.name for look in drawn.values()]
     metrics = {panel.key: LEVELS.get(panel.key, panel.title) for panel in (y, x)}

@@ -15,9 +15,9 @@ from minrl.analysis.figures.grid import Grid
 from minrl.analysis.figures.panels import (
     ACCURACY,
     ENTROPY,
-    MEASURED_ON,
     Panel,
     add_curves,
+    describe_measured,
     drawn_looks,
     kl_panel,
     other_kl,
@@ -43,7 +43,7 @@ def spaghetti(runs: Runs, x: XAxis) -> Drawing:
     if len(dashes) > 1:
         note += "".join(f", base {base} {dash}" for base, dash in dashes.items())
     titles = [f"{panel.title}, {panel.unit}" for panel in panels] + [""] * (len(panels) * (len(drawn) - 1))
-    text = caption(runs, note, MEASURED_ON)
+    text = caption(runs, note, describe_measured(runs))
     heading = Heading("Every run by itself", _finding(runs))
     grid: dict[str, Any] = {"left": NAMES, "row_gap": _GAP, "horizontal_spacing": 0.055}
     figure = sheet(titles, len(panels), _HEIGHT, [], text, heading, **grid)

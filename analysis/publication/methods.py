@@ -28,6 +28,7 @@ from minrl.analysis.runs import IMPORTED, Runs, without_seed
 from minrl.analysis.runs.comparability import has_mixed_code
 from minrl.analysis.runs.frames import as_written
 from minrl.analysis.runs.replicates import BASE_SEED, bases, own_bases, seed_range
+from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.statistics.means import LEAST, MANY_BASES
 from minrl.core import keys
 from minrl.core.values import plural
@@ -192,6 +193,8 @@ def _endpoints(results: Results) -> Iterator[str]:
         named = listed(_benchmark(results, name) for name in comparisons.benchmarks)
         yield f"The benchmarks are {named}. Each has the same weight in the mean."
     yield from _evaluation(results, (main or columns)[0])
+    if sample := describe_scored_sample(comparisons.runs):
+        yield f"Entropy and KL during training were measured on {sample}."
     of = "steps" if comparisons.budget is XAxis.step else "budget"
     for word, quarter in ((EARLY, "first"), (LATE, "last")):
         if any(difference.definition.when == word for difference in results.differences):

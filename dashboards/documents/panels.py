@@ -9,6 +9,7 @@ from minrl.analysis.figures.panels import ACCURACY, ENTROPY, KL, KL_K1, Panel, c
 from minrl.analysis.measures.benchmarks import benchmarks
 from minrl.analysis.measures.endpoints import PASS
 from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.core import keys
 
 GROUPS = (
@@ -81,10 +82,12 @@ def sections(runs: Runs, logged: Collection[str]) -> list[dict[str, Any]]:
             ],
         }
         return _told(found, logged)
+    sample = describe_scored_sample(runs)
+    divergence = f"Entropy and divergence, from {sample}" if sample else "Entropy and divergence"
     return _told(
         {
             "Accuracy": (held_out(runs), ACCURACY, _pass_at(logged)),
-            "Entropy and divergence": (ENTROPY, KL_K1 if KL_K1.key in logged else KL, LENGTH),
+            divergence: (ENTROPY, KL_K1 if KL_K1.key in logged else KL, LENGTH),
             "Episodes": EPISODES,
             "Groups": GROUPS,
             "Health": (GRADIENT, CLIPPED, CUT_OFF),
