@@ -71,6 +71,7 @@ _PRESETS = {
     "released_raftpp": ("RAFT++ (released code)", GREEN, "longdash"),
     "released_grpo": ("GRPO (released code)", VERMILLION, "longdash"),
     "released_reinforce_rej": ("Reinforce-Rej (released code)", BLUE, "longdash"),
+    "released_reinforce_rej_pm1": ("Reinforce-Rej (released code, ±1)", BLUE, "longdashdot"),
 }
 # Other labels for the same variants, which a sweep on Reinforce may use.
 _ALIASES = {
@@ -78,6 +79,7 @@ _ALIASES = {
     "mean_zero": "reinforce_mean_zero",
     "remove_all_correct": "reinforce_remove_all_correct",
     "remove_all_wrong": "reinforce_remove_all_wrong",
+    "reinforce_rej_pm1": "released_reinforce_rej_pm1",
     "remove_both": "reinforce_rej",
     "remove_both_std": "reinforce_rej_std",
 }

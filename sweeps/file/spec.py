@@ -177,7 +177,8 @@ def built_in_modules(spec: SweepSpec) -> list[Path]:
         return []
     modules = {module_file(name.partition(":")[0], SPECS_DIR) for name in spec.code_names}
     if spec.program is not None:
-        words = str(spec.program.command).split()
+        values = itertools.chain.from_iterable(spec.variants.values())
+        words = re.split(r"[\s=]", " ".join([str(spec.program.command), *values]))
         modules.update(file for file in SPECS_DIR.glob("*.py") if file.name in words)
     return sorted(file for file in modules if file is not None)
 

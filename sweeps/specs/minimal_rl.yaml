@@ -59,7 +59,20 @@ variants:
   raft: {estimator: raft, loss: vanilla, responses: 4, kl_loss: true, dynamic: true, offload: false}
   raftpp: {estimator: raft, loss: plusplus, responses: 4, kl_loss: true, dynamic: true, offload: false}
   grpo: {estimator: grpo, loss: plusplus, responses: 4, kl_loss: true, dynamic: false, offload: false}
+  # As released, with rewards of 1 and 0, it penalises no wrong response. Delete it if you need only the paper's method.
   reinforce_rej: {estimator: reinforce_rej, loss: plusplus, responses: 4, kl_loss: true, dynamic: true, offload: false}
   ppo: {estimator: gae, loss: plusplus, responses: 1, kl_loss: false, dynamic: false, offload: true}
+  # Reinforce-Rej as the authors ran it, with rewards of 1 and -1 (github.com/RLHFlow/Minimal-RL/issues/6).
+  # Its training reward is 2 * accuracy - 1, so compare it with the others by held-out accuracy.
+  reinforce_rej_pm1:
+    estimator: reinforce_rej
+    loss: # each further entry becomes an argument; after `cd`, OLDPWD is the folder of this file
+      - plusplus
+      - +reward_file=minimal_rl_reward.py
+      - custom_reward_function.path=${oc.env:OLDPWD}/${reward_file}
+    responses: 4
+    kl_loss: true
+    dynamic: true
+    offload: false
 seeds: [0, 1, 2]
 resources: {gpus: 8}

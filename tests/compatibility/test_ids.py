@@ -16,6 +16,8 @@ from tests.in_process import own_modules
 
 RECORDED = json.loads(Path(__file__).with_name("ids.json").read_text())
 
+ADDED_LATER = {("minimal_rl", "reinforce_rej_pm1")}  # sweep and variant
+
 CUSTOM = {
     "own_loss.py": "from trainer.algorithm.methods.cispo import loss as theirs\n\ndef loss(x):\n    return theirs(x)\n",
     "own_environment.py": "class Set:\n    pass\n",
@@ -30,7 +32,8 @@ def of_settings(settings: str) -> str:
 
 
 def of_sweep(name: str) -> str:
-    return digest([trial.identity.trial_id for trial in expand(load_spec(find_spec(name)), [0])])
+    identities = [trial.identity for trial in expand(load_spec(find_spec(name)), [0])]
+    return digest([identity.trial_id for identity in identities if (name, identity.variant) not in ADDED_LATER])
 
 
 @pytest.mark.parametrize("group", RECORDED["presets"])

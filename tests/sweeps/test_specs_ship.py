@@ -16,6 +16,7 @@ TRIALS = {  # variants x axis values x seeds
     "demo": 2 * 1 * 5,
     "quickstart": 5 * 1 * 5,
     "paper": 11 * 1 * 10,
+    "paper_small": 6 * 1 * 10,
     "paper_ablation": 7 * 1 * 10,
     "positive_only": 5 * 1 * 10,
     "normalization": 4 * 3 * 10,
@@ -48,7 +49,7 @@ TRIALS = {  # variants x axis values x seeds
     "trl_calculator": 2 * 3,
     "trl_parity": 5,
     "verl_advantages": 3 * 5,
-    "minimal_rl": 5 * 3,
+    "minimal_rl": 6 * 3,
 }
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
 STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies", "tool_use")
@@ -65,7 +66,7 @@ def test_a_shipped_file_expands_to_its_trials(name: str) -> None:
     if name in ("real_model", "lora"):
         pytest.importorskip("reasoning_gym")
     spec = load_spec(SPECS_DIR / f"{name}.yaml")
-    trials = expand(spec)
+    trials = expand(spec, missing=[] if name == "paper_small" else None)  # its data must be prepared first
     assert spec.name == name
     assert len(trials) == TRIALS[name]
     assert len({trial.identity.trial_id for trial in trials}) == len(trials)

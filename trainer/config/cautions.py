@@ -3,24 +3,48 @@
 from __future__ import annotations
 
 from minrl.trainer.config.backslashes import literal_backslash
-from minrl.trainer.config.choices import Dtype
+from minrl.trainer.config.choices import Baseline, Dtype, Normalize, Objective, Reward, Sign
 from minrl.trainer.config.machine import slow_arithmetic
 from minrl.trainer.config.model import LORA_LR
+from minrl.trainer.config.program import ProgramConfig
 from minrl.trainer.config.schema import TrialConfig, is_given
 
 HIGH_LEARNING_RATE = 5e-5  # for all weights of a pretrained model; published runs use 1e-6 to 5e-6
+NO_PENALTY = "with rewards of 1 and 0, Reinforce-Rej penalises no wrong response, unlike the paper's method"
 
 
 def cautions(config: TrialConfig) -> list[str]:
-    """One line per warning. A custom trainer gets none, because it has its own settings."""
+    """One line per warning. minrl's own settings do not apply to a custom trainer."""
     if config.program.command is not None:
-        return []
+        return _check_released_code(config.program)
     lines = [slow_arithmetic(config), _learning_rate(config), _rounded_fine_tuning(config)]
+    lines.append(_check_rewards(config))
     for name in ("instruction", "system"):
         text = config.task.params.get(name)
         if isinstance(text, str):
             lines.append(literal_backslash(f"task.params.{name}", text))
     return [line for line in lines if line is not None]
+
+
+def _check_rewards(config: TrialConfig) -> str | None:
+    algorithm = config.algorithm
+    is_custom = algorithm.advantage or algorithm.loss or algorithm.step
+    if is_custom or algorithm.objective is not Objective.surrogate or algorithm.sign is not Sign.both:
+        return None
+    keeps_only_mixed = not algorithm.keep_all_correct and not algorithm.keep_all_wrong
+    uses_raw_reward = algorithm.baseline is Baseline.none and algorithm.normalize is Normalize.none
+    if keeps_only_mixed and uses_raw_reward and algorithm.reward is Reward.zero_one:
+        return f"{NO_PENALTY}: set algorithm.reward=pm1, as released/reinforce_rej_pm1 does"
+    return None
+
+
+def _check_released_code(program: ProgramConfig) -> list[str]:
+    """The same warning for the sweep `minimal_rl` and its copies."""
+    text = " ".join([program.command or "", *program.values.values()])
+    is_released = "MINIMAL_RL" in text and program.values.get("estimator") == "reinforce_rej"
+    if is_released and "custom_reward_function" not in text:
+        return [f"{NO_PENALTY}: the variant reinforce_rej_pm1 of the built-in sweep minimal_rl has 1 and -1"]
+    return []
 
 
 def _learning_rate(config: TrialConfig) -> str | None:

@@ -8,11 +8,13 @@ from pathlib import Path
 
 import pytest
 
+import minrl
 from minrl.core import keys
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.other_trainers.run import run_external
 from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.trials import expand
+from minrl.trainer.config.cautions import cautions
 from minrl.trainer.record.directory import State, TrialRecord
 
 MAIN = """
@@ -107,3 +109,25 @@ def test_equal_models_have_equal_entropy_in_all_variants_of_verl(installed, tmp_
     assert [*run_external(trial.config, trial.identity, path, path / "log.txt", None)][-1].state is State.done
     lines = [line.metrics for line in TrialRecord(path).metric_lines()]
     assert [(each[keys.ROLLOUT_ENTROPY], each.get("actor/entropy")) for each in lines] == [(0.5, logged)] * 2
+
+
+GRADING = """
+import json, runpy, sys
+from omegaconf import OmegaConf
+config = OmegaConf.from_dotlist([argument.lstrip("+") for argument in sys.argv[1:]])
+compute_score = runpy.run_path(config.custom_reward_function.path)["compute_score"]
+print(json.dumps([compute_score(solution_str=text, ground_truth="2") for text in "23"]))
+"""
+
+
+def test_a_copy_of_minimal_rl_trains_with_rewards_of_one_and_minus_one(installed, tmp_path):
+    (installed / "verl/trainer/main_ppo.py").write_text(GRADING)
+    (installed / "verl/utils").mkdir()
+    checker = "def _default_compute_score(solution_str, ground_truth):\n    return float(solution_str == ground_truth)"
+    (installed / "verl/utils/reward_score.py").write_text(checker)
+    file = minrl.init("minimal_rl", out=tmp_path / "my study" / "copy.yaml")
+    configs = {trial.identity.variant: trial.config for trial in expand(load_spec(file), [0])}
+    command = command_of(configs["reinforce_rej_pm1"], "reinforce_rej_pm1", tmp_path)
+    printed = subprocess.check_output(["sh", "-ec", command], cwd=file.parent)
+    assert json.loads(printed) == [{"score": 1, "acc": 1}, {"score": -1, "acc": 0}]
+    assert [variant for variant, config in configs.items() if cautions(config)] == ["reinforce_rej"]

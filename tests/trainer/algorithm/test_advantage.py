@@ -101,6 +101,7 @@ BY_HAND: dict[str, Row] = {
     # The released code rejects by advantage zero: the sample stays.
     "released/raft": ((NOBODY, 0), (1, 0), (1, 0), (1, 0), (1, NOBODY)),
     "released/raftpp": ((NOBODY, 0), (1, 0), (1, 0), (1, 0), (1, NOBODY)),
+    "released/reinforce_rej_pm1": ((NOBODY, 0), (1, -1), (1, -1), (1, -1), (0, NOBODY)),
     "released/reinforce_rej": ((NOBODY, 0), (1, 0), (1, 0), (1, 0), (0, NOBODY)),
     "released/grpo": (
         (NOBODY, 0),

@@ -269,6 +269,7 @@ FORMULAS: dict[str, tuple[Callable[..., float], Callable[[float, float, float], 
     "released/raft": (released, log_likelihood, True),
     "released/raftpp": (released, dual_clipped, True),
     "released/grpo": (released, dual_clipped, False),
+    "released/reinforce_rej_pm1": (released, dual_clipped, True),
     "released/reinforce_rej": (released, dual_clipped, True),
 }
 

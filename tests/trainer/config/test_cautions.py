@@ -36,3 +36,17 @@ def test_fine_tuning_in_float32_for_trials_in_bfloat16(overrides: list[str], war
         overrides = [*overrides, "model.sft.steps=5"]
     lines = cautions(compose(["scale=smollm2_135m", *overrides]))
     assert any("model.sft.dtype=bfloat16" in line for line in lines) == warned
+
+
+@pytest.mark.parametrize(
+    ("settings", "warned"),
+    [
+        ("algorithm=released/reinforce_rej", True),
+        ("algorithm=reinforce_rej algorithm.reward=zero_one", True),
+        ("algorithm=released/reinforce_rej_pm1", False),
+        ("algorithm=dapo algorithm.reward=zero_one", False),
+        ("algorithm=reinforce_01", False),
+    ],
+)
+def test_reinforce_rej_without_a_penalty(settings: str, warned: bool) -> None:
+    assert any("penalises no wrong response" in line for line in cautions(compose(settings.split()))) == warned

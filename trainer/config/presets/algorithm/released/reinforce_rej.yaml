@@ -1,5 +1,5 @@
 # @package algorithm
-# Reinforce-Rej as in the code released with arXiv 2504.11343.
+# Reinforce-Rej as in the code released with arXiv 2504.11343. It penalises no wrong response.
 #
 # 0/1 reward, rejected rows kept at zero advantage, entropy bonus on. The token mean is taken over the whole
 # mini-batch; theirs is taken over each micro-batch and so depends on its size.
