@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import base64
 import io
-import os
 import sys
 import tempfile
 from pathlib import Path
@@ -18,13 +17,13 @@ import nbformat
 from nbclient import NotebookClient
 from PIL import Image
 
-from tests.analysis.test_notebooks import FOLDER
+from minrl.analysis.figures import images
+from tests.analysis.test_notebooks import FOLDER, PLOTLY
 
 COLOURS = 128  # of a picture: as many as its curves and bands need, and a quarter of the bytes
 
 
 def main() -> None:
-    os.environ["PLOTLY_RENDERER"] = "png"
     with tempfile.TemporaryDirectory() as folder:  # one for all, so that the toy base model is trained once
         for file in list(map(Path, sys.argv[1:])) or sorted(FOLDER.glob("*.ipynb")):
             _refresh(file, folder)
@@ -47,15 +46,16 @@ def _shrunk(output: Any) -> Any:
         output.execution_count = None
     if "text/html" in output.data:
         output.data.pop("text/plain", None)  # it repeats the HTML
-    if "image/png" in output.data:
-        output.data["image/png"] = _small(output.data["image/png"])
+    if PLOTLY in output.data:  # Plotly's own renderer would start a browser that contacts other hosts
+        [picture] = images.render([images.Image(output.data[PLOTLY], "png", 1)])
+        output.data = {"image/png": _small(picture)}
     return output
 
 
-def _small(picture: str) -> str:
+def _small(picture: bytes) -> str:
     """A PNG in base64 with a palette."""
     smaller = io.BytesIO()
-    with Image.open(io.BytesIO(base64.b64decode(picture))) as image:
+    with Image.open(io.BytesIO(picture)) as image:
         image.convert("RGB").quantize(COLOURS).save(smaller, "PNG", optimize=True)
     return base64.b64encode(smaller.getvalue()).decode()
 

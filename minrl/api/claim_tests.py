@@ -124,6 +124,21 @@ def claims(
     return Html(fragment(_with_ids(all_verdicts, ids)))
 
 
+def answer_question(study: StudyRuns, question: str, claims: str | Path | None = None) -> Html:
+    """The answer of these runs to one of the paper's questions, for notebooks: a sentence and a short table of claims.
+
+    question: positive_only, filtering or normalization.
+    claims: as in `verdicts`. The answer uses the tests of accuracy in this file, corrected for related claims.
+
+    It reports what is unclear or lacks runs. Raises `ConfigError` for an unknown question, and like `verdicts`.
+    """
+    from minrl.analysis.publication.verdicts.answers import check_question, render_answer
+
+    check_question(question)
+    results = _test(study, claims)
+    return Html(render_answer(question, results.verdicts, results.catalogue.roles))
+
+
 def _test(
     study: StudyRuns,
     claims: str | Path | Catalogue | None,

@@ -54,6 +54,7 @@ class Study(StudyRuns):
     test_claims = claim_tests.claim_results
     verdicts = claim_tests.verdicts
     claims = claim_tests.claims
+    answer = claim_tests.answer_question
 
     curves = drawing.curves
     figure = drawing.figure

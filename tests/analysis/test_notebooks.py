@@ -12,11 +12,12 @@ from typing import TYPE_CHECKING, Any
 import nbformat
 import plotly.graph_objects as go
 import pytest
+import yaml
 from nbclient import NotebookClient
 
 import minrl.api.opening
 from minrl import Study
-from tests.sweeps.conftest import SECOND_LONG
+from tests.sweeps.conftest import ROOT, SECOND_LONG
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store
@@ -24,8 +25,12 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.long
 
 FOLDER = Path(__file__).parents[2] / "analysis" / "notebooks"
-ON_SMOLLM2 = ["01_positive_only", "02_filtering", "03_normalization"]
-NAMES = [*ON_SMOLLM2, "04_clipping", "05_claims"]
+ANSWERS = {
+    "01_positive_only": "On the toy task, training on correct samples alone is enough",
+    "02_filtering": "On the toy task, dropping all-wrong groups raises",
+    "03_normalization": "On the toy task, dividing by the standard deviation makes no relevant difference",
+}
+NAMES = [*ANSWERS, "04_clipping", "05_claims"]
 PLOTLY = "application/vnd.plotly.v1+json"
 
 
@@ -38,13 +43,24 @@ def _run(source: str, names: dict[str, Any]) -> Any:
     return exec(compile(ast.Module([last], []), "cell", "exec"), names)
 
 
+def _choose_sweep(source: str, sweep: str, runs_dir: Path | None = None) -> str:
+    """The first cell, after a user has entered a sweep."""
+    source = re.sub(r"(?m)^SWEEPS = .*", f'SWEEPS = ["{sweep}"]', source)
+    return source.replace("RUNS_DIR = None", f'RUNS_DIR = "{runs_dir}"') if runs_dir else source
+
+
+@pytest.fixture(scope="module")
+def recipe() -> Study:
+    return minrl.api.opening.open_study("recipe.zip")
+
+
 @pytest.mark.parametrize("name", NAMES)
 def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
-    name: str, shipped: Study, monkeypatch: pytest.MonkeyPatch
+    name: str, shipped: Study, recipe: Study, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     opened: list[object] = []
-    source = "hard_word_problems.zip" if name in ON_SMOLLM2 else "shipped"
-    study = shipped if source == "shipped" else minrl.api.opening.open_study(source)
+    source = "recipe.zip" if name in ANSWERS else "shipped"
+    study = shipped if source == "shipped" else recipe
     monkeypatch.setattr(minrl.api.opening, "open_study", lambda *given: opened.append(given) or study)
     notebook, names = nbformat.read(FOLDER / f"{name}.ipynb", as_version=4), dict[str, Any]()
     for cell in (cell for cell in notebook.cells if cell.cell_type == "code"):
@@ -58,6 +74,9 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
             assert shown.data, cell.source
         if "study.claims(" in cell.source:
             assert "badge" in shown._repr_html_()
+        if name in ANSWERS and cell is notebook.cells[1]:
+            assert ANSWERS[name] in shown.html
+            assert ANSWERS[name] in cell.outputs[0].data["text/html"], "run `make notebooks`"
     assert opened == [([source], None)]
 
 
@@ -69,7 +88,7 @@ def test_a_notebook_runs_on_the_shipped_runs_and_is_kept_with_its_pictures(
 def test_a_notebook_runs_on_other_runs_by_one_changed_cell(notebook_name, text, store: Store, tmp_path: Path) -> None:
     notebook = nbformat.read(FOLDER / f"{notebook_name}.ipynb", as_version=4)
     cell = next(cell for cell in notebook.cells if "SWEEPS = " in cell.source)
-    cell.source += f'\nSWEEPS = ["pair"]\nRUNS_DIR = "{store.runs_dir}"'
+    cell.source = _choose_sweep(cell.source, "pair", store.runs_dir)
     NotebookClient(notebook, timeout=300, resources={"metadata": {"path": str(tmp_path)}}).execute()
     shown = [output.get("data", {}) for cell in notebook.cells if cell.cell_type == "code" for output in cell.outputs]
     assert text in " ".join(output.get("text/html", "") for output in shown)
@@ -90,7 +109,7 @@ def test_notebooks_draw_variants_of_any_name_and_report_what_is_missing(
     for name in NAMES:
         settings, *cells = _code_cells(name)
         names: dict[str, Any] = {}
-        _run(f'{settings.source}\nSWEEPS = ["mine"]\nRUNS_DIR = "{empty_store.runs_dir}"', names)
+        _run(_choose_sweep(settings.source, "mine", empty_store.runs_dir), names)
         for cell in cells:
             shown = _run(cell.source, names)
             if figure := re.search(r'study.figure\("(\w+)"', cell.source):
@@ -103,6 +122,19 @@ def test_notebooks_draw_variants_of_any_name_and_report_what_is_missing(
                     assert shown.data, cell.source
         if "VARIANTS" in names:
             assert f"These runs lack {', '.join(names['VARIANTS'])}\n" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("sweep", [pytest.param("paper", marks=pytest.mark.thorough), "paper_small"])
+def test_notebooks_answer_on_the_sweeps_of_the_paper(sweep, planted, monkeypatch):
+    variants = yaml.safe_load((ROOT / "sweeps" / "specs" / f"{sweep}.yaml").read_text())["variants"]
+    study = Study([planted({variant: {} for variant in variants}, sweep=sweep)])
+    monkeypatch.setattr(minrl.api.opening, "open_study", lambda *_: study)
+    for name in ANSWERS:
+        names = {}
+        answer, _, result, *_ = [_run(cell.source, names) for cell in _code_cells(name)]
+        assert "<table" in answer.html
+        assert "cannot answer" not in answer.html
+        assert result.data
 
 
 def test_the_notebook_of_a_sweep_runs_on_finished_runs(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -157,5 +189,5 @@ def test_a_notebook_finds_a_sweep_in_a_folder_above_its_own(source, store, tmp_p
     monkeypatch.delenv("MINRL_RUNS_DIR", raising=False)
     settings, opening, *_ = _code_cells("01_positive_only")
     names = {}
-    _run(f'{settings.source}\nSWEEPS = ["{source}"]', names)
+    _run(_choose_sweep(settings.source, source), names)
     assert "pair: 4 done" in _run(opening.source, names)._repr_html_()

@@ -1,0 +1,232 @@
+"""Answers one of the paper's three questions in a sentence, above the short table of its claims.
+
+An answer uses only the planned tests of the claims file, with their correction. It finds them by their variants,
+because claims files number and group their claims differently.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
+from html import escape
+
+from minrl.analysis.claims import brief
+from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.claims.outlook import rounded
+from minrl.analysis.claims.sentences import nothing_moved
+from minrl.analysis.claims.verdicts import ClaimVerdict, Finding, all_of, are_toys, joint
+from minrl.analysis.compare.request import Direction, Kind
+from minrl.analysis.measures.endpoints import SHARE
+from minrl.analysis.measures.ends import EVALUATED_AFTER
+from minrl.analysis.publication.verdicts.page import STYLE, badge, prose
+from minrl.core.errors import ConfigError
+
+ACCURACIES = (*EVALUATED_AFTER, "score", "accuracy_late")  # at the end of training; held-out comes first
+
+
+class Outcome(Enum):
+    """What the runs show about the effect of a change on accuracy. A small effect is within the test's margin."""
+
+    small = auto()
+    gain = auto()
+    loss = auto()
+    no_gain = auto()  # at most a small one
+    no_loss = auto()
+    unclear = auto()
+
+
+HELPS = {
+    Outcome.small: "{} makes no relevant difference",
+    Outcome.gain: "{} raises {accuracy}",
+    Outcome.loss: "{} lowers {accuracy}",
+    Outcome.no_gain: "{} brings no relevant gain",
+    Outcome.no_loss: "{} does no relevant harm, but a gain is not shown",
+    Outcome.unclear: "it is unclear whether {} helps",
+}
+IS_ENOUGH = {
+    Outcome.small: "{} is enough to match GRPO",
+    Outcome.gain: "{} is enough, and even beats GRPO",
+    Outcome.loss: "{} falls short of GRPO",
+    Outcome.no_gain: "it is unclear whether {} is enough",
+    Outcome.no_loss: "{} is enough to match GRPO",
+    Outcome.unclear: "it is unclear whether {} is enough",
+}
+
+
+@dataclass(frozen=True)
+class Ablation:
+    """A change, the variants with and without it, and the words for its outcomes."""
+
+    change: str
+    variant: str
+    baseline: str
+    wording: Mapping[Outcome, str]
+
+
+QUESTIONS = {
+    "positive_only": [Ablation("training on correct samples alone", "raftpp", "grpo", IS_ENOUGH)],
+    "filtering": [
+        Ablation("dropping all-wrong groups", "reinforce_remove_all_wrong", "reinforce", HELPS),
+        Ablation("dropping all-correct groups", "reinforce_remove_all_correct", "reinforce", HELPS),
+        Ablation("dropping both kinds of groups", "reinforce_rej", "reinforce", HELPS),
+    ],
+    "normalization": [
+        Ablation("dividing by the standard deviation", "reinforce_rej_std", "reinforce_rej", HELPS),
+        Ablation("subtracting the mean in addition to filtering", "reinforce_mean_zero", "reinforce_rej", HELPS),
+    ],
+}
+
+
+@dataclass(frozen=True)
+class AblationTest:
+    """A claim's test of an ablation. is_reversed: it subtracts the variant from the baseline."""
+
+    verdict: ClaimVerdict
+    finding: Finding
+    is_reversed: bool
+
+
+def check_question(question: str) -> None:
+    if question not in QUESTIONS:
+        raise ConfigError(f"unknown question {question!r}: choose one of {', '.join(QUESTIONS)}")
+
+
+def render_answer(question: str, verdicts: Sequence[ClaimVerdict], roles: Mapping[str, str]) -> str:
+    """The answer, the differences behind it, the table of claims and their caveats, as HTML for another page.
+
+    verdicts: on all claims of the file. roles: its variant for each role.
+    """
+    claim_ids = {verdict.claim.id for verdict in verdicts if verdict.claim.question == question}
+    clauses = []
+    evidence = []
+    for ablation in QUESTIONS[question]:
+        tests = _choose_tests(ablation, verdicts, roles)
+        claim_ids |= {test.verdict.claim.id for test in tests}
+        clauses += [_write_clause(ablation, test) for test in tests if test.finding.measured is not None]
+        no_test = f"not tested (no claim compares the accuracy of {ablation.variant} and {ablation.baseline})"
+        for text in [_describe_evidence(test) for test in tests] or [no_test]:
+            evidence.append(f"<li>{ablation.change.capitalize()}: {prose(text)}.</li>")
+    claims = [verdict for verdict in verdicts if verdict.claim.id in claim_ids]
+    parts = [
+        f"<p style='font-size: 1.2em'><b>{escape(_write_headline(clauses, claims))}</b></p>",
+        f"<ul>{''.join(evidence)}</ul>",
+        _render_table(claims),
+        f"<p class=faint>{'<br>'.join(map(prose, brief.caveats(claims)))}</p>",
+    ]
+    return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{''.join(parts)}</div>"
+
+
+def _write_headline(clauses: Sequence[str], claims: Sequence[ClaimVerdict]) -> str:
+    if not clauses:
+        return nothing_moved(claims) or "These runs cannot answer this question."
+    where = "On the toy task" if are_toys(kind for claim in claims for kind in claim.kinds) else "In these runs"
+    first, *others = sorted(clauses, key=lambda clause: clause.startswith("it is unclear"))
+    return " ".join([f"{where}, {first}.", *(f"{clause[0].upper()}{clause[1:]}." for clause in others)])
+
+
+def _write_clause(ablation: Ablation, test: AblationTest) -> str:
+    request = test.finding.request
+    accuracy = "training accuracy" if request.endpoint == "accuracy_late" else "held-out accuracy"
+    settings = "".join(f" at {key} = {value}" for key, value in request.at.items())
+    return ablation.wording[_decide_outcome(test)].format(ablation.change, accuracy=accuracy) + settings
+
+
+def _choose_tests(ablation: Ablation, verdicts: Sequence[ClaimVerdict], roles: Mapping[str, str]) -> list[AblationTest]:
+    """One test, or one for each value of a setting that the runs vary. The choice never depends on the results."""
+    wanted = [[ablation.variant], [ablation.baseline]]
+    tests = []
+    for verdict in verdicts:
+        for finding in verdict.findings:
+            request = finding.request
+            sides = [[roles[role] for role in side] for side in (request.of, request.against)]
+            if request.endpoint in ACCURACIES and sorted(sides) == sorted(wanted):
+                tests.append(AblationTest(verdict, finding, is_reversed=sides != wanted))
+    at_settings = [test for test in tests if test.finding.request.at and test.finding.measured is not None]
+    if len(at_settings) > 1:
+        return at_settings
+    return sorted(tests, key=_rank_test)[:1]
+
+
+def _rank_test(test: AblationTest) -> tuple[bool, int, bool]:
+    request = test.finding.request
+    return test.finding.measured is None, ACCURACIES.index(request.endpoint), bool(request.at)
+
+
+def _decide_outcome(test: AblationTest) -> Outcome:
+    low, high = _bound_effect(test.verdict, test.finding)
+    if test.is_reversed:
+        low, high = -high, -low
+    margin = test.finding.request.relevant or 0.0
+    if -margin <= low and high <= margin:
+        return Outcome.small
+    if low > 0:
+        return Outcome.gain
+    if high < 0:
+        return Outcome.loss
+    if high <= margin:
+        return Outcome.no_gain
+    return Outcome.no_loss if low >= -margin else Outcome.unclear
+
+
+def _bound_effect(verdict: ClaimVerdict, finding: Finding) -> tuple[float, float]:
+    """The test's joint interval, narrowed by what the claim's verdict shows. So the answer agrees with the table."""
+    assert finding.measured is not None
+    request = finding.request
+    corrected = joint(request, finding.measured.estimate, verdict.family * len(verdict.findings))
+    status = corrected.status
+    is_decided = verdict.status not in (ClaimStatus.undecided, ClaimStatus.not_tested)
+    if verdict.status is ClaimStatus.supported or (is_decided and finding is verdict.deciding):
+        status = verdict.status
+    low, high = _bounds_of_status(finding, status)
+    return max(low, corrected.low), min(high, corrected.high)
+
+
+def _bounds_of_status(finding: Finding, status: ClaimStatus) -> tuple[float, float]:
+    request = finding.request
+    margin = request.relevant or 0.0
+    positive, negative = (math.ulp(0), math.inf), (-math.inf, -math.ulp(0))
+    if status is ClaimStatus.undecided:
+        return -math.inf, math.inf
+    if status is ClaimStatus.contradicted:
+        return positive if finding.effect > 0 else negative
+    if status is ClaimStatus.supported and request.test is Kind.superiority:
+        return positive if request.direction is Direction.greater else negative
+    if request.test is Kind.non_superiority:
+        return -math.inf, margin
+    return -margin, margin
+
+
+def _describe_evidence(test: AblationTest) -> str:
+    finding, request = test.finding, test.finding.request
+    if finding.measured is None:
+        return f"not tested ({finding.pairs.missing})"
+    text = f"{request.pair} is {brief.difference(finding)} points of {request.endpoint_words}"
+    low, high = finding.interval
+    outcome = _decide_outcome(test)
+    if math.isnan(low):
+        return f"{text}, from too few runs for an interval"
+    if outcome not in (Outcome.gain, Outcome.loss) and request.relevant is not None:
+        text += f" (margin {rounded(request.relevant, SHARE)})"
+    if outcome not in (Outcome.gain, Outcome.loss, Outcome.small) and (low > 0 or high < 0):
+        text += ". This interval excludes 0, but the corrected one does not"
+    if test.verdict.status is ClaimStatus.not_tested and test.verdict.marks:  # the caveats cover only tested claims
+        text += f" ({test.verdict.marks})"
+    return text
+
+
+def _render_table(claims: Sequence[ClaimVerdict]) -> str:
+    """The rows of `minrl claims`; "" if no claim is tested."""
+    rows = [
+        f"<tr><td>{badge(verdict.status, brief.word(verdict))}</td><td class=n>{verdict.claim.id}</td>"
+        f"<td style='text-align: left'>{escape(brief.statement(verdict))}</td>"
+        f"<td class=n>{escape(brief.difference(verdict.deciding))}</td></tr>"
+        for verdict in brief.tested(claims)
+    ]
+    if not rows:
+        return ""
+    caption = brief.answer(claims)
+    if description := all_of(claims):
+        caption += f" Runs of {description}."
+    return f"<p>{escape(caption)}</p><table style='table-layout: auto'>{''.join(rows)}</table>"
