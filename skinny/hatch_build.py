@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import runpy
 import tomllib
 from pathlib import Path
 from typing import Any
 
-from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 from hatchling.builders.wheel import WheelBuilder
 from hatchling.metadata.plugin.interface import MetadataHookInterface
 from packaging.requirements import Requirement
 
 ROOT = Path(__file__).resolve().parents[1]
+MAIN_HOOKS = runpy.run_path(str(ROOT / "tools" / "hatch_build.py"))
 
 
 class Metadata(MetadataHookInterface):
@@ -23,8 +24,9 @@ class Metadata(MetadataHookInterface):
         metadata["optional-dependencies"]["full"] = list(others.values())
 
 
-class Files(BuildHookInterface):
+class Files(MAIN_HOOKS["StarterFiles"]):
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        super().initialize(version, build_data)
         build_data["extra_metadata"][str(ROOT / "LICENSE")] = "LICENSE"
         if version != "editable":
             files = WheelBuilder(str(ROOT)).recurse_included_files()

@@ -31,7 +31,8 @@ INSTALL = [*UV, "pip", "install", "--quiet", "--python", sys.executable]
 CONSTRAINTS = ["--constraint", str(ROOT / "constraints.txt")]
 
 FOLDERS = ("trainer", "sweeps", "analysis", "dashboards")  # at the top of the repository, and inside the package
-LEFT_OUT = "analysis/notebooks/"  # no command reads them
+LEFT_OUT = "analysis/notebooks/"  # the wheel has them in BUNDLE, without their outputs
+BUNDLE = "minrl/core/starter_files.json"
 LARGEST = 21e6  # bytes of the wheel; the included studies take 18 MB
 
 PYTHONS = ("3.11", "3.12", "3.13", "3.14")
@@ -116,6 +117,7 @@ def check_contents(wheel: Path) -> None:
     listed = ["git", "-C", ROOT, "ls-files", "--cached", "--others", "--exclude-standard", "--", "minrl", *FOLDERS]
     files = [name for name in run(listed).splitlines() if not name.startswith(LEFT_OUT) and (ROOT / name).is_file()]
     wanted = {f"minrl/{name.removeprefix('minrl/')}".removeprefix("minrl/former/") for name in files}
+    wanted.add(BUNDLE)
     expect(there == wanted, f"the wheel lacks {sorted(wanted - there)} and has {sorted(there - wanted)} too much")
     expect(wheel.stat().st_size < LARGEST, f"the wheel has {wheel.stat().st_size / 1e6:.0f} MB")
 
@@ -136,6 +138,7 @@ def check_commands(folder: Path) -> None:
     )
     two_at_a_time(
         lambda: minrl(folder, "report", "small", "--out", "report.html"),
+        lambda: check_starter_files(folder),
         lambda: minrl(folder, "status", "word_problems.zip", shows="50 done"),
         lambda: minrl(folder, "dashboard", "small", "--export", "page.html"),
         lambda: minrl(folder, "figures", "small", "--no-png", shows="index.html"),
@@ -143,6 +146,21 @@ def check_commands(folder: Path) -> None:
     )
     for page in ("report.html", "page.html"):
         expect("raft" in (folder / page).read_text(), f"{page} does not show the sweep")
+
+
+def check_starter_files(folder: Path) -> None:
+    """`minrl init` writes all notebooks and examples, and a notebook answers its question."""
+    for name, source in (("notebooks", LEFT_OUT), ("examples", "examples")):
+        minrl(folder, "init", name, shows=f"wrote {name}")
+        wanted = set(run(["git", "-C", ROOT / source, "ls-files"]).splitlines())
+        written = {str(file.relative_to(folder / name)) for file in (folder / name).rglob("*") if file.is_file()}
+        expect(written == wanted, f"minrl init {name} differs from the checkout in {sorted(written ^ wanted)}")
+    cells = json.loads((folder / "notebooks" / "02_filtering.ipynb").read_text(encoding="utf-8"))["cells"]
+    first_cell = next("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
+    opening, _, answer = first_cell.rpartition("\n")
+    script = f"{opening}\nprint(ascii({answer}))"
+    output = run([PYTHON, "-c", script], cwd=folder / "notebooks", env=environment(folder, {}))
+    expect("dropping all-wrong groups raises" in output, f"the notebook does not answer its question:\n{output}")
 
 
 def check_scripts(folder: Path, python: Path, **variables: str) -> None:
@@ -181,6 +199,7 @@ def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
         lambda: there("import", "scores.csv", "--name", "mine", shows="mine"),
         lambda: there("compare", "small", "--against", "grpo", shows="raft"),
         lambda: there("compare", "small", "--tracking-uri", f"sqlite:///{folder}/runs/mlflow.db", shows="raft"),
+        lambda: there("init", "notebooks", shows="jupyter lab"),
         lambda: there("status", "small", shows="done"),
         lambda: there("figures", "small", "--no-png", shows="index.html"),
         lambda: there("export", "small", "copy.zip"),
@@ -193,6 +212,7 @@ def check_small(scratch: Path, full_wheel: Path, runs: Path) -> None:
     before = sorted(folder.rglob("*"))
     for arguments in (("report", "small", "--log"), ("status", "small", "--address", "auto"), ("train",), ("ui",)):
         there(*arguments, shows="[full]", code=2)
+    there("init", "paper", shows="[full]", code=2)
     advice = there("sweep", "quickstart", shows="[full]", code=2).partition(": uv ")[2]
     expect(sorted(folder.rglob("*")) == before, "a command that needs the full installation has written a file")
     added = run([*UV, *shlex.split(advice), "--dry-run", *CONSTRAINTS])

@@ -9,9 +9,11 @@ from typing import Any
 
 from minrl.api.arguments import PathLike, as_text, optional_path, runs_folder, several, tracking_address
 from minrl.api.child import call_in_child
+from minrl.api.starter_folders import write_starter_folder
 from minrl.api.training import Numbers, Settings, as_file, as_overrides
 from minrl.core.errors import ConfigError
 from minrl.core.installation import require_full
+from minrl.core.starter_files import FOLDERS
 from minrl.core.terminal import open_console
 from minrl.sweeps.studies.rehearsal.results import Rehearsal
 
@@ -27,10 +29,13 @@ def init(
 ) -> Path:
     """Writes a sweep file from a built-in sweep, like `minrl init`, and returns its path.
 
+    sweep: with "notebooks" or "examples", it writes these to a new folder instead.
     settings: for all trials, as in `train`. gpu_hours: chooses the number of seeds for this budget.
 
     Raises `ConfigError` for a mistake, and if the file exists.
     """
+    if sweep in FOLDERS:
+        return write_starter_folder(sweep, optional_path(out), [*settings, scale, seeds, *several(variants), gpu_hours])
     require_full("minrl.init")
     from minrl.sweeps.file.changes import Changes  # only here, because these take a second
     from minrl.sweeps.planning.starting import start_sweep

@@ -7,33 +7,57 @@ from typing import Annotated
 
 import typer
 
+from minrl.api.starter_folders import write_starter_folder
 from minrl.cli.option_groups import with_option_groups
 from minrl.cli.options import Changing, SweepSettings, out_option
 from minrl.cli.sweep import print_built_in_sweeps
+from minrl.core.installation import require_full
+from minrl.core.starter_files import FOLDERS
 from minrl.core.terminal import open_console
 
-Sweep = Annotated[str | None, typer.Argument(help="A built-in sweep; without it, lists the sweeps and the scales.")]
-Out = Annotated[Path | None, out_option("The file to write, whose name becomes the sweep's; default: SWEEP.yaml.")]
+Sweep = Annotated[
+    str | None, typer.Argument(help="A built-in sweep, `notebooks` or `examples`; without it, lists sweeps and scales.")
+]
+Out = Annotated[
+    Path | None, out_option("The file or folder to write. A sweep gets the name of its file; default: SWEEP.yaml.")
+]
+GpuHours = Annotated[float | None, typer.Option(metavar="N", help="Choose the number of seeds for this budget.")]
 
 
 @with_option_groups
-def init_command(sweep: Sweep = None, settings: SweepSettings = None, *, changing: Changing, out: Out = None) -> None:
+def init_command(
+    sweep: Sweep = None,
+    settings: SweepSettings = None,
+    *,
+    changing: Changing,
+    gpu_hours: GpuHours = None,
+    out: Out = None,
+) -> None:
     """Write a sweep file from a built-in sweep, and estimate its cost.
 
-    [bold]minrl init paper[/]                            the paper's study on toy models
-    [bold]minrl init paper --scale paper_24gb[/]         one GPU of 24 GB, about three days
+    [bold]minrl init paper_small[/]    the paper's four statements on one GPU of 24 GB
+    [bold]minrl init paper[/]          all of the paper's variants, on toy models
+    [bold]minrl init notebooks[/]      a folder with the notebooks
+    [bold]minrl init examples[/]       a folder with the files of the guides
     [bold]minrl init paper --scale paper_qwen_1_5b[/]    or paper_qwen_7b, paper_llama_3b
     [bold]minrl init clipping --scale one_gpu --seeds 0-4 task.params.train=mine.json[/]
 
-    Scales with GPUs get three seeds by default. No file is overwritten.
+    With --scale, a sweep on GPUs gets three seeds by default. No file is overwritten.
     """
+    if sweep is not None and sweep in FOLDERS:
+        write_starter_folder(
+            sweep, out, [*(settings or ()), changing.scale, changing.seeds, changing.variants, gpu_hours]
+        )
+        return
+    require_full("minrl init")
     from minrl.sweeps.file.changes import Changes
     from minrl.sweeps.planning.starting import start_sweep
 
     if sweep is None:
         _print_choices()
         return
-    start_sweep(sweep, Changes.of(settings, changing.scale, changing.seeds, changing.variants), out, open_console())
+    changes = Changes.of(settings, changing.scale, changing.seeds, changing.variants)
+    start_sweep(sweep, changes, out, open_console(), gpu_hours=gpu_hours)
 
 
 def _print_choices() -> None:
@@ -47,4 +71,5 @@ def _print_choices() -> None:
     console.print("\nScales:")
     for name, description in scales().items():
         console.print(Text.assemble((f"{name:18}", "bold"), " ", description), soft_wrap=True)
-    console.print("\nFor example: minrl init paper --scale paper_24gb")
+    console.print(f"\nFolders: {', '.join(FOLDERS)}")
+    console.print("\nFor example: minrl init paper_small")

@@ -59,6 +59,7 @@ COMMANDS = {
 }
 # The other commands need the full installation.
 ON_RESULTS = (
+    "init",  # for the notebooks; it asks for the full installation before it writes a sweep
     "describe",
     "status",
     "figures",

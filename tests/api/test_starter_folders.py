@@ -1,0 +1,46 @@
+"""`minrl init notebooks` and `minrl init examples` in a checkout. tools/package_check.py tries them from the wheel."""
+
+from __future__ import annotations
+
+import nbformat
+import pytest
+
+from minrl import ConfigError, init
+from tests.conftest import ROOT
+
+
+def test_notebooks_keep_their_code_and_lose_outputs_and_relative_links(minrl, tmp_path):
+    done = minrl("init", "notebooks")
+    assert "jupyter lab notebooks" in done.stdout, done.stderr
+    for file in (ROOT / "analysis" / "notebooks").glob("*.ipynb"):
+        original, copy = (nbformat.read(path, as_version=4) for path in (file, tmp_path / "notebooks" / file.name))
+        nbformat.validate(copy)
+        for before, after in zip(original.cells, copy.cells, strict=True):
+            assert "](../" not in after.source
+            if before.cell_type == "code":
+                assert (after.source, after.outputs) == (before.source, [])
+
+
+def test_examples_work_in_their_new_folder(minrl, tmp_path):
+    assert init("examples", out=tmp_path / "new" / "mine") == tmp_path / "new" / "mine"
+    assert "raftpp" in minrl("compare", "new/mine/logs/outputs").stdout
+    with pytest.raises(ConfigError, match="takes only --out"):
+        init("examples", seeds=[0], out=tmp_path / "other")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        (["examples"], "examples exists"),
+        (["notebooks", "--out", "examples/README.md/below"], "cannot write"),
+        (["notebooks", "--gpu-hours", "0"], "takes only --out"),
+        (["notebooks", "trainer.steps=2"], "takes only --out"),
+    ],
+)
+def test_a_mistake_changes_no_file(minrl, tmp_path, arguments, message):
+    own = tmp_path / "examples" / "README.md"
+    own.parent.mkdir()
+    own.write_text("mine")
+    done = minrl("init", *arguments)
+    assert (done.returncode, message in done.stderr) == (2, True), done.stderr
+    assert (sorted(tmp_path.rglob("*")), own.read_text()) == ([own.parent, own], "mine")
