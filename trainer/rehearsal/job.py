@@ -62,4 +62,7 @@ class Events:
 
 
 class RehearsalError(RuntimeError):
-    """A check has found a wrong result, which would raise no error in a trial."""
+    """A check has found a wrong result, which would raise no error in a trial.
+
+    Its text goes into the report that users send, so it must not quote their settings, data or errors.
+    """

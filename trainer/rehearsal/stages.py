@@ -214,6 +214,7 @@ def _described(error: BaseException, job: RehearsalJob) -> dict[str, object]:
         message += f" ({Path(frames[-1].filename).name}, line {frames[-1].lineno})"
     return {
         "message": message,
+        "type": None if isinstance(error, RehearsalError) else " from ".join(type(cause).__name__ for cause in causes),
         "places": [f"{'/'.join(Path(frame.filename).parts[-3:])}:{frame.lineno} in {frame.name}" for frame in frames],
         "out_of_memory": any(isinstance(each, Exception) and memory.shortage(each, job.config) for each in causes),
     }

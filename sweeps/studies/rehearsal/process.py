@@ -122,7 +122,9 @@ class _Stage:
                 result.not_checked.append(value)
             case "error":
                 message, places = value["message"], tuple(value["places"])
-                result.failure = Failure(self._check, self._doing, message, places, value["out_of_memory"])
+                result.failure = Failure(
+                    self._check, self._doing, message, places, value["out_of_memory"], value["type"]
+                )
             case "end":
                 self._has_ended = True
 

@@ -1,70 +1,106 @@
-"""Writes the one file about a rehearsal that a user can send to others. It must hold no secrets."""
+"""Writes the one file about a rehearsal that a user can send to others.
+
+It is built from a list of allowed fields. Any error or warning may quote a key, so their text stays in the local log.
+"""
 
 from __future__ import annotations
 
-import os
-import re
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import asdict
+from collections.abc import Sequence
+from dataclasses import replace
+from enum import Enum
+from operator import attrgetter
 from pathlib import Path
 from typing import Any
 
-from minrl.core.addresses import without_secrets
 from minrl.core.files import write_json
 from minrl.core.installation import installed_version
-from minrl.sweeps.studies.rehearsal.results import Rehearsal
+from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import flatten, is_free_form
 from minrl.trainer.config.machine import total_memory
-from minrl.trainer.config.schema import TRUNKS
 from minrl.trainer.record.environment import environment
 
 HIDDEN = "***"
-SHORTEST_SECRET = 6  # characters; hiding a value such as 1 or true would garble the messages
-_SECRET_NAME = re.compile(r"token|key|secret|pass|credential|auth|cookie|notify|hook|header", re.IGNORECASE)
-_SECRET_TEXT = re.compile(r"\b(?:hf_|sk-|ghp_|AKIA)[\w-]{8,}|(?<=Bearer )\S+|(?<=://)[^\s'\"]+")
+IN_THE_LOG = "the text is in the log"
+SWEEP_FIELDS = ("passed", "is_measured", "seconds", "gpu_hours", "disk_bytes")
+TRIAL_FIELDS = ("variants", "is_shrunk", "checks", "measured", "fits_with", "not_checked")
+FAILURE_FIELDS = ("check", "doing", "message", "places", "out_of_memory")
+MACHINE_FIELDS = (
+    "python",
+    "versions",
+    "platform",
+    "hardware",
+    "cpu",
+    "cores",
+    "gpus",
+    "git_commit",
+    "git_dirty",
+    "code_hash",
+)
+# Besides these names, the report has only settings that are numbers or fixed choices.
+NAME_SETTINGS = (
+    "scale",
+    "model.path",
+    "model.fetched",
+    "task.name",
+    "task.reward",
+    "task.tools",
+    "algorithm.advantage",
+    "algorithm.loss",
+    "algorithm.step",
+    "trainer.start_from",
+    "resources.accelerator",
+)
 
 
-def write_report(rehearsal: Rehearsal, configs: Sequence[TrialConfig], uri: str | None) -> None:
+def write_report(rehearsal: Rehearsal, configs: Sequence[TrialConfig]) -> None:
     """Writes the results, the machine, the versions, and the real settings of each rehearsed trial."""
+    trials = [replace(trial, failure=_without_error_text(trial.failure)) for trial in rehearsal.trials]
+    # If no trial has failed, the failures are minrl's own sentences on disk space and memory.
+    failures = [trial.describe_failure() for trial in trials if trial.failure] or rehearsal.failures
     machine = environment()
-    del machine["host"], machine["format"]
-    content = asdict(rehearsal)
-    del content["report"]
-    for trial, config in zip(content["trials"], configs, strict=True):
-        trial["settings"] = {key: HIDDEN if _is_free_text(key, it) else it for key, it in flatten(config).items()}
-    machine["memory_bytes"] = total_memory()
-    content = {"format": 1, "minrl": installed_version(), "passed": rehearsal.passed, **content, "machine": machine}
-    write_json(rehearsal.report, _with_texts(content, _hider(configs, uri)))
+    content = {
+        "format": 1,
+        "minrl": installed_version(),
+        **_select_fields(rehearsal, SWEEP_FIELDS),
+        "trials": [_describe_trial(trial, config) for trial, config in zip(trials, configs, strict=True)],
+        "failures": [_abbreviate_home(line) for line in failures],
+        "warnings": [IN_THE_LOG for _ in rehearsal.warnings],
+        "not_checked": [_abbreviate_home(line) for line in rehearsal.not_checked],
+        "machine": {**{name: machine[name] for name in MACHINE_FIELDS}, "memory_bytes": total_memory()},
+    }
+    write_json(rehearsal.report, content)
 
 
-def _is_free_text(key: str, value: object) -> bool:
-    """Parameters of tasks and of custom code may hold anything."""
-    return isinstance(value, str) and (is_free_form(key) or key == TRUNKS)
+def _without_error_text(failure: Failure | None) -> Failure | None:
+    if failure is None or failure.error_type is None:
+        return failure
+    return replace(failure, message=f"{failure.error_type}; {IN_THE_LOG}")
 
 
-def _hider(configs: Sequence[TrialConfig], uri: str | None) -> Callable[[str], str]:
-    """A function that removes secrets, addresses and the home folder from a text, such as an error message."""
-    secrets = {value for name, value in os.environ.items() if _SECRET_NAME.search(name)}
-    for config in configs:
-        for key, value in flatten(config).items():
-            if _is_free_text(key, value) and ("_params." in key or _SECRET_NAME.search(key)):
-                secrets.add(str(value))
-
-    def hide(text: str) -> str:
-        if uri is not None:
-            text = without_secrets(text, uri)
-        for secret in sorted(secrets, key=len, reverse=True):
-            if len(secret) >= SHORTEST_SECRET:
-                text = text.replace(secret, HIDDEN)
-        return _SECRET_TEXT.sub(HIDDEN, text).replace(f"{Path.home()}/", "~/")
-
-    return hide
+def _describe_trial(trial: RehearsedTrial, config: TrialConfig) -> dict[str, Any]:
+    return {
+        **_select_fields(trial, TRIAL_FIELDS),
+        "failure": None if trial.failure is None else _select_fields(trial.failure, FAILURE_FIELDS),
+        "warnings": [IN_THE_LOG for _ in trial.warnings],
+        "settings": {key: _allowed_value(config, key, value) for key, value in flatten(config).items()},
+    }
 
 
-def _with_texts(value: Any, change: Callable[[str], str]) -> Any:
-    if isinstance(value, Mapping):
-        return {key: _with_texts(each, change) for key, each in value.items()}
-    if isinstance(value, list | tuple):
-        return [_with_texts(each, change) for each in value]
-    return change(value) if isinstance(value, str) else value
+def _allowed_value(config: TrialConfig, key: str, value: object) -> object:
+    if value is None or isinstance(value, bool):
+        return value
+    if is_free_form(key):  # parameters of tasks and of custom code, where even a number may be a secret
+        return HIDDEN
+    if key in NAME_SETTINGS:
+        return _abbreviate_home(str(value))
+    is_allowed = isinstance(value, int | float) or isinstance(attrgetter(key)(config), Enum)
+    return value if is_allowed else HIDDEN
+
+
+def _select_fields(record: object, names: Sequence[str]) -> dict[str, Any]:
+    return {name: getattr(record, name) for name in names}
+
+
+def _abbreviate_home(text: str) -> str:
+    return text.replace(f"{Path.home()}/", "~/")

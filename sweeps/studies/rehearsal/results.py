@@ -8,13 +8,17 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Failure:
-    """The `check` that failed, what it was `doing`, and the `places` in the code, the innermost last."""
+    """The `check` that failed, what it was `doing`, and the `places` in the code, the innermost last.
+
+    error_type: that of the error which `message` quotes. None if minrl wrote all of the message.
+    """
 
     check: str
     doing: str
     message: str
     places: tuple[str, ...] = ()
     out_of_memory: bool = False
+    error_type: str | None = None
 
     def __str__(self) -> str:
         return f"{self.check} ({self.doing}): {self.message}" if self.doing else f"{self.check}: {self.message}"
@@ -36,6 +40,16 @@ class RehearsedTrial:
     fits_with: str | None = None
     warnings: list[str] = field(default_factory=list)
     not_checked: list[str] = field(default_factory=list)
+
+    def describe_failure(self) -> str:
+        """One line on the `failure`, with a remedy if memory ran out."""
+        assert self.failure is not None
+        if not self.failure.out_of_memory:
+            return f"{', '.join(self.variants)}: {self.failure}"
+        remedy = "Try model.lora_rank=32, a lower rollout.max_response_length, or a larger machine"
+        if self.fits_with is not None:
+            remedy = f"It passes with {self.fits_with}: add these to the overrides"
+        return f"{', '.join(self.variants)}: {self.failure.check}: out of memory. {remedy}"
 
 
 @dataclass(frozen=True)

@@ -76,7 +76,10 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
         rehearsed = [_rehearse_path(job, log, console) for job in jobs]
     console.print()
     rehearsal = _concluded(submission, trials, rehearsed, shortener.not_checked, log.with_suffix(".json"), console)
-    write_report(rehearsal, configs, submission.uri)
+    write_report(rehearsal, configs)
+    with log.open("a", errors="backslashreplace") as file:
+        file.writelines(f"warning: {line}\n" for line in rehearsal.warnings)
+        file.writelines(f"failed: {line}\n" for line in rehearsal.failures)
     print_conclusion(rehearsal, log, time.monotonic() - begun, console)
     return rehearsal
 
@@ -162,7 +165,7 @@ def _concluded(
     console: Console,
 ) -> Rehearsal:
     """Adds up the sweep's needs, prints them, and compares them with this machine."""
-    failures = [_describe_failure(each) for each in rehearsed if each.failure is not None]
+    failures = [trial.describe_failure() for trial in rehearsed if trial.failure is not None]
     warnings = [line for each in rehearsed for line in (*each.warnings, *_weak_signal(each))]
     unchecked = [*not_checked, *(line for each in rehearsed for line in each.not_checked), NEVER_CHECKED]
     if submission.uri is None:
@@ -197,16 +200,6 @@ def _concluded(
         disk_bytes=None if totals is None else totals.disk_bytes,
         report=report,
     )
-
-
-def _describe_failure(trial: RehearsedTrial) -> str:
-    assert trial.failure is not None
-    if not trial.failure.out_of_memory:
-        return f"{', '.join(trial.variants)}: {trial.failure}"
-    remedy = "Try model.lora_rank=32, a lower rollout.max_response_length, or a larger machine"
-    if trial.fits_with is not None:
-        remedy = f"It passes with {trial.fits_with}: add these to the overrides"
-    return f"{', '.join(trial.variants)}: {trial.failure.check}: out of memory. {remedy}"
 
 
 def _weak_signal(trial: RehearsedTrial) -> Iterator[str]:

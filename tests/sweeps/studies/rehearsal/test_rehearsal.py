@@ -163,10 +163,13 @@ class TestChecks:
                 raise ValueError(f"row 177: {login} from-the-environment https://me:in-the-address@judge.example/v1")
             return [0.0] * len(completions)
         """
-        code, _, report = rehearse("task.reward=mine:reward", "task.reward_params.login=in-a-setting", code=reward)
+        code, printed, report = rehearse(
+            "task.reward=mine:reward", "task.reward_params.login=in-a-setting", code=reward
+        )
         assert code == 1
-        assert "row 177" in report["failures"][0]
-        for secret in ("from-the-environment", "in-the-address", "in-a-setting"):
+        assert "row 177" in printed
+        assert "ValueError" in report["failures"][0]
+        for secret in ("row 177", "from-the-environment", "in-the-address", "in-a-setting"):
             assert secret not in json.dumps(report)
 
     def test_settings_that_fit_are_tried_before_they_are_named(self, rehearse, monkeypatch):
