@@ -336,7 +336,7 @@ class _Trial:
             raise MachineError(f"the checkpoint of {self._record.path} was damaged: run the same command again")
         parts.generator.load_weights(parts.engine.weights())
         self._record.write_environment({**found, **frame})
-        self._base_evaluation = BaseEvaluation(self._config, self._record, self._bases_dir, self._base_id)
+        self._base_evaluation = BaseEvaluation(parts.config, self._record, self._bases_dir, self._base_id)
         self._watch = Watch(self._config, parts.task) if has_custom_code(self._config) else None
         self._take_twice(parts)
         return parts

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import shutil
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -52,7 +52,7 @@ def finish_policies(
 ) -> None:
     """Saves the policy after `step` and the averaged one, and evaluates both and the model in `base`.
 
-    Afterwards the engine has other weights, so it must take no more steps. Nothing is evaluated if the trial has
+    Afterwards the engine has the averaged weights, so it must take no more steps. Nothing is evaluated if the trial has
     this evaluation already, because it was killed afterwards.
     """
     size = final_size(parts.config)
@@ -66,8 +66,7 @@ def finish_policies(
     if power is None:
         shutil.rmtree(record.path / AVERAGED_POLICY, ignore_errors=True)  # from an earlier end of this trial
     else:
-        parts.engine.set_trained_weights(parts.engine.average())
-        parts.generator.load_weights(parts.engine.weights())
+        _set_weights(parts, parts.engine.average())
         saver.policy(record.path / AVERAGED_POLICY)
         others, more = _evaluate(parts, size, tokenizer, seed)
         averaged, seconds = Averaged(others, power), seconds + more
@@ -83,12 +82,18 @@ def finish_policies(
 
 
 def _evaluate_base(parts: Parts, base: Path, size: Size, tokenizer: PreTrainedTokenizerBase) -> list[Group]:
-    """Resets the engine and the sampler to the base model, and returns its verified groups."""
-    parts.engine.set_trained_weights(_load_untrained_weights(base, parts.config))
-    parts.generator.load_weights(parts.engine.weights())
+    """The verified groups of the base model. The engine gets its weights back, because a rehearsal checks them."""
+    parts.engine.add_to_average(kept=0.0)  # the average now holds the present weights
+    _set_weights(parts, _load_untrained_weights(base, parts.config))
     seed_generators(replace(parts.config, seed=SEED), "final")
     groups, _ = _evaluate(parts, size, tokenizer, SEED)
+    _set_weights(parts, parts.engine.average())
     return groups
+
+
+def _set_weights(parts: Parts, weights: Mapping[str, torch.Tensor]) -> None:
+    parts.engine.set_trained_weights(weights)
+    parts.generator.load_weights(parts.engine.weights())
 
 
 def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.Tensor]:
