@@ -23,7 +23,6 @@ from minrl.analysis.figures.findings import SIGNS, TOO_FEW, variant_names, when_
 from minrl.analysis.figures.grid import Grid, Spec
 from minrl.analysis.figures.panels import held_out
 from minrl.analysis.figures.style import FAINT_INK, INK, Look, looks
-from minrl.analysis.measures.endpoints import endpoint_of
 from minrl.analysis.measures.ends import STEADY
 from minrl.analysis.measures.outcomes import late_by_run
 from minrl.analysis.runs import Runs
@@ -110,7 +109,7 @@ def difficulty_axes(runs: Runs) -> list[str]:
 
 def _endpoints(runs: Runs) -> list[str]:
     endpoints = [STEADY if held_out(runs) else "accuracy_late"]
-    if endpoint_of("kl_late").key in runs.logged:
+    if keys.ROLLOUT_KL_K1 in runs.logged:
         endpoints.append("kl_late")
     return endpoints
 

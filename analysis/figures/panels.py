@@ -27,7 +27,6 @@ from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 from minrl.core.escapes import for_figure
-from minrl.core.kl import FALLBACK_KL, SHOWN_KL
 
 SHARE = "share correct"
 Curve = Mapping[str, Array]  # x, mean, low, high and seeds [steps]
@@ -55,8 +54,9 @@ class Panel:
 ACCURACY = Panel(keys.REWARD_ACCURACY, "Training accuracy", SHARE)
 ENTROPY = Panel(keys.ROLLOUT_ENTROPY, "Entropy", "nats per token")
 KL = Panel(keys.ROLLOUT_KL_K3, "KL to the base", "nats per token (k3)")
+# Figures show k1, as claims do, because a single spike of k3 in one run can dominate a mean over ten. k3 is only for
+# runs without k1, and for the paper's own curves.
 KL_K1 = Panel(keys.ROLLOUT_KL_K1, KL.title, "nats per token (k1)")
-KL_PANELS = {panel.key: panel for panel in (KL, KL_K1)}
 # Names of these metrics in findings.
 LEVELS = {ACCURACY.key: "training accuracy", ENTROPY.key: "entropy", KL.key: "KL to the base"}
 _BAND_HOVER = "  (%{customdata[0]:.4g} to %{customdata[1]:.4g}, seeds: %{customdata[2]})"
@@ -151,18 +151,16 @@ def held_out(runs: Runs) -> Panel | None:
 
 
 def kl_panel(runs: Runs) -> Panel:
-    """KL by the usual estimator, unless more variants logged the other one."""
-    if FALLBACK_KL not in runs.logged:
-        return KL_PANELS[SHOWN_KL]
-    usual, other = (runs.metrics["point"][runs.metrics["key"] == key].nunique() for key in (SHOWN_KL, FALLBACK_KL))
-    return KL_PANELS[FALLBACK_KL if other > usual else SHOWN_KL]
+    """KL as in comparisons and claims (k1), unless more variants logged k3: TRL, for example, has no k1."""
+    if KL_K1.key not in runs.logged:
+        return KL
+    with_k1, with_k3 = (runs.metrics["point"][runs.metrics["key"] == each.key].nunique() for each in (KL_K1, KL))
+    return KL if with_k3 > with_k1 else KL_K1
 
 
 def other_kl(runs: Runs, panels: Sequence[Panel]) -> list[str]:
-    """The estimator of KL that the panels do not show. CSV files hold both, because users' scripts read either."""
-    if not any(panel in panels for panel in KL_PANELS.values()):
-        return []
-    return [key for key, panel in KL_PANELS.items() if panel not in panels and key in runs.logged]
+    """The key of k3 if the panels show KL by k1. CSV files hold both, because users' scripts read either."""
+    return [KL.key] if KL_K1 in panels and KL.key in runs.logged else []
 
 
 def names_of_levels(runs: Runs) -> dict[str, str]:

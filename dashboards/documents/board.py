@@ -16,7 +16,6 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.completeness import completeness
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError
-from minrl.core.kl import SHOWN_KL
 from minrl.dashboards.documents.session import Session
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger, sweep_names
 from minrl.sweeps.planning.trials import read_plan
@@ -130,7 +129,7 @@ BEFORE = 20  # steps before these, whose median is the normal value
 JUMP = 4.0  # times the normal value
 LEAST_JUMP = 0.05  # nats; smaller changes are noise of a policy that has hardly changed
 
-_JUMPING = {keys.ROLLOUT_ENTROPY: "entropy", SHOWN_KL: "KL to the base"}
+_JUMPING = {keys.ROLLOUT_ENTROPY: "entropy", keys.ROLLOUT_KL_K1: "KL to the base"}
 _FINITE = (keys.ACTOR_PG_LOSS, keys.ACTOR_GRAD_NORM, keys.TRAINED_ENTROPY)
 
 

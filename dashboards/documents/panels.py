@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from minrl.analysis.figures.panels import ACCURACY, ENTROPY, KL_PANELS, Panel, compared, held_out, studied_panels
+from minrl.analysis.figures.panels import ACCURACY, ENTROPY, KL, KL_K1, Panel, compared, held_out, studied_panels
 from minrl.analysis.measures.benchmarks import benchmarks
 from minrl.analysis.measures.endpoints import PASS
 from minrl.analysis.runs import Runs, is_imported
 from minrl.analysis.runs.scoring import describe_scored_sample
 from minrl.core import keys
-from minrl.core.kl import FALLBACK_KL, SHOWN_KL
 
 GROUPS = (
     Panel(keys.GROUP_MIXED, "Groups with right and wrong", "share of groups"),
@@ -88,7 +87,7 @@ def sections(runs: Runs, logged: Collection[str]) -> list[dict[str, Any]]:
     return _told(
         {
             "Accuracy": (held_out(runs), ACCURACY, _pass_at(logged)),
-            divergence: (ENTROPY, KL_PANELS[SHOWN_KL if SHOWN_KL in logged else FALLBACK_KL], LENGTH),
+            divergence: (ENTROPY, KL_K1 if KL_K1.key in logged else KL, LENGTH),
             "Episodes": EPISODES,
             "Groups": GROUPS,
             "Health": (GRADIENT, CLIPPED, CUT_OFF),

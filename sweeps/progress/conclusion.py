@@ -15,7 +15,6 @@ from rich.text import Text
 
 from minrl.core import keys
 from minrl.core.commands import command
-from minrl.core.kl import FALLBACK_KL, SHOWN_KL
 from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.planning.trials import Trial, differences
@@ -144,8 +143,7 @@ def print_next(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None
 HEADINGS = {
     keys.REWARD_ACCURACY: "training accuracy",
     keys.ROLLOUT_ENTROPY: "entropy (nats)",
-    SHOWN_KL: "KL to the base model (nats)",
-    FALLBACK_KL: "KL to the base model (nats)",
+    keys.ROLLOUT_KL_K1: "KL to the base model (nats)",
 }
 _ROOM = 3000  # characters for each of two lists, because MLflow cuts descriptions at 8000
 _MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|:-])")
@@ -182,8 +180,6 @@ def plain(text: str) -> str:
 
 def _table(late: Late, marks: Mapping[str, str]) -> list[str]:
     logged = {key: None for metrics in late.values() for key in metrics}
-    if SHOWN_KL in logged:
-        logged.pop(FALLBACK_KL, None)
     headings = [HEADINGS.get(key, f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}") for key in logged]
     rows = [_row(point, metrics, list(logged), marks.get(point)) for point, metrics in late.items()]
     head, rule, *lines = TextTable(["variant", "seeds", *headings], rows, "lr").markdown().split("\n")

@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from minrl.core import keys
-from minrl.core.kl import FALLBACK_KL, SHOWN_KL
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow
 
 if TYPE_CHECKING:
@@ -18,7 +17,7 @@ if TYPE_CHECKING:
     from minrl.analysis.runs import Runs
 
 HELD_OUT = keys.val(keys.VAL_ALL, keys.AVERAGE_AT)
-SHOWN = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, SHOWN_KL)
+SHOWN = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
 
 Late = dict[str, dict[str, list[float]]]  # point -> metric -> one mean per trial
 
@@ -30,7 +29,7 @@ def late_means(rows: Sequence[TrialRow]) -> Late:
         return _by_point(rows, None, {})
     from minrl.analysis.measures.outcomes import late_by_run
 
-    shown = (*(key for key in runs.logged if key.startswith(HELD_OUT)), *SHOWN, FALLBACK_KL)
+    shown = (*(key for key in runs.logged if key.startswith(HELD_OUT)), *SHOWN)
     return _by_point(rows, runs, {key: late_by_run(runs, key) for key in shown})
 
 
@@ -61,7 +60,7 @@ def _finished(rows: Sequence[TrialRow]) -> Runs | None:
     from minrl.analysis.measures.endpoints import KEY_PATTERNS
     from minrl.analysis.runs.load import load_trials
 
-    return load_trials(folders, (*KEY_PATTERNS, *SHOWN, FALLBACK_KL))
+    return load_trials(folders, (*KEY_PATTERNS, *SHOWN))
 
 
 def _by_point(rows: Sequence[TrialRow], runs: Runs | None, measured: Mapping[str, pd.Series[float]]) -> Late:

@@ -16,7 +16,6 @@ from rich.table import Table
 from rich.text import Text
 
 from minrl.core import keys
-from minrl.core.kl import SHOWN_KL
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.trainer.display.progress import held_out_accuracy, number
 
@@ -41,7 +40,7 @@ GAP = 2
 NUMBER, SHARE = 8, 5  # width of "held-out" or "(0.398)", and of "steps"
 NO_BREAK = "\N{NO-BREAK SPACE}"
 SHORTEST = 16  # minimum length of shortened names; if this is not enough, seeds continue on a second line
-FURTHER = {"last entropy": keys.ROLLOUT_ENTROPY, "last KL": SHOWN_KL}  # at the newest step
+FURTHER = {"last entropy": keys.ROLLOUT_ENTROPY, "last KL": keys.ROLLOUT_KL_K1}  # at the newest step
 
 
 def matrix(rows: Sequence[TrialRow], width: int, lines: int | None = None) -> Group:

@@ -16,7 +16,6 @@ from minrl.api.opening import SHIPPED
 from minrl.api.study import Study
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.core.kl import SHOWN_KL
 from minrl.dashboards.documents import DOCUMENTS, answer
 from minrl.dashboards.documents.board import _from_runs, alarms
 from minrl.dashboards.documents.session import Session
@@ -203,8 +202,8 @@ def runs_with(**histories: list[float]) -> Runs:
         ({"rollout__entropy": [0.3] * 40, "batch__kept_frac": [0.0, 0.5, 0.0, 0.0, 0.0]}, None),
         ({"actor__grad_norm": [1.0, float("nan")]}, "actor/grad_norm is not finite"),
         ({"rollout__entropy": [0.2] * 20 + [1.0] * 5}, "entropy jumped from 0.2 to 1 nats"),
-        ({SHOWN_KL: [0.001] * 20 + [0.04] * 5}, None),
-        ({SHOWN_KL: [0.1] * 20 + [0.1, 0.1, 0.1, 9.0, 9.0]}, None),
+        ({"rollout__kl_k1": [0.001] * 20 + [0.04] * 5}, None),
+        ({"rollout__kl_k1": [0.1] * 20 + [0.1, 0.1, 0.1, 9.0, 9.0]}, None),
     ],
 )
 def test_an_alarm_is_what_lasts(histories: dict[str, list[float]], told: str | None) -> None:

@@ -23,7 +23,6 @@ from minrl.cli.ui import ui_command
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
-from minrl.core.kl import SHOWN_KL
 from minrl.dashboards.ports import free_port
 from minrl.sweeps.planning.trials import write_plan
 from minrl.trainer.config.compose import compose
@@ -38,7 +37,7 @@ from tests.sweeps.conftest import start_python
 if TYPE_CHECKING:
     from playwright.sync_api import Browser
 
-FIRST_ROW = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, SHOWN_KL)
+FIRST_ROW = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
 
 
 @pytest.fixture(autouse=True)

@@ -13,14 +13,13 @@ from rich.text import Text
 
 from minrl.core import keys
 from minrl.core.durations import clock
-from minrl.core.kl import SHOWN_KL
 from minrl.trainer.record.directory import MetricLine, Status
 
 SHOWN = (  # heading, metric, format
     ("reward", keys.REWARD_MEAN, "+.3f"),
     ("accuracy", keys.REWARD_ACCURACY, ".3f"),
     ("entropy", keys.ROLLOUT_ENTROPY, ".3f"),
-    ("KL", SHOWN_KL, ".4f"),
+    ("KL", keys.ROLLOUT_KL_K1, ".4f"),
     ("tokens/s", keys.PERF_TOKENS_PER_S, ",.0f"),
 )
 

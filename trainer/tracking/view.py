@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
 from minrl.core import keys
-from minrl.core.kl import FALLBACK_KL, SHOWN_KL
 from minrl.core.values import settings
 from minrl.trainer.tracking.store import connect, live, probe, runs_with_tags
 
@@ -122,10 +121,10 @@ def _held_out_metrics(trials: Sequence[Run]) -> list[str]:
 
 
 def _kl_metric(trials: Sequence[Run]) -> str:
-    """The usual estimator, unless a trial has only the other: that trial would be missing from the chart."""
+    """k1, unless a trial has only k3: that trial would be missing from the chart."""
     logged = [run.data.metrics for run in trials]
-    is_missing = any(FALLBACK_KL in metrics and SHOWN_KL not in metrics for metrics in logged)
-    return FALLBACK_KL if is_missing else SHOWN_KL
+    lacks_k1 = any(keys.ROLLOUT_KL_K3 in metrics and keys.ROLLOUT_KL_K1 not in metrics for metrics in logged)
+    return keys.ROLLOUT_KL_K3 if lacks_k1 else keys.ROLLOUT_KL_K1
 
 
 def _swept(trials: Sequence[Run]) -> list[str]:

@@ -23,7 +23,6 @@ from minrl.analysis.runs.scoring import note_scored_sample
 from minrl.analysis.statistics.estimators import interquartile_mean
 from minrl.core import keys
 from minrl.core.escapes import for_markdown
-from minrl.core.kl import FALLBACK_KL, SHOWN_KL
 from minrl.core.text_table import TextTable
 
 
@@ -61,8 +60,8 @@ def _headings(runs: Runs) -> dict[str, str]:
     headings = {
         keys.REWARD_ACCURACY: "training accuracy",
         keys.ROLLOUT_ENTROPY: "entropy (nats)",
-        SHOWN_KL: "KL to the base model (nats)",
-        FALLBACK_KL: f"KL to the base model, {FALLBACK_KL.rpartition('_')[2]} (nats)",
+        keys.ROLLOUT_KL_K1: "KL to the base model (nats)",
+        keys.ROLLOUT_KL_K3: "KL to the base model, k3 (nats)",
     }
     logged = sorted(set(runs.metrics["key"]))
     held_out = {

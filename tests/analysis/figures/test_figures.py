@@ -20,7 +20,6 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.load import load
 from minrl.analysis.runs.replicates import seed_range
 from minrl.core import keys
-from minrl.core.kl import FALLBACK_KL, SHOWN_KL
 from minrl.trainer.config.preset_files import presets
 
 if TYPE_CHECKING:
@@ -130,13 +129,13 @@ def test_the_mode_bar_stands_in_the_right_margin_and_uploads_nothing(draw: Draw)
 
 
 @pytest.mark.parametrize("name", ["learning_curves", "ablation", "overlay", "seed_curves"])
-def test_figures_show_one_estimator_of_kl(name: str, pair: Runs) -> None:
+def test_kl_is_estimated_as_in_claims(name: str, pair: Runs) -> None:
     both = pair.metrics[pair.metrics["key"] == keys.ROLLOUT_KL_K3].assign(key=keys.ROLLOUT_KL_K1)
     metrics = pd.concat([pair.metrics.astype({"key": str}), both], ignore_index=True).astype({"key": "category"})
     drawing = FIGURES[name](replace(pair, metrics=metrics), XAxis.step)
     assert drawing is not None
-    assert SHOWN_KL in set(drawing.data["key"])
-    assert FALLBACK_KL not in set(drawing.data["key"])
+    assert keys.ROLLOUT_KL_K1 in set(drawing.data["key"])
+    assert keys.ROLLOUT_KL_K3 not in set(drawing.data["key"])
 
 
 def test_shares_of_groups_add_up_to_one(draw: Draw) -> None:

@@ -11,7 +11,6 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.core import keys
-from minrl.core.kl import SHOWN_KL
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import Outcome, details, headline, print_differences, summary_table, trial_table
 from minrl.sweeps.progress.views import SweepProgress, noted, view
@@ -142,7 +141,7 @@ def test_who_watches_a_sweep_reports_the_time_left_of_the_process_that_runs_it(t
 
 def test_a_log_tells_of_an_ended_trial_what_the_summary_will() -> None:
     """A step's accuracy is that of a few problems it trains on, and is called so where nothing else is known."""
-    step = {keys.REWARD_ACCURACY: 0.5, keys.ROLLOUT_ENTROPY: 0.1, SHOWN_KL: 0.02}
+    step = {keys.REWARD_ACCURACY: 0.5, keys.ROLLOUT_ENTROPY: 0.1, keys.ROLLOUT_KL_K1: 0.02}
     ended = replace(ROW, standing=TrialState.done, step=80, metrics=step)
     evaluated = replace(ended, trial_id="other", metrics={**step, keys.val(keys.VAL_ALL, keys.average_at(4)): 0.25})
     answers = iter([[replace(ROW), replace(ROW, trial_id="other")], [ended, evaluated]])

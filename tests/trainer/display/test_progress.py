@@ -8,7 +8,6 @@ from rich.console import Console
 
 from minrl.core import keys
 from minrl.core.durations import clock
-from minrl.core.kl import SHOWN_KL
 from minrl.trainer.display.progress import (
     LINE_EVERY_S,
     RemainingTime,
@@ -29,7 +28,7 @@ def test_a_line_has_step_reward_entropy_kl_speed_and_time_left() -> None:
         keys.REWARD_MEAN: 0.0156,
         keys.REWARD_ACCURACY: 0.5078,
         keys.ROLLOUT_ENTROPY: 0.412,
-        SHOWN_KL: 0.00312,
+        keys.ROLLOUT_KL_K1: 0.00312,
         keys.PERF_TOKENS_PER_S: 9123.4,
     }
     assert step_line(status(12, **metrics), 70.0) == (

@@ -9,7 +9,6 @@ import pytest
 from mlflow import MlflowClient
 
 from minrl.core import keys
-from minrl.core.kl import FALLBACK_KL, SHOWN_KL
 from minrl.trainer.tracking.parent import ensure_parent, mirror_sweep
 from minrl.trainer.tracking.store import Tracking
 from minrl.trainer.tracking.view import sweep_page
@@ -36,7 +35,7 @@ def test_a_sweeps_page_shows_its_runs_by_variant_and_begins_with_what_is_measure
     state = _view(store_uri)["state"]
     assert state["groupBy"]["groupByKeys"] == [{"mode": "tag", "groupByData": "variant"}]
     charts = [chart["metricKey"] for chart in state["compareRunCharts"]]
-    assert charts == ["reward/accuracy", "rollout/entropy", SHOWN_KL, "val/all/average_at_4"]
+    assert charts == ["reward/accuracy", "rollout/entropy", "rollout/kl_k1", "val/all/average_at_4"]
     sections = {section["name"]: section["columns"] for section in state["compareRunSections"]}
     assert (sections["by variant"], sections["reward"], state["runListHidden"]) == (3, 2, True)
     found = MlflowClient(store_uri).search_runs(["1"], state["searchFilter"], order_by=[f"{state['orderByKey']} ASC"])
@@ -44,13 +43,13 @@ def test_a_sweeps_page_shows_its_runs_by_variant_and_begins_with_what_is_measure
     assert {run.data.tags[keys.TAG_POINT] for run in found} == {"grpo"}
 
 
-def test_an_older_view_is_replaced_and_kl_falls_back_to_the_other_estimator(store_uri: str, ended: EndedTrial) -> None:
+def test_an_older_view_is_replaced_and_kl_falls_back_to_k3(store_uri: str, ended: EndedTrial) -> None:
     mirror_sweep(Tracking(store_uri), "demo", [ended()])
     client = MlflowClient(store_uri)
     (run,) = client.search_runs(["1"], f"tags.`{keys.TAG_KIND}` = 'trial'")
     older = {"name": "demo", "createdAt": 1, "state": json.dumps({"compareRunSections": [{"columns": 1}]})}
     client.set_experiment_tag("1", f"{keys.TAG_VIEW}demo", json.dumps(older))
-    for metric in (FALLBACK_KL, SHOWN_KL):
+    for metric in (keys.ROLLOUT_KL_K3, keys.ROLLOUT_KL_K1):
         client.log_metric(run.info.run_id, metric, 0.1)
         sweep_page(store_uri, "demo")
         view = _view(store_uri)
