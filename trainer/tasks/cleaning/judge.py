@@ -111,7 +111,7 @@ class Judge:
 
     def _test_slowly(self, references: Sequence[Reference]) -> dict[Reference, bool]:
         """Asks for one answer at a time, so that each has the time limit that it would have in training."""
-        results = {}
+        results: dict[Reference, bool] = {}
         for batch in self._batches(references, SLOW_BATCH, "slow answers tested"):
             results |= dict.fromkeys(batch, False)
             read = [reference for reference, is_read in self._read(batch).items() if is_read]
