@@ -28,6 +28,10 @@ PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.
 BY_FILE := --dist loadfile --no-loadscope-reorder
+# Checks the Python of this environment if it exists, and otherwise the one that would create it.
+CHECK_PYTHON = $(or $(wildcard $(1)/bin/python),$(PYTHON)) -c 'import sys; v = sys.version_info[:2]; \
+	sys.exit(None if (3, 11) <= v <= (3, 14) else "error: minrl needs Python 3.11 to 3.14, and %s is %d.%d: " \
+	"$(if $(wildcard $(1)/bin/python),remove $(1) and )run make PYTHON=python3.12 ..." % (sys.executable, *v))'
 
 .DEFAULT_GOAL := help
 .PHONY: help install develop quickstart lint test test-fast test-long test-vllm test-package test-all test-gpu chaos
@@ -43,6 +47,7 @@ install: $(STAMP) ## Create VENV with what a user needs on a CPU
 # An environment of its own, because vLLM needs other versions than constraints.txt.
 install-gpu: BIN := $(GPU_VENV)/bin
 install-gpu: ## Create GPU_VENV with vLLM for CUDA, data sets and notebooks, from constraints-gpu.txt
+	@$(call CHECK_PYTHON,$(GPU_VENV))
 	test -x $(BIN)/python || $(PYTHON) -m venv $(GPU_VENV)
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt uv
 	$(ADD) --constraint constraints-gpu.txt --editable ".[gpu,data,notebooks]"
@@ -57,8 +62,7 @@ develop: $(DEVELOP) ## Add what tests and types need; the targets below do so by
 # part in any case, as builds of torch may come from places that are set for pip alone. Bytecode is compiled at once, on all
 # cores: else every process that starts at the same time compiles the same files.
 $(TORCH):
-	@$(PYTHON) -c 'import sys; v = sys.version_info[:2]; sys.exit(None if (3, 11) <= v <= (3, 14) else \
-		"error: minrl needs Python 3.11 to 3.14, and $(PYTHON) is %d.%d: run make PYTHON=python3.12 ..." % v)'
+	@$(call CHECK_PYTHON,$(VENV))
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install --quiet --no-compile --constraint constraints.txt "$(TORCH_SPEC)" uv
 	@$(if $(COMPILE),$(BIN)/python -m compileall -qq -j 0 $(VENV)/lib || )true # some packages carry templates that are no Python
