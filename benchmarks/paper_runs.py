@@ -14,11 +14,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import cache
+from typing import Any
 
 import numpy as np
 import pandas as pd
 
 from minrl.analysis.figures.paper import LLAMA, digitised_curves, table_1
+from minrl.analysis.measures.histories import Ints
 from minrl.analysis.runs import Runs
 from minrl.analysis.statistics.means import Array
 from minrl.core import keys
@@ -81,13 +83,15 @@ def paper_curves(model: str) -> Mapping[str, TrueCurves]:
     starts = {"accuracy": base, "entropy": first_entropy, "kl_loss": 0.0}
     curves = {}
     for variant in ("grpo", "raftpp"):
-        measured = [_interpolate(_points(3, model, variant, metric), start) for metric, start in starts.items()]
-        curves[variant] = TrueCurves(*measured, finals[variant])
+        accuracy, entropy, kl = [
+            _interpolate(_points(3, model, variant, metric), start) for metric, start in starts.items()
+        ]
+        curves[variant] = TrueCurves(accuracy, entropy, kl, finals[variant])
     for variant in digitised_curves(4)["variant"].unique():
         final = finals.get(variant, finals["reinforce"])  # for the other curve that leaves the plot
         curves.setdefault(variant, _from_figure_4(variant, curves["grpo"], final))
     raftpp = curves["raftpp"]
-    for variant, final in finals.items():
+    for variant, final in zip(finals.index, finals, strict=True):
         accuracy = base + (raftpp.accuracy - base) * (final - base) / (raftpp.final_accuracy - base)
         curves.setdefault(variant, replace(raftpp, accuracy=accuracy, final_accuracy=final))
     return {copy: curves[original] for copy, original in COPIES.items()} | curves
@@ -145,7 +149,7 @@ def _points(figure: int, model: str, variant: str, metric: str) -> pd.Series:
 
 
 def _interpolate(points: pd.Series, start: float) -> Array:
-    return np.interp(PAPER_STEPS, [0, *points.index], [start, *points])
+    return np.asarray(np.interp(PAPER_STEPS, [0, *points.index], [start, *points]))
 
 
 def simulate_runs(
@@ -166,7 +170,13 @@ def simulate_runs(
             seed = np.repeat(np.arange(seeds), len(steps))
             columns = {"run_id": np.array(run_ids)[seed], **names, "seed": seed, "step": np.tile(steps, seeds)}
             points.append(pd.DataFrame({**columns, "key": key, "value": values.ravel()}))
-    facts = {"sweep": "simulated", "scale": config.scale, "state": "done", "finish_reason": pd.NA, "git_dirty": False}
+    facts: dict[str, Any] = {
+        "sweep": "simulated",
+        "scale": config.scale,
+        "state": "done",
+        "finish_reason": pd.NA,
+        "git_dirty": False,
+    }
     settings = {"model.base_seed": 0, "trainer.steps": config.trainer.steps, "rollout.n": config.rollout.n}
     table = pd.concat(rows, ignore_index=True).assign(code_hash="0", git_commit="0", **facts, **settings)
     metrics = pd.concat(points, ignore_index=True).assign(timestamp=pd.Timestamp(0, tz="UTC"))
@@ -176,15 +186,16 @@ def simulate_runs(
 
 def _draw_metrics(
     true: TrueCurves, config: TrialConfig, seeds: int, rng: np.random.Generator, training_sd: float, ratio_sd: float
-) -> dict[str, tuple[Array, Array]]:
+) -> dict[str, tuple[Ints, Array]]:
     """The logged steps, and the values [seeds, steps], of each metric."""
     evaluation, rollout, last = config.evaluation, config.rollout, config.trainer.steps
+    assert evaluation.final_k is not None
     steps = np.arange(1, last + 1)
     evaluated = np.union1d(np.arange(0, last, evaluation.every), [last])
     luck = rng.normal(0, training_sd / np.sqrt(2), (seeds, 1))
 
-    def at(curve: Array, own_steps: Array) -> Array:
-        return np.interp(own_steps * PAPER_STEPS[-1] / last, PAPER_STEPS, curve)
+    def at(curve: Array, own_steps: Ints) -> Array:
+        return np.asarray(np.interp(own_steps * PAPER_STEPS[-1] / last, PAPER_STEPS, curve))
 
     def sample_accuracy(accuracy: Array, responses: float) -> Array:
         return rng.normal(accuracy, np.sqrt(WITHIN_PROBLEMS * accuracy * (1 - accuracy) / responses))

@@ -45,7 +45,7 @@ def simulated_rates(scale: str, seeds: int, size: float, end: int, studies: int 
     for _ in range(studies):
         runs = simulate_runs(needed, config, seeds, rng, TRAINING_SD[end], RATIO_SD[end])
         supported.append([verdict.status is ClaimStatus.supported for verdict in judge([runs], catalogue)])
-    return np.mean(supported, axis=0)
+    return np.asarray(np.mean(supported, axis=0))
 
 
 def detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
@@ -63,6 +63,7 @@ def detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
         pilot, others = np.array_split(rng.permutation(scores.index), 2)
         subset = replace(runs, runs=runs.runs[runs.runs["seed"].isin(pilot)], plan=None)
         noise = measure_noise(replace(subset, metrics=metrics[metrics["seed"].isin(pilot)]))
+        assert noise is not None
         printed.append(smallest_difference(noise, len(others), len(scores.columns)))
         for of, against in product(scores, repeat=2):
             if of != against:
@@ -74,7 +75,9 @@ def detection_rate(runs: Runs, splits: int = SPLITS) -> tuple[float, float]:
 def main() -> None:
     rows = [["sweep", "printed difference, points", "found"]]
     for sweep in SWEEPS:
-        difference, rate = detection_rate(built_in_runs(sweep))
+        runs = built_in_runs(sweep)
+        assert runs is not None
+        difference, rate = detection_rate(runs)
         rows.append([sweep, f"{100 * difference:.1f}", f"{rate:.0%}"])
     print("\n".join(aligned(rows, "lrr")), end="\n\n")
     rows = [["scale", "seeds", "effects", "noise", "1: printed / simulated", "2", "3", "4"]]

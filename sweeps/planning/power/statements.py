@@ -60,7 +60,7 @@ def _late_points(figure: int, model: str, metric: str) -> pd.DataFrame:
     """The digitised points in the last quarter of a figure: [steps, variants]."""
     points = digitised_curves(figure)
     points = points[(points["model"] == model) & (points["metric"] == metric)]
-    late = points[points["step"] > (1 - keys.LATE_SHARE) * points["step"].max()]
+    late: pd.DataFrame = points[points["step"] > (1 - keys.LATE_SHARE) * points["step"].max()]
     return late.pivot(index="step", columns="variant", values="value")
 
 
