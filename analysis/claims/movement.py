@@ -27,7 +27,7 @@ NOT_MOVED = Condition(
     "moved from the base model",
     State.fails,
     reason="none of the compared variants has moved from the base model",
-    remedy="train longer, or raise the learning rate",
+    remedy="check that some responses are correct, then train longer or raise the learning rate",
     mark="not moved",
 )
 
@@ -53,7 +53,8 @@ def _is_like_base(histories: Histories) -> bool:
     changes = _changes(histories)
     large = [change for change in changes if abs(change.mean()) >= 1]
     if not len(kl):
-        return bool(changes) and not large
+        has_accuracy = any(len(histories.logged(key).steps) > 1 for key in (HELD_OUT, keys.REWARD_ACCURACY))
+        return has_accuracy and bool(changes) and not large
     # With so little KL, a large change is noise unless the seeds agree on it.
     return all(two_sided(estimate(change)) > CHANGE_ALPHA for change in large)
 

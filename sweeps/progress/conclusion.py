@@ -113,9 +113,13 @@ def next_steps(
     rows: Sequence[TrialRow], given: str, tracked: bool, outcome: Outcome | None
 ) -> Iterator[tuple[str, str]]:
     """Arguments of minrl, with a description of each. tracked: whether MLflow has the results."""
+    from minrl.analysis.claims.claims_file import of_sweeps  # only here, because pandas is slow to import
+
     sweep = rows[0].path.parent.name
     if outcome is not None and not outcome.is_tested and (more := more_seeds([row.seed for row in rows], given)):
         yield more, "to test the difference"
+    if sweep in of_sweeps():
+        yield f"claims {sweep}", "the planned tests"
     yield f"report {sweep}", "result, curves and responses"
     yield f"figures {sweep}", "figures as files"
     if len({row.variant for row in rows}) > 1:

@@ -37,10 +37,7 @@ def print_power(spec: SweepSpec, trials: Sequence[Trial], similar: Iterable[Runs
         return None
     noises, source = _choose_noise(trials, similar)
     differences = [smallest_difference(noise, seeds, len(spec.variants)) for noise in noises]
-    lines = [
-        f"{seeds} seeds can show a difference of {_format_points(differences)} in final accuracy ({POWER:.0%} power).",
-        _describe_noise(spec, noises, source),
-    ]
+    lines = [_describe_difference(seeds, differences), _describe_noise(spec, noises, source)]
     if _tests_the_paper(spec):
         lines += _describe_chances(spec, nearest_paper_model(trials[0].config), seeds, noises)
     console.print("\n".join(lines), soft_wrap=True, markup=False)
@@ -65,6 +62,13 @@ def _choose_noise(trials: Sequence[Trial], similar: Iterable[Runs]) -> tuple[lis
         if (noise := measure_noise(runs)) is not None:
             return [noise], runs
     return assume_noise(trials[0].config), None
+
+
+def _describe_difference(seeds: int, differences: Sequence[float]) -> str:
+    if min(differences) >= 1:
+        return f"{seeds} seeds can show no difference in final accuracy: add seeds, or evaluate on more problems."
+    points = _format_points([min(difference, 1.0) for difference in differences])
+    return f"{seeds} seeds can show a difference of {points} in final accuracy ({POWER:.0%} power)."
 
 
 def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs | None) -> str:

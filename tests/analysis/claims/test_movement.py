@@ -60,5 +60,5 @@ def test_logs_without_kl_are_judged_by_their_other_curves():
     runs = replace(runs, metrics=runs.metrics[runs.metrics["key"] != keys.ROLLOUT_KL_K1])
     assert not have_not_moved(runs, ["grpo"])
     assert have_not_moved(runs, ["raftpp"])
-    only_finals = replace(runs, metrics=runs.metrics[runs.metrics["key"].str.startswith("final")])
-    assert not have_not_moved(only_finals, ["raftpp"])
+    no_accuracy_curve = replace(runs, metrics=runs.metrics[runs.metrics["key"].str.startswith(("final", "rollout"))])
+    assert not have_not_moved(no_accuracy_curve, ["raftpp"])

@@ -95,6 +95,11 @@ def test_two_seeds_get_a_warning(seeds, is_warned, capsys):
     assert ("80% power" in printed) != is_warned
 
 
+def test_a_difference_above_100_points_is_not_promised(capsys):
+    init("paper_small", "evaluation.final_k=1", "evaluation.final_problems=2", seeds="0-2", variants=["grpo", "raftpp"])
+    assert "can show no difference" in capsys.readouterr().out
+
+
 def test_a_budget_gets_the_most_seeds_that_fit():
     spec = load_spec(init("clipping", scale="paper_24gb", variants=["raftpp"], gpu_hours=50))
     more = replace(spec, seeds=(*spec.seeds, 1000))
