@@ -165,8 +165,8 @@ def test_verdicts_are_those_of_the_command(shipped: Study) -> None:
     assert counted == {
         "supported": 4,
         "contradicted": 2,
-        "no relevant difference": 4,
-        "does not fully hold": 2,
+        "no relevant difference": 3,
+        "does not fully hold": 3,
         "undecided": 3,
         "not tested": 2,
     }

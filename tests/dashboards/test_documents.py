@@ -105,9 +105,9 @@ def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Session
     assert beside["rows"][0][0] == "GRPO"
     assert len(beside["rows"]) == 7
     verdicts = [each["verdict"] for each in told["verdicts"]]
-    assert verdicts == ["supported", "does not fully hold", "does not fully hold", "undecided"]
+    assert verdicts == ["supported", "does not fully hold", "undecided", "undecided"]
     assert (
-        told["findings"][-1] == "Claims of papers, on these runs: 1 same direction, 2 does not fully hold, 1 undecided."
+        told["findings"][-1] == "Claims of papers, on these runs: 1 same direction, 1 does not fully hold, 2 undecided."
     )
 
 

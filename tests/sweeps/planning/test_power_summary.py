@@ -61,7 +61,7 @@ def test_the_effects_are_those_of_the_papers_table_and_figures():
 @pytest.mark.long
 def test_printed_chances_agree_with_verdicts_on_simulated_runs():
     design = ("paper_small", 6, 1.0, printed_power.LOW)  # few seeds, so that the chances are far from 100%
-    rates = printed_power.simulated_rates(*design, studies=120)
+    rates = printed_power.simulated_rates(*design, studies=300)  # the tolerance is then 3.5 standard errors
     assert printed_power.printed_chances(*design) == pytest.approx(rates, abs=0.1)
 
 
