@@ -51,7 +51,7 @@ def write_copies(folder, longest=0):
     write_rows(folder / "hendrycks_math" / "train.jsonl", solved(range(-30, -19), level="Level 1"))
     write_rows(folder / "hendrycks_math" / "test.jsonl", solved([1, -5, -6], level="Level 1"))
     rows = solved(range(1100), source="made")
-    rows[-1]["problem"] += "." * min(longest, 900)
+    rows[-1]["problem"] += "." * min(longest, 820)  # with the system message, just below 1,024 tokens
     (folder / "NuminaMath-CoT").mkdir()
     pq.write_table(pa.Table.from_pylist(rows), folder / "NuminaMath-CoT" / "train-00000.parquet")
     authors = [{"problem": row["problem"], "answer": str(2 * n)} for n, row in enumerate(rows)]
