@@ -5,11 +5,10 @@ This is separate from `validate`, because a configuration can also be checked on
 
 from __future__ import annotations
 
-import math
 import os
 import shlex
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
@@ -17,6 +16,8 @@ from shutil import which
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import local_path
+from minrl.core.host import available_cores as available_cores
+from minrl.core.host import read_host_memory
 from minrl.core.installation import install_command, install_extra
 from minrl.trainer.config.accelerators import WITHOUT_BFLOAT16
 from minrl.trainer.config.choices import Dtype, EngineBackend, GeneratorBackend
@@ -27,61 +28,10 @@ from minrl.trainer.config.schema import TrialConfig
 
 ADAPTER = "adapter"  # folder of a LoRA adapter in peft's format, inside the folder of a trained policy
 FIRST_WITH_BFLOAT16 = (8, 0)  # CUDA's compute capability of the A100
-OWN_GROUPS = Path("/proc/self/cgroup")
-GROUPS = Path("/sys/fs/cgroup")
-
-
-def available_cores() -> int:
-    """The number of cores that this process may use, by its affinity and by the CPU limits of its control groups.
-
-    A container with a limit of two cores on a node with 64 sees all 64, and may run on each.
-    """
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return max(1, int(min(cores, _cores_worth())))
-
-
-def _cores_worth() -> float:
-    """The lowest CPU limit of this process's control groups and their parents, in cores; infinite without a limit."""
-    return min(map(_share, _control_groups("cpu")), default=math.inf)
-
-
-def _control_groups(controller: str) -> list[Path]:
-    """The folders of this process's control groups, and of their parents."""
-    try:
-        groups = [line.split(":", 2) for line in OWN_GROUPS.read_text().splitlines()]
-    except OSError:  # not Linux
-        return []
-    folders: list[Path] = []
-    for _, controllers, path in groups:  # version 2 has a single group, without controllers
-        if controllers and controller not in controllers.split(","):
-            continue
-        # Inside a container, the group's path may be that of the host. Then only the topmost folder exists, which is
-        # the container's own group.
-        group = (GROUPS / controller if controllers else GROUPS) / path.strip("/")
-        folders += (group, *group.parents)[: len(Path(path).parts)]
-    return folders
 
 
 def total_memory() -> int:
-    """The bytes that this process may use: the host's memory, or a container's limit if that is lower."""
-    limits = [os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")]
-    for group in _control_groups("memory"):
-        for name in ("memory.max", "memory.limit_in_bytes"):  # of version 2, and of version 1
-            with suppress(OSError, ValueError):  # no such file, or "max"
-                limits.append(int((group / name).read_text()))
-    return min(limits)
-
-
-def _share(group: Path) -> float:
-    """The CPU limit of a control group in cores, in the format of version 2 or 1: ``200000 100000`` is two cores."""
-    try:
-        if (group / "cpu.max").exists():
-            quota, period = (group / "cpu.max").read_text().split()
-        else:
-            quota, period = ((group / f"cpu.cfs_{name}_us").read_text().strip() for name in ("quota", "period"))
-        return math.inf if quota in ("max", "-1") else int(quota) / int(period)
-    except OSError:
-        return math.inf
+    return read_host_memory().limit
 
 
 def check_installed(config: TrialConfig) -> None:
