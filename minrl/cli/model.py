@@ -73,7 +73,7 @@ def merge_command(
         return
     trial = TrialRecord(policy.parent.parent if policy.parent.name == POLICIES else policy.parent)
     base = base or base_of(policy, trial)
-    from minrl.trainer.policy.lora import merge_saved
+    from minrl.trainer.policy.lora_files import merge_saved
 
     for each in left:
         merge_saved(each, base)

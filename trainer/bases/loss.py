@@ -9,6 +9,7 @@ from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
 from minrl.trainer.answers.thinking import closed
 from minrl.trainer.policy.collate import collate_for
+from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
 from minrl.trainer.policy.logprob import logprobs_and_entropies
 from minrl.trainer.policy.prompts import encode_prompts, with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
@@ -49,6 +50,7 @@ def differentiate(
     """
     tokens = sum(len(rollout.response_ids) for rollout in batch)
     total = 0.0
+    speed_up_bfloat16(dtype, model.device)
     for rows in passes:
         micro = collate_for(model, [batch[row] for row in rows], model.device)
         with torch.autocast(model.device.type, torch.bfloat16, enabled=dtype is torch.bfloat16):

@@ -38,7 +38,10 @@ class Engine(Protocol):
         """The gradient that `update` would clip, by the name of each trained parameter. Changes nothing."""
 
     def weights(self) -> Iterator[tuple[str, Tensor]]:
-        """The policy's parameters in layer order. Tied ones appear under each of their names."""
+        """The policy's parameters in layer order. Tied ones appear under each of their names.
+
+        In bfloat16, LoRA's adapters are separate entries. `trainer.policy.adapter_weights.merge_adapters` adds them.
+        """
 
     def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:
         """Replaces the trained parameters: all, or only the adapters. The optimizer's moments do not change."""

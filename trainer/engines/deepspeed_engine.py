@@ -35,7 +35,8 @@ from minrl.trainer.engines.deepspeed_frozen import RankedFrozenModels
 from minrl.trainer.engines.deepspeed_shard import Shard
 from minrl.trainer.engines.deepspeed_state import part_file
 from minrl.trainer.engines.frozen import FrozenModels
-from minrl.trainer.policy.lora import has_adapters, save_adapted, trained
+from minrl.trainer.policy.lora import has_adapters, trained
+from minrl.trainer.policy.lora_files import save_adapted
 from minrl.trainer.policy.saving import save_model
 from minrl.trainer.ranks.controller import Controller
 from minrl.trainer.record.parts import from_parts

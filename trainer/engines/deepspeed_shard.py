@@ -33,7 +33,7 @@ from minrl.trainer.engines.passes import Passes
 from minrl.trainer.engines.totals import actor_metrics, all_finite, joined
 from minrl.trainer.policy.attention import compute_dtype
 from minrl.trainer.policy.logprob import logprobs_and_entropies
-from minrl.trainer.policy.lora import merged_weights, merging_layers, trained
+from minrl.trainer.policy.lora import policy_weights, trained, unmerged_layers
 from minrl.trainer.ranks.world import World
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
@@ -170,7 +170,7 @@ class Shard:
 
         With ZeRO-3 they are gathered one at a time, each as a copy.
         """
-        return merged_weights(self.policy, self._whole)
+        return policy_weights(self.policy, self._whole)
 
     def _whole(self, parameter: torch.nn.Parameter) -> Tensor:
         with gathered(parameter, self._stage):
@@ -195,7 +195,7 @@ def _initialize(root: _Root, config: TrialConfig, bf16: bool) -> Any:
     load_ops(offloaded=config.engine.offload is not Offload.none)
     _import_muon()
     if config.engine.zero_stage == 3:  # it would gather a submodule's weights only when that is called
-        for layer in merging_layers(root):
+        for layer in unmerged_layers(root):
             for parameter in layer.parameters():
                 deepspeed.zero.register_external_parameter(layer, parameter)
     engine, *_ = deepspeed.initialize(

@@ -16,20 +16,29 @@ from transformers import PreTrainedConfig, PreTrainedModel, PreTrainedTokenizerB
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Attention, Dtype
 from minrl.trainer.config.model import OWN_MODELS
 from minrl.trainer.engines.passes import Passes, num_tokens
+from minrl.trainer.policy.adapter_weights import merge_adapters
 from minrl.trainer.policy.attention import attend_by, compute_dtype
 from minrl.trainer.policy.fused import MODEL_TYPES, fuse
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.policy.lora import copy_weights, load_policy_copy
+from minrl.trainer.policy.lora_files import saved_adapter_rank, unmerge_saved
 from minrl.trainer.policy.model import load_policy, load_shape, load_tokenizer
 from minrl.trainer.policy.prompts import encode_prefix, with_thinking_tags
 from minrl.trainer.rollout import Inserted, Problem, Rollout
 from minrl.trainer.turns.check import refuse_long_prefix
 
 
-def load_frozen(path: Path, config: TrialConfig, device: torch.device) -> PreTrainedModel:
+def load_frozen(path: Path, config: TrialConfig, device: torch.device, is_base: bool = False) -> PreTrainedModel:
+    """A saved policy with LoRA keeps its adapter, unless it `is_base`: the engine loads only its merged weights."""
+    dtype = compute_dtype(config.engine, device)
+    rank = 0 if is_base else saved_adapter_rank(path, dtype)
     with torch.random.fork_rng(devices=[]):  # a resumed trial loads at another moment
-        model = load_policy(path, compute_dtype(config.engine, device))
+        model = load_policy_copy(path, dtype, rank)
+    if rank:
+        copy_weights(model, unmerge_saved(path, dtype))
     attend_by(model, config.engine, device)
     if config.engine.fused and model.config.model_type in MODEL_TYPES:
         fuse(model)
@@ -52,8 +61,10 @@ class FrozenModels:
         self._config = config
         self._base = base
         self._device = device
-        rollout = config.rollout
-        self._passes = Passes(config.engine, rollout.max_response_length, device, temperature=rollout.temperature)
+        self._reference_engine = config.engine
+        if config.model.lora_rank and compute_dtype(config.engine, device) is not torch.float32:
+            # A moved reference has merged weights, and autocast would round the adapter's small change away.
+            self._reference_engine = replace(config.engine, dtype=Dtype.float32, attention=Attention.sdpa)
         for name, path in others.items():
             if not self.tokenizer.get_vocab().items() <= load_tokenizer(path).get_vocab().items():
                 raise ConfigError(
@@ -77,7 +88,7 @@ class FrozenModels:
         """Log-probabilities and entropies under this model. Raises `ConfigError` for an unknown name."""
         name = "base" if name == "reference" and not self.has_reference else name
         if name == "base" and name not in self._models:
-            self._models[name] = load_frozen(self._base, self._config, self._device)
+            self._models[name] = load_frozen(self._base, self._config, self._device, is_base=True)
         if name not in self._models:
             known = [*OWN_MODELS, *self._config.model.others]
             raise ConfigError(
@@ -85,7 +96,10 @@ class FrozenModels:
                 f"{', '.join(known)}"
             )
         check_positions(name, self._models[name].config, rollouts)
-        return self._passes.score_alone(self._models[name], rollouts)
+        engine = self._reference_engine if name == "reference" else self._config.engine
+        rollout = self._config.rollout
+        passes = Passes(engine, rollout.max_response_length, self._device, temperature=rollout.temperature)
+        return passes.score_alone(self._models[name], rollouts)
 
     def after_prompts(self, responses: Sequence[Rollout | str], problems: Sequence[Problem]) -> list[Rollout]:
         """Each response after the prompt and the prefix of its problem. A text gets an end of sequence."""
@@ -136,14 +150,14 @@ class FrozenModels:
         if not self.has_reference:
             with torch.random.fork_rng(devices=[]):
                 model = load_policy(self._base, torch.float32)
-            attend_by(model, self._config.engine, self._device)
+            attend_by(model, self._reference_engine, self._device)
             self._models["reference"] = model.to(self._device).eval().requires_grad_(False)
         return dict(self._models["reference"].named_parameters())
 
     def reset_reference(self, weights: Iterable[tuple[str, Tensor]], mix: float) -> None:
         """Moves the reference towards the policy's `weights`; all the way with a `mix` of 1."""
         parameters = self._reference()
-        for name, weight in weights:
+        for name, weight in merge_adapters(weights):
             if name in parameters:
                 parameters[name].lerp_(weight.to(parameters[name]), mix)
 

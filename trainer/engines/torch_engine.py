@@ -29,7 +29,8 @@ from minrl.trainer.engines.optimizers import Optimizers
 from minrl.trainer.engines.passes import Passes, autocast, num_tokens
 from minrl.trainer.engines.totals import actor_metrics, all_finite
 from minrl.trainer.policy.collate import collate
-from minrl.trainer.policy.lora import has_adapters, load_own_state, merged_weights, own_state, save_adapted, trained
+from minrl.trainer.policy.lora import has_adapters, load_own_state, own_state, policy_weights, trained
+from minrl.trainer.policy.lora_files import save_adapted
 from minrl.trainer.policy.packing import pack
 from minrl.trainer.policy.saving import save_model
 from minrl.trainer.policy.value_model import Critic
@@ -98,7 +99,7 @@ class TorchEngine:
             self.policy.zero_grad(set_to_none=True)
 
     def weights(self) -> Iterator[tuple[str, Tensor]]:
-        return merged_weights(self.policy)
+        return policy_weights(self.policy)
 
     def add_to_average(self, kept: float) -> None:
         add_to(self._average, trained(self.policy).items(), kept)

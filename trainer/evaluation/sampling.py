@@ -13,7 +13,7 @@ from minrl.trainer.config import RolloutConfig, TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.sampling import PROBLEMS, problems_in_a_call
 from minrl.trainer.generators import Sampler
-from minrl.trainer.generators.build import build_generator
+from minrl.trainer.generators.build import build_saved_generator
 from minrl.trainer.generators.episodes import Episodes, Rules
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.generators.transformers_generator import TransformersGenerator
@@ -58,7 +58,7 @@ def respond(
     own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
     rules = Rules(config, task, place, max(prompts))
-    generator = build_generator(_sized(config, len(problems), k), place, None, pick_device(config), max(prompts))
+    generator = build_saved_generator(_sized(config, len(problems), k), place, pick_device(config), max(prompts))
     tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(place)
     sampler = evaluating(Episodes(generator, rules), config, tokenizer)
     judged = dict[int, Group]()

@@ -100,9 +100,9 @@ def kept_policies(config: TrialConfig) -> int:
 
 
 def policy_bytes(config: TrialConfig, shape: Shape, parameters: int) -> float:
-    """The size of one saved policy, in the type that the engine keeps its weights in."""
+    """The size of one saved policy. Only DeepSpeed's full training saves bfloat16 weights."""
     bf16, lora = in_bfloat16(config), config.model.lora_rank
-    width = 2 if bf16 and (lora or config.engine.backend is EngineBackend.deepspeed) else 4
+    width = 2 if bf16 and not lora and config.engine.backend is EngineBackend.deepspeed else 4
     adapter = 4 * shape.adapter_parameters(lora)
     return adapter + (parameters * width if config.model.lora_merge or not lora else 0)
 

@@ -19,8 +19,11 @@ from minrl.trainer.generators.decoding.network import refusal
 from minrl.trainer.generators.native_generator import NativeGenerator
 from minrl.trainer.generators.transformers_generator import TransformersGenerator
 from minrl.trainer.policy.attention import compute_dtype
+from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
 from minrl.trainer.policy.lengths import tokens_at_once
-from minrl.trainer.policy.model import load_policy, load_tokenizer
+from minrl.trainer.policy.lora import load_policy_copy
+from minrl.trainer.policy.lora_files import saved_adapter_rank, unmerge_saved
+from minrl.trainer.policy.model import load_tokenizer
 
 log = logging.getLogger(__name__)
 
@@ -35,11 +38,13 @@ def build_generator(
     its cache (`tokens_at_once`).
     """
     tokenizer = load_tokenizer(base, config.model.chat_template_kwargs)
+    dtype = compute_dtype(config.engine, device)
+    speed_up_bfloat16(dtype, device)
+    rank = 0 if dtype is torch.float32 else config.model.lora_rank  # of adapters that are not merged
     match config.rollout.backend:
         case GeneratorBackend.transformers | GeneratorBackend.native:
             shared = policy is not None
-            dtype = compute_dtype(config.engine, device)
-            sampled = (policy or load_policy(base, dtype)).to(device=device)
+            sampled = (policy or load_policy_copy(base, dtype, rank)).to(device=device)
             if _native(config, sampled):
                 return NativeGenerator(sampled, tokenizer, config.rollout, dtype, shared, prompt_tokens)
             return TransformersGenerator(sampled, tokenizer, config.rollout, shared, prompt_tokens)
@@ -48,12 +53,26 @@ def build_generator(
             # Imported here because most runs do not need it, and many machines have no vLLM.
             from minrl.trainer.generators.vllm_generator import VllmGenerator
 
-            dtype = compute_dtype(config.engine, device)
             tokens = tokens_at_once(config, prompt_tokens)
             same = config.trainer.deterministic
             shared = 0 < config.resources.gpus < 1
             rollout = replace(config.rollout, sleep=sleeps(config))
-            return VllmGenerator(base, tokenizer, rollout, dtype, device, tokens, prompt_tokens, same, shared)
+            return VllmGenerator(base, tokenizer, rollout, dtype, device, tokens, prompt_tokens, same, shared, rank)
+
+
+def build_saved_generator(config: TrialConfig, place: str, device: torch.device, prompt_tokens: int) -> Generator:
+    """The generator for the saved model at `place`. It samples a policy with LoRA as its trial did."""
+    dtype = compute_dtype(config.engine, device)
+    rank = saved_adapter_rank(place, dtype)
+    with_rank = replace(config, model=replace(config.model, lora_rank=rank))
+    generator = build_generator(with_rank, place, None, device, prompt_tokens)
+    try:
+        if rank:
+            generator.load_weights(unmerge_saved(place, dtype))
+    except BaseException:
+        generator.close()
+        raise
+    return generator
 
 
 def _native(config: TrialConfig, policy: PreTrainedModel) -> bool:

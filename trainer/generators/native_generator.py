@@ -21,6 +21,7 @@ from minrl.trainer.generators.decoding.network import Network
 from minrl.trainer.generators.decoding.rows import Decoding, Response
 from minrl.trainer.policy.ends import decode_response, ends_of
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.policy.lora import copy_weights
 from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
 
@@ -86,12 +87,10 @@ class NativeGenerator:
             for problem, group in zip(problems, groups, strict=True)
         ]
 
-    @torch.no_grad()
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
         """Copies the weights, unless generator and engine share one model."""
         if not self._shared:
-            for name, weight in weights:
-                self._policy.get_parameter(name).copy_(weight)
+            copy_weights(self._policy, weights)
 
     def close(self) -> None:
         """There is nothing to release."""

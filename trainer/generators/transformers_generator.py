@@ -16,6 +16,7 @@ from minrl.trainer.config.sampling import PLAIN, Sampling
 from minrl.trainer.policy.attention import attending_to_padding
 from minrl.trainer.policy.ends import decode_response, ends_of
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.policy.lora import copy_weights
 from minrl.trainer.policy.packing import pack
 from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
@@ -63,12 +64,10 @@ class TransformersGenerator:
                 sampled[row] = [self._rollout(problems[row], prompts[row], i, next(responses)) for i in range(n)]
         return [sampled[row] for row in range(len(problems))]
 
-    @torch.no_grad()
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
         """Copies the weights, unless generator and engine share one model."""
         if not self._shared:
-            for name, weight in weights:
-                self._policy.get_parameter(name).copy_(weight)
+            copy_weights(self._policy, weights)
 
     def close(self) -> None:
         """There is nothing to release."""

@@ -11,9 +11,11 @@ vLLM is imported in functions and isolated (`own_process`), because it changes t
 from __future__ import annotations
 
 import gc
+import logging
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -37,6 +39,7 @@ from minrl.trainer.generators.vllm_limits import (
     left_for_cache,
 )
 from minrl.trainer.generators.vllm_weights import CHECKED_TYPES, WeightSample
+from minrl.trainer.policy.adapter_weights import Adapter, Weights, pair_with_adapters
 from minrl.trainer.policy.ends import decode_response, ends_of, read_generation
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
 from minrl.trainer.policy.model import load_shape
@@ -45,6 +48,8 @@ from minrl.trainer.rollout import Problem, Rollout
 
 if TYPE_CHECKING:
     from vllm import SamplingParams
+
+log = logging.getLogger(__name__)
 
 SLEEPING = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
 # Defaults of the CPU build, written out because the size of the cache depends on them: tokens in a block of the cache,
@@ -64,6 +69,8 @@ class VllmGenerator:
     another process frees some meanwhile. With `same_bits`, a response on a GPU does not depend on the others in its
     batch even in rounding, which costs time.
 
+    With an `adapter_rank`, it applies LoRA adapters of that rank without merging them (`vllm_adapters`).
+
     With `config.sleep`, it has no weights after its start and after `sample`. Wrap it in `Reloading`.
 
     Raises `ConfigError` if vLLM cannot run the model. `close` ends the engine, and then the process can start another.
@@ -80,6 +87,7 @@ class VllmGenerator:
         prompt_tokens: int,
         same_bits: bool = False,
         shared: bool = False,
+        adapter_rank: int = 0,
     ) -> None:
         self._tokenizer = tokenizer
         self._config = config
@@ -87,6 +95,8 @@ class VllmGenerator:
         check_same_bits(same_bits, on_cpu)
         self._guest = OwnProcess(on_cpu, same_bits)
         self._asleep: set[str] = set()
+        self._adaptable: set[str] = set()  # names of weights
+        self._has_warned = False
         shape = load_shape(base)
         self._dtype = dtype
         self._checks_weights = shape.model_type in CHECKED_TYPES
@@ -128,7 +138,14 @@ class VllmGenerator:
                 memory = int(torch.cuda.mem_get_info(device)[1] * config.gpu_memory_utilization)
                 options |= {"kv_cache_memory_bytes": left_for_cache(memory, shape, dtype), "max_num_seqs": SEQUENCES}
         with self._guest():
-            self._llm = _start(options, on_cpu)
+            if adapter_rank:
+                load_vllm()
+                from minrl.trainer.generators.vllm_adapters import adaptable_weights, adapter_options
+
+                self._llm = _start(options | adapter_options(adapter_rank), on_cpu)
+                [self._adaptable] = self._llm.apply_model(adaptable_weights)
+            else:
+                self._llm = _start(options, on_cpu)
             self._sleep()  # the engine is built next and needs the memory
 
     def sample(
@@ -161,22 +178,48 @@ class VllmGenerator:
             for problem, prompt in zip(problems, prompts, strict=True)
         ]
 
-    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+    def load_weights(self, weights: Weights) -> None:
         """Copies `weights`, in layer order and with tied ones under each of their names.
 
         vLLM treats a tied head as separate while it reloads. If it were missing, vLLM would silently keep the old one.
         Raises `SyncError` if vLLM has other weights afterwards.
         """
         sample = WeightSample(self._dtype)
+        adapters: dict[str, Adapter] = {}
         with self._guest():
             self._wake("weights")
             # Without an iterator, this call would silently read the base model from disk again.
-            taken = {"weights_iterator": self._guest.outside(sample.noted(weights))}
+            taken = {"weights_iterator": self._guest.outside(sample.noted(self._take_adapters(weights, adapters)))}
             self._llm.collective_rpc("reload_weights", kwargs=taken)
+            if self._adaptable:
+                from minrl.trainer.generators.vllm_adapters import set_adapters
+
+                self._llm.apply_model(partial(set_adapters, adapters=adapters))
             self._llm.reset_prefix_cache()
             differing = self._llm.apply_model(sample.differing)[0] if self._checks_weights else []
         if differing:
             raise SyncError(f"after a copy, vLLM has other weights than the trained policy: {few(differing, 3)}")
+
+    def _take_adapters(self, weights: Weights, adapters: dict[str, Adapter]) -> Iterator[tuple[str, Tensor]]:
+        """Yields the weights, and puts their adapters into `adapters`. Those that vLLM cannot apply are merged."""
+        for name, weight, adapter in pair_with_adapters(weights):
+            if adapter is None:
+                yield name, weight
+            elif name in self._adaptable:
+                adapters[name] = adapter
+                yield name, weight
+            else:
+                self._warn_of_merging(name)
+                yield name, weight + adapter.weight_change()
+
+    def _warn_of_merging(self, name: str) -> None:
+        if not self._has_warned:
+            log.warning(
+                "vLLM cannot apply the LoRA adapter of %s separately, and merging in bfloat16 loses small updates: "
+                "set rollout=transformers",
+                name,
+            )
+        self._has_warned = True
 
     def close(self) -> None:
         """Frees the engine's memory. A second call does nothing."""

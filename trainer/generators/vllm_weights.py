@@ -36,7 +36,7 @@ class WeightSample:
         for name, parameter in model.named_parameters(remove_duplicate=False):
             if not name.endswith((".weight", ".bias")):  # vLLM's own, such as the scales of its cache
                 continue
-            sources = _sources(name, joined)
+            sources = source_names(name, joined)
             if any(source not in self._values for source in sources):
                 names.append(name)
                 continue
@@ -51,7 +51,7 @@ def _some_of(weight: Tensor) -> Tensor:
     return weight[:, :COLUMNS] if weight.dim() == 2 else weight
 
 
-def _sources(name: str, joined: Mapping[str, list[str]]) -> list[str]:
+def source_names(name: str, joined: Mapping[str, list[str]]) -> list[str]:
     """The names in transformers, such as q_proj, k_proj and v_proj for vLLM's qkv_proj."""
     *path, module, kind = name.split(".")
     return [".".join([*path, part, kind]) for part in joined.get(module, [module])]

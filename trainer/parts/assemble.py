@@ -26,6 +26,7 @@ from minrl.trainer.parts import Parts
 from minrl.trainer.parts.unread import unread_settings
 from minrl.trainer.policy.attention import compute_dtype
 from minrl.trainer.policy.lora import add_adapters, load_models
+from minrl.trainer.policy.lora_files import saved_adapter_rank
 from minrl.trainer.policy.model import load_policy
 from minrl.trainer.policy.recompute import enable_recompute
 from minrl.trainer.policy.value_model import Critic
@@ -51,6 +52,11 @@ def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Map
         if isinstance(parts.engine, TorchEngine):
             for line in parts.engine.warnings:
                 parts.effects.warn(line)
+        if saved_adapter_rank(base, parts.dtype):
+            parts.effects.warn(
+                "model.path is a policy with a merged LoRA adapter, and bfloat16 loses its small updates: "
+                "continue its own trial, or set engine.dtype=float32"
+            )
         frozen = _frozen_models(parts, base, others)
         assert parts.data is not None
         assert parts.data.prompts is not None

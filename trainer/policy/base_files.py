@@ -41,6 +41,13 @@ def keep_config(base: Path, policy: Path) -> None:
         shutil.copyfile(base / CONFIG, policy / CONFIG)
 
 
+def set_saved_dtype(folder: Path, dtype: str) -> None:
+    """Records the type of the weights in `folder`. transformers writes that of the model in memory."""
+    config = _with_dtype(read_json(folder / CONFIG), dtype)
+    with disk_errors(folder):
+        (folder / CONFIG).write_text(json.dumps(config, indent=2) + "\n")
+
+
 def _with_dtype(config: Mapping[str, Any], dtype: str) -> dict[str, Any]:
     """Also in the configurations of its parts."""
     changed = dict(config)

@@ -27,7 +27,8 @@ from transformers import (
 from transformers.utils import logging as transformers_logging
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.policy.attention import attend_by
+from minrl.trainer.policy.attention import attend_by, compute_dtype
+from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
 from minrl.trainer.policy.fused import fuse
 from minrl.trainer.policy.head import note_after_head
 from minrl.trainer.policy.prompts import set_template_kwargs
@@ -110,6 +111,7 @@ def load_trained(path: Path | str, dtype: torch.dtype, config: EngineConfig, dev
 
     It is not moved to `device`, which only says where it will run.
     """
+    speed_up_bfloat16(compute_dtype(config, device), device)
     policy = load_policy(path, dtype)
     attend_by(policy, config, device)
     if config.gradient_checkpointing:

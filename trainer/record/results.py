@@ -125,6 +125,11 @@ VERSIONS = (
         "text that a model writes after the end of its turn is not graded",
         applies=_runs_past_its_turn,
     ),
+    Version(
+        "f7b3049c5d1e82a6",
+        "LoRA in bfloat16 keeps small updates, which rounding removed",
+        applies=_is_lora_in_bfloat16,
+    ),
 )
 
 # Labels for the training of base models, by the module of the task ("" for any other task). They are part of a base

@@ -16,7 +16,10 @@ from transformers import AutoModelForCausalLM
 from minrl.core import keys
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.policy.attention import compute_dtype
-from minrl.trainer.policy.lora import has_adapters, load_models, merge_saved
+from minrl.trainer.policy.lora import has_adapters, load_models
+from minrl.trainer.policy.lora_files import merge_saved
+from minrl.trainer.policy.adapter_weights import merge_adapters
+from minrl.trainer.engines.frozen import FrozenModels, load_frozen
 from minrl.trainer.policy.model import build_model, character_tokenizer, load_pair, load_policy
 from tests.trainer.engines.test_deepspeed import (
     MAX_LENGTH,
@@ -134,10 +137,11 @@ def test_deepspeed_trains_adapters_as_the_torch_engine_does(base: Path, stage: i
 # --- bfloat16 ---------------------------------------------------------------------------------------------------------
 
 
-def scored_by(folder: Path, dtype: torch.dtype, *overrides: str) -> Tensor:
-    """The log-probabilities of the engine of full training, with the model in `folder`."""
+def scored_by(folder: Path, *overrides: str) -> Tensor:
+    """The log-probabilities of the policy that is saved in `folder`, with its weights in bfloat16."""
     chosen = config(1, 1, *overrides)
-    engine = TorchEngine(*load_pair(folder, dtype, chosen.engine, CPU), chosen.engine, chosen.optim, MAX_LENGTH, CPU)
+    model = load_frozen(folder, config(1, 1, BFLOAT16), CPU).requires_grad_()
+    engine = TorchEngine(model, None, chosen.engine, chosen.optim, MAX_LENGTH, CPU)
     return torch.cat(list(engine.score(ROLLOUTS).logprobs))
 
 
@@ -146,9 +150,10 @@ def assert_saved_as_sampled(engine: Engine, folder: Path) -> None:
     engine.save_policy(folder / "now")
     engine.save_policy(folder / "later", merged=False)
     merge_saved(folder / "later")
+    merged = {name: weight.float() for name, weight in merge_adapters(engine.weights())}
     for when in ("now", "later"):
         saved = AutoModelForCausalLM.from_pretrained(folder / when, dtype="auto")
-        assert_close(dict(saved.named_parameters(remove_duplicate=False)), weights(engine), atol=0)
+        assert_close(dict(saved.named_parameters(remove_duplicate=False)), merged, atol=0)
 
 
 def test_in_bfloat16_the_saved_model_scores_as_the_engine_to_the_same_bits(base: Path, tmp_path: Path) -> None:
@@ -156,7 +161,7 @@ def test_in_bfloat16_the_saved_model_scores_as_the_engine_to_the_same_bits(base:
     train(engine, range(2))
     assert_saved_as_sampled(engine, tmp_path)
     scores = engine.score(ROLLOUTS)
-    assert torch.equal(torch.cat(list(scores.logprobs)), scored_by(tmp_path / "now", torch.float32, BFLOAT16))
+    assert torch.equal(torch.cat(list(scores.logprobs)), scored_by(tmp_path / "now", BFLOAT16))
     assert not torch.equal(torch.cat(list(scores.logprobs)), torch.cat(list(scores.ref_logprobs)))
 
 
@@ -176,4 +181,19 @@ def test_deepspeed_in_bfloat16_trains_the_policy_that_it_saves(
         assert_saved_as_sampled(engine, tmp_path)
         scored = torch.cat(list(engine.score(ROLLOUTS).logprobs))
     if ranks == 1:  # two ranks have other micro-batches, which round differently
-        assert torch.equal(scored, scored_by(tmp_path / "now", torch.bfloat16))
+        assert torch.equal(scored, scored_by(tmp_path / "now"))
+
+
+def test_in_bfloat16_a_reference_that_moves_to_the_policy_has_its_small_change(base: Path) -> None:
+    engine = adapted(base, BFLOAT16)
+    frozen = FrozenModels(config(1, 1, *LORA, BFLOAT16), base, {}, CPU)
+    untrained = engine.state()["policy"]
+
+    def reference_scores(size: float) -> Tensor:
+        engine.set_trained_weights({name: value + size * (".lora_B." in name) for name, value in untrained.items()})
+        frozen.reset_reference(engine.weights(), 1.0)
+        return torch.cat(frozen.score("reference", ROLLOUTS)[0])
+
+    before = reference_scores(0.0)
+    small, large = (reference_scores(size) - before for size in (2e-6, 2e-5))
+    assert (10 * small - large).norm() < 0.05 * large.norm()

@@ -11,7 +11,9 @@ from transformers import AutoConfig, AutoModelForCausalLM, PreTrainedModel
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.policy.lora import adapters_off, add_adapters, merged_weights, own_state, save_adapted, trained
+from minrl.trainer.policy.lora import adapters_off, add_adapters, copy_weights, load_policy_copy, merged_weights, own_state, policy_weights, trained
+from minrl.trainer.policy.adapter_weights import Adapter, adapted_linear
+from minrl.trainer.policy.lora_files import merge_saved, save_adapted, saved_adapter_rank, unmerge_saved
 from minrl.trainer.policy.model import build_model, character_tokenizer
 
 pytest.importorskip("peft")  # in an environment that was made before LoRA
@@ -29,7 +31,8 @@ def of_kind(kind: str, dtype: torch.dtype, **settings: int) -> PreTrainedModel:
     shape = AutoConfig.for_model(kind, vocab_size=50, num_key_value_heads=2, **sizes, **settings)
     with torch.random.fork_rng():
         torch.manual_seed(1)
-        return AutoModelForCausalLM.from_config(shape, dtype=torch.bfloat16).to(dtype).eval()
+        model = AutoModelForCausalLM.from_config(shape, dtype=torch.bfloat16).eval()
+    return model.float() if dtype is torch.float32 else model
 
 
 def adapted(moved: bool = True, model: PreTrainedModel | None = None, size: float = 0.02) -> PreTrainedModel:
@@ -113,24 +116,62 @@ def test_a_saved_policy_loads_merged_and_its_adapter_on_the_base(tmp_path: Path)
 KINDS = ["qwen2", pytest.param("gpt2", marks=pytest.mark.filterwarnings("ignore:fan_in_fan_out"))]
 
 
+def share_kept(change: Tensor, exact: Tensor) -> float:
+    return ((change.double() * exact).sum() / exact.square().sum()).item()
+
+
+@pytest.mark.parametrize("has_bias", [False, True])
+def test_a_small_change_survives_the_product_but_neither_merging_nor_a_later_sum(has_bias: bool) -> None:
+    noise = torch.Generator().manual_seed(0)
+    shapes = [(2048, 64), (256, 64), (256,), (4, 64), (256, 4)]
+    x, weight, bias, down, up = (torch.randn(shape, generator=noise).bfloat16() for shape in shapes)
+    bias = 8 * bias if has_bias else None
+    adapter = Adapter(down, 1e-4 * up)
+    exact = x.double() @ (adapter.up.double() @ adapter.down.double()).T
+    before = adapted_linear(x, weight, bias, None)
+    assert share_kept(adapted_linear(x, weight, bias, adapter) - before, exact) == pytest.approx(1, abs=0.05)
+    merged = (weight + adapter.weight_change()).bfloat16()
+    assert share_kept(adapted_linear(x, merged, bias, None) - before, exact) < 0.3
+    assert share_kept((before + exact.bfloat16()) - before, exact) < 0.3
+
+
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.parametrize("size", [5e-5, 0.02], ids=["mostly rounded away", "large"])
-def test_in_bfloat16_the_trained_policy_is_its_merged_weights_to_the_same_bits(kind: str, size: float) -> None:
-    model, plain = adapted(model=of_kind(kind, torch.bfloat16), size=size), of_kind(kind, torch.bfloat16)
-    untrained = logits(plain)
-    plain.load_state_dict(dict(merged_weights(model)))
-    assert torch.equal(logits(model), logits(plain))
-    assert not torch.equal(logits(model), untrained)
+def test_in_bfloat16_an_untrained_policy_is_its_reference_also_with_biases(kind: str) -> None:
+    model = adapted(moved=False, model=of_kind(kind, torch.bfloat16))
+    for name, parameter in model.named_parameters():
+        if name.endswith(".bias"):
+            parameter.data.fill_(0.3)
+    untrained = logits(model)
     with adapters_off(model):
         assert torch.equal(logits(model), untrained)
 
 
-def test_in_bfloat16_the_sum_is_rounded_once() -> None:
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("tied", [False, True])
+def test_in_bfloat16_copies_and_saved_policies_compute_the_same_bits(kind: str, tied: bool, tmp_path: Path) -> None:
+    model = adapted(model=of_kind(kind, torch.bfloat16, tie_word_embeddings=tied), size=5e-5)
+    save_adapted(model, tmp_path, own_state(model), policy_weights(model))
+    assert AutoModelForCausalLM.from_pretrained(tmp_path, dtype="auto").dtype is torch.float32
+    assert [saved_adapter_rank(tmp_path, dtype) for dtype in (torch.bfloat16, torch.float32)] == [4, 0]
+    for weights in (policy_weights(model), unmerge_saved(tmp_path, torch.bfloat16)):
+        copied = load_policy_copy(tmp_path, torch.bfloat16, 4)
+        assert not torch.equal(logits(copied), logits(model))
+        copy_weights(copied, weights)
+        assert torch.equal(logits(copied), logits(model))
+
+
+def test_an_adapter_of_a_release_that_trained_the_rounded_sum_is_merged_to_that_sum(tmp_path: Path) -> None:
+    of_kind("qwen2", torch.bfloat16).save_pretrained(tmp_path / "base")
     model = adapted(model=of_kind("qwen2", torch.bfloat16), size=2e-4)
+    policy = tmp_path / "policy"
+    save_adapted(model, policy, own_state(model), None)
+    (policy / "adapter" / "rounding.json").write_text('{"dtype": "bfloat16"}')
+    merge_saved(policy, str(tmp_path / "base"))
     layer = model.get_submodule("model.layers.1.mlp.down_proj")
     down, up = (part["default"].weight.bfloat16().double() for part in (layer.lora_A, layer.lora_B))
-    by_hand = (layer.base_layer.weight.double() + 8 * up @ down).bfloat16()
-    assert torch.equal(dict(merged_weights(model))["model.layers.1.mlp.down_proj.weight"], by_hand)
+    saved = AutoModelForCausalLM.from_pretrained(policy, dtype="auto").model.layers[1].mlp.down_proj.weight
+    assert torch.equal(saved, (layer.base_layer.weight.double() + 8 * up @ down).bfloat16())
+    assert saved_adapter_rank(policy, torch.bfloat16) == 0
 
 
 @pytest.mark.parametrize("kind", KINDS)

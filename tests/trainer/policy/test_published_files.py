@@ -9,7 +9,7 @@ from minrl.trainer.config import ModelConfig, RolloutConfig
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.generators.native_generator import NativeGenerator
 from minrl.trainer.generators.transformers_generator import TransformersGenerator
-from minrl.trainer.policy import lora
+from minrl.trainer.policy import lora, lora_files
 from minrl.trainer.policy.ends import decode_response
 from minrl.trainer.policy.folder import has_unlisted_turn_end
 from minrl.trainer.policy.model import character_tokenizer, load_policy, load_tokenizer
@@ -85,8 +85,8 @@ def test_a_merged_model_has_the_same_files_if_its_weights_wait_on_the_disk(tmp_p
         adapter.fill_(0.01)
     saved = []
     for large in (10**9, 1):
-        monkeypatch.setattr(lora, "LARGE_WEIGHT", large)
+        monkeypatch.setattr(lora_files, "LARGE_WEIGHT", large)
         folder = tmp_path / str(large)
-        lora.save_adapted(model, folder, lora.own_state(model), lora.merged_weights(model))
+        lora_files.save_adapted(model, folder, lora.own_state(model), lora.merged_weights(model))
         saved.append({file.relative_to(folder): file.read_bytes() for file in folder.rglob("*") if file.is_file()})
     assert saved[0] == saved[1]

@@ -18,8 +18,9 @@ from torch.nn import functional
 from transformers import PreTrainedModel
 
 from minrl.trainer.generators.decoding.cache import Cache
+from minrl.trainer.generators.decoding.projection import Projection
 from minrl.trainer.policy.attention import slides
-from minrl.trainer.policy.lora import is_adapted, merged
+from minrl.trainer.policy.lora import is_adapted
 from minrl.trainer.policy.rows import attend_to_ancestors, rows_of
 from minrl.trainer.policy.tree import tree_of
 
@@ -36,15 +37,11 @@ class Layer:
     """
 
     before_attention: Tensor
-    qkv: Tensor
-    qkv_bias: Tensor | None
-    out: Tensor
-    out_bias: Tensor | None
+    qkv: Projection
+    out: Projection
     before_mlp: Tensor
-    gate_up: Tensor
-    gate_up_bias: Tensor | None
-    down: Tensor
-    down_bias: Tensor | None
+    gate_up: Projection
+    down: Projection
 
 
 def refusal(model: PreTrainedModel) -> str | None:
@@ -147,13 +144,13 @@ class Network:
         states = functional.embedding(tokens, self.embedding).float()
         turns = turns[:, None] * self._scales
         for number, layer in enumerate(self.layers):
-            qkv = functional.linear(self._normed(states, layer.before_attention), layer.qkv, layer.qkv_bias)
+            qkv = layer.qkv(self._normed(states, layer.before_attention))
             qkv = self._turned(qkv.view(*tokens.shape, -1, self.head_dim), turns)
             seen = attend(number, qkv[..., : self.heads, :], qkv[..., self.heads :, :])
-            states = states + functional.linear(seen.reshape(*tokens.shape, -1), layer.out, layer.out_bias)
-            both = functional.linear(self._normed(states, layer.before_mlp), layer.gate_up, layer.gate_up_bias)
+            states = states + layer.out(seen.reshape(*tokens.shape, -1))
+            both = layer.gate_up(self._normed(states, layer.before_mlp))
             gate, up = both.chunk(2, -1)
-            states = states + functional.linear(functional.silu(gate).mul_(up), layer.down, layer.down_bias)
+            states = states + layer.down(functional.silu(gate).mul_(up))
         return self._normed(states, self.norm)
 
     def _turned(self, qkv: Tensor, turns: Tensor) -> Tensor:
@@ -185,32 +182,11 @@ def _attended(queries: Tensor, keys: Tensor, values: Tensor, hidden: Tensor) -> 
 def _layer(layer: Any, dtype: torch.dtype, order: Tensor) -> Layer:
     """The weights of one layer. `order` is the new order of the rows of queries, keys and values."""
     attention, mlp = layer.self_attn, layer.mlp
-    qkv, qkv_bias = _beside((attention.q_proj, attention.k_proj, attention.v_proj), dtype)
-    gate_up, gate_up_bias = _beside((mlp.gate_proj, mlp.up_proj), dtype)
-    out, out_bias = _beside((attention.o_proj,), dtype)
-    down, down_bias = _beside((mlp.down_proj,), dtype)
     return Layer(
         before_attention=layer.input_layernorm.weight.detach().float(),
-        qkv=qkv[order],
-        qkv_bias=None if qkv_bias is None else qkv_bias[order],
-        out=out,
-        out_bias=out_bias,
+        qkv=Projection((attention.q_proj, attention.k_proj, attention.v_proj), dtype, order),
+        out=Projection((attention.o_proj,), dtype),
         before_mlp=layer.post_attention_layernorm.weight.detach().float(),
-        gate_up=gate_up,
-        gate_up_bias=gate_up_bias,
-        down=down,
-        down_bias=down_bias,
+        gate_up=Projection((mlp.gate_proj, mlp.up_proj), dtype),
+        down=Projection((mlp.down_proj,), dtype),
     )
-
-
-def _beside(projections: Sequence[nn.Linear], dtype: torch.dtype) -> tuple[Tensor, Tensor | None]:
-    """Combines several projections of the same input into one."""
-    weights = [merged(projection) for projection in projections]
-    biases = [projection.bias for projection in projections]
-    weight = weights[0] if len(weights) == 1 else torch.cat(weights)
-    if all(bias is None for bias in biases):
-        return weight.to(dtype), None
-    empty = [
-        torch.zeros(len(w), device=w.device) if b is None else b.detach() for w, b in zip(weights, biases, strict=True)
-    ]
-    return weight.to(dtype), torch.cat(empty).to(dtype)

@@ -1,0 +1,80 @@
+"""The arithmetic of a LoRA adapter in bfloat16, which the trainer and all samplers share.
+
+bfloat16 has 8 significant bits. A small number that is added to a bfloat16 value is therefore lost. This happens if an
+adapter is merged into its weight W. It also happens if the adapter's output is added to the rounded W x, as peft and
+vLLM do. `adapted_linear` adds it to the float32 sum of that product instead, before the only rounding.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import NamedTuple
+
+import torch
+from torch import Tensor
+from torch.nn import functional
+
+Weights = Iterable[tuple[str, Tensor]]
+
+# In `Weights`, the adapter of "layer.weight" comes just before it, as "layer.weight.down" and "layer.weight.up".
+DOWN, UP = ".down", ".up"
+
+
+class Adapter(NamedTuple):
+    """A change of `up` [rows, rank] @ `down` [rank, columns] to a weight. These include LoRA's alpha / rank."""
+
+    down: Tensor
+    up: Tensor
+
+    def weight_change(self) -> Tensor:
+        """[rows, columns] in float32."""
+        return self.up.float() @ self.down.float()
+
+    def transposed(self) -> Adapter:
+        """The adapter of the transposed weight."""
+        return Adapter(self.up.T, self.down.T)
+
+
+def adapted_linear(x: Tensor, weight: Tensor, bias: Tensor | None, adapter: Adapter | None) -> Tensor:
+    """Like `functional.linear` with the changed weight. An adapter of zeros gives the same result as none."""
+    rows = x.reshape(-1, x.shape[-1])
+    if adapter is None:
+        output = functional.linear(rows, weight)
+    else:
+        change = functional.linear(functional.linear(rows, adapter.down), adapter.up)
+        output = torch.addmm(change, rows, weight.T)
+    if bias is not None:  # last, because the small change would be lost in it
+        output += bias
+    return output if x.dim() == 2 else output.view(*x.shape[:-1], len(weight))
+
+
+def stack_adapters(adapters: Sequence[Adapter]) -> Adapter:
+    """The adapter of weights whose rows are concatenated, such as those of queries, keys and values."""
+    down = torch.cat([adapter.down for adapter in adapters])
+    return Adapter(down, torch.block_diag(*(adapter.up for adapter in adapters)))
+
+
+def named_tensors(name: str, weight: Tensor, adapter: Adapter | None) -> Iterator[tuple[str, Tensor]]:
+    """The entries of `Weights` for one weight."""
+    if adapter is not None:
+        yield name + DOWN, adapter.down
+        yield name + UP, adapter.up
+    yield name, weight
+
+
+def pair_with_adapters(weights: Weights) -> Iterator[tuple[str, Tensor, Adapter | None]]:
+    """Each weight of the base model, with its name and its adapter. The inverse of `named_tensors`."""
+    matrices: dict[str, Tensor] = {}
+    for name, tensor in weights:
+        if name.endswith((".weight" + DOWN, ".weight" + UP)):
+            matrices[name] = tensor
+        elif matrices:
+            yield name, tensor, Adapter(matrices.pop(name + DOWN), matrices.pop(name + UP))
+        else:
+            yield name, tensor, None
+
+
+def merge_adapters(weights: Weights) -> Iterator[tuple[str, Tensor]]:
+    """Adds each adapter to its weight, which becomes float32."""
+    for name, weight, adapter in pair_with_adapters(weights):
+        yield name, weight if adapter is None else weight + adapter.weight_change()
