@@ -115,7 +115,7 @@ def load_trained(path: Path | str, dtype: torch.dtype, config: EngineConfig, dev
     policy = load_policy(path, dtype)
     attend_by(policy, config, device)
     if config.gradient_checkpointing:
-        enable_recompute(policy)
+        enable_recompute(policy, config.stored_layers)
     if config.fused:
         fuse(policy)
     return policy

@@ -11,8 +11,17 @@ from transformers import AutoConfig, AutoModelForCausalLM, PreTrainedModel
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.policy.lora import adapters_off, add_adapters, copy_weights, load_policy_copy, merged_weights, own_state, policy_weights, trained
 from minrl.trainer.policy.adapter_weights import Adapter, adapted_linear
+from minrl.trainer.policy.lora import (
+    adapters_off,
+    add_adapters,
+    copy_weights,
+    load_policy_copy,
+    merged_weights,
+    own_state,
+    policy_weights,
+    trained,
+)
 from minrl.trainer.policy.lora_files import merge_saved, save_adapted, saved_adapter_rank, unmerge_saved
 from minrl.trainer.policy.model import build_model, character_tokenizer
 
