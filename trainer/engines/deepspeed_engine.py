@@ -84,6 +84,21 @@ class DeepSpeedEngine:
     def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
         raise ConfigError("step.gradient needs the whole gradient in one process: set engine=torch")
 
+    def probe_gradient(
+        self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig
+    ) -> tuple[Mapping[str, float], Iterator[tuple[str, Tensor]]]:
+        """The metrics of an update, and the clipped gradient that its optimizer gets, one parameter at a time.
+
+        Only for rehearsals: the weights stay the same, but Adam's moments are overwritten.
+        """
+        metrics = self._controller.call("shard.store_gradient", mini, scores, algorithm)[0]
+        gathered = self._controller.stream("shard.state.gather")
+        return metrics, ((name, moments["exp_avg"]) for name, _, moments in gathered)
+
+    def resize_passes(self, micro_batch_tokens: int, logit_chunk_tokens: int) -> None:
+        """Changes these two settings on all ranks, so that a rehearsal's small batch takes several passes."""
+        self._controller.call("shard.resize_passes", micro_batch_tokens, logit_chunk_tokens)
+
     def weights(self) -> Iterator[tuple[str, Tensor]]:
         """With ZeRO-3 this is a collective. Read it to its end, or close it, before the next call to the engine."""
         return (

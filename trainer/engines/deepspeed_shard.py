@@ -77,8 +77,9 @@ class Shard:
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
         self._device = device
         self._least_chunks = head_chunks(config.engine) if on_gpu(config) else 1
+        self._pass_config = replace(config.engine, dtype=Dtype.float32)  # no autocast: the weights themselves are bf16
         self._passes = Passes(
-            replace(config.engine, dtype=Dtype.float32),  # no autocast: with bf16 the weights themselves are bf16
+            self._pass_config,
             config.rollout.max_response_length,
             device,
             world.rank,
@@ -117,6 +118,20 @@ class Shard:
         if not self._everywhere(all(torch.isfinite(shard).all().item() for shard in self._own_weights())):
             raise DivergedError("a weight is not finite")
         return actor_metrics(totals, norm, lr, algorithm)
+
+    def store_gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> Mapping[str, float]:
+        """An `update` that changes no weight, and leaves its clipped gradient as Adam's first moment."""
+        [group] = self._engine.optimizer.param_groups
+        betas = group["betas"]
+        group["betas"] = (0.0, betas[1])
+        try:
+            return self.update(mini, scores, algorithm, lr=0.0)
+        finally:
+            group["betas"] = betas
+
+    def resize_passes(self, micro_batch_tokens: int, logit_chunk_tokens: int) -> None:
+        self._pass_config.micro_batch_tokens = micro_batch_tokens
+        self._pass_config.logit_chunk_tokens = logit_chunk_tokens
 
     def _forward(self, policy: PreTrainedModel, *arguments: Any, **options: Any) -> tuple[Tensor, Tensor]:
         """Runs the policy through DeepSpeed's engine."""
