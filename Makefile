@@ -6,6 +6,9 @@ INSTALLER ?= uv
 RUNS ?= runs
 PACKAGE_VENV ?= .venv-package
 GPU_VENV ?= .venv-gpu
+FLASH_ATTN_SPEC ?= flash-attn==2.8.3.post2
+# `CHECK_MACHINE=no` checks only Python, to install for another machine.
+CHECK_MACHINE ?= yes
 
 BIN := $(VENV)/bin
 COMPILE := yes
@@ -28,15 +31,17 @@ PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
 # nearly half of the time, so a third process uses what the cores have left.
 BY_FILE := --dist loadfile --no-loadscope-reorder
-# Checks the Python of this environment if it exists, and otherwise the one that would create it.
-CHECK_PYTHON = $(or $(wildcard $(1)/bin/python),$(PYTHON)) -c 'import sys; v = sys.version_info[:2]; \
-	sys.exit(None if (3, 11) <= v <= (3, 14) else "error: minrl needs Python 3.11 to 3.14, and %s is %d.%d: " \
-	"$(if $(wildcard $(1)/bin/python),remove $(1) and )run make PYTHON=python3.12 ..." % (sys.executable, *v))'
+# Runs with the Python of this environment if it exists, and otherwise with the one that would create it. A Python before 3.7
+# cannot read the check.
+INSTALL_CHECK = $(or $(wildcard $(1)/bin/python),$(PYTHON)) -c 'import runpy, sys; \
+	sys.version_info < (3, 7) and sys.exit("error: minrl needs Python 3.11 to 3.14, and %s is %s: install one, and give make " \
+	"its path as PYTHON=..." % (sys.executable, sys.version[:3])); \
+	sys.path.insert(0, ""); runpy.run_module("tools.install_check", run_name="__main__")' $(1)
 
 .DEFAULT_GOAL := help
 .PHONY: help install develop quickstart lint test test-fast test-long test-vllm test-package test-all test-gpu chaos
 .PHONY: test-engines test-upstream bench docs notebooks gpu-report vllm-cpu environments clean install-gpu gpu-lock
-.PHONY: check guides names site
+.PHONY: check guides names site flash-attn
 
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -45,13 +50,18 @@ help: ## List the targets
 install: $(STAMP) ## Create VENV with what a user needs on a CPU
 
 # An environment of its own, because vLLM needs other versions than constraints.txt.
-install-gpu: BIN := $(GPU_VENV)/bin
+install-gpu flash-attn test-gpu: BIN := $(GPU_VENV)/bin
 install-gpu: ## Create GPU_VENV with vLLM for CUDA, data sets and notebooks, from constraints-gpu.txt
-	@$(call CHECK_PYTHON,$(GPU_VENV))
+	@$(call INSTALL_CHECK,$(GPU_VENV)) $(if $(filter no,$(CHECK_MACHINE)),,--gpu)
 	test -x $(BIN)/python || $(PYTHON) -m venv $(GPU_VENV)
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt uv
 	$(ADD) --constraint constraints-gpu.txt --editable ".[gpu,data,notebooks]"
+	@echo "Optional: make flash-attn. If it fails, the environment still works."
 	@echo "Next: source $(BIN)/activate"
+
+flash-attn: ## Add flash-attn to GPU_VENV if it builds and passes a test on the GPU (needs nvcc)
+	@test -x $(BIN)/minrl || { echo "error: minrl is not installed in $(GPU_VENV): run make install-gpu first" >&2; exit 2; }
+	$(BIN)/python -m tools.install_flash_attn "$(FLASH_ATTN_SPEC)"
 
 gpu-lock: vllm-cpu ## Rewrite constraints-gpu.txt from the versions that the tests run with
 	$(BIN)/python -m tools.gpu_lock
@@ -62,7 +72,7 @@ develop: $(DEVELOP) ## Add what tests and types need; the targets below do so by
 # part in any case, as builds of torch may come from places that are set for pip alone. Bytecode is compiled at once, on all
 # cores: else every process that starts at the same time compiles the same files.
 $(TORCH):
-	@$(call CHECK_PYTHON,$(VENV))
+	@$(call INSTALL_CHECK,$(VENV))
 	test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	$(BIN)/python -m pip install --quiet --no-compile --constraint constraints.txt "$(TORCH_SPEC)" uv
 	@$(if $(COMPILE),$(BIN)/python -m compileall -qq -j 0 $(VENV)/lib || )true # some packages carry templates that are no Python
@@ -150,8 +160,11 @@ test-limits: $(TORCH)
 test-all: lint ## Every test that this machine can run
 	$(BIN)/python -m pytest
 
-test-gpu: $(DEVELOP) ## The tests that need a CUDA device
-	$(BIN)/python -m pytest -m gpu
+# It names the files, because other tests import packages that GPU_VENV lacks. Without a GPU, pytest would skip all and succeed.
+test-gpu: install-gpu ## The tests that need a CUDA device, in GPU_VENV with vLLM and DeepSpeed
+	@$(BIN)/python -c 'import sys, torch; torch.cuda.is_available() or sys.exit("error: PyTorch finds no GPU: check nvidia-smi")'
+	$(ADD) --constraint constraints-gpu.txt pytest pytest-timeout pytest-xdist hypothesis
+	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m pytest -m gpu $$(grep -rlw --include='test_*.py' 'mark\.gpu' tests)
 
 test-upstream: $(DEVELOP) ## What minrl works around in other libraries: a failing test means that a workaround can go
 	$(PYTEST) tests/upstream

@@ -34,6 +34,7 @@ from minrl.trainer.record.reevaluation import all_lines
 from minrl.trainer.record.repair import repair
 from minrl.trainer.record.task_sources import has_custom_code
 from minrl.trainer.tasks.permission import check_algorithm_code, check_code
+from minrl.trainer.trial.machine_needs import Workload, find_space_problems
 from minrl.trainer.trial.preflight import check_prompts, checks_here, names_before
 
 if TYPE_CHECKING:
@@ -107,7 +108,8 @@ def _train_rest(
         print("already ", end="")
         _conclude(status, record, runs_dir)
         return 0
-    _warn(cautions(config), set())
+    space = find_space_problems(Workload([config], runs_dir, folders=[record.path]))
+    _warn([*cautions(config), *(finding.text for finding in space)], set())
     return _train(
         config, identity, record, runs_dir, None if offline else _tracking(tracking_uri, runs_dir), given, base
     )

@@ -114,7 +114,9 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
 
 def _from_own_file(request: SweepRequest, submission: Submission) -> Submission:
     """Writes the changed sweep to a file, because the commands that minrl suggests later must name this very sweep."""
-    check_machine(submission, submission.trials())  # a mistake must leave no file
+    missing: list[str] = []
+    trials = submission.trials(missing)
+    check_machine(submission, trials, missing=missing)  # a mistake must leave no file
     file = write_from_command(load_spec(find_spec(request.file)), submission.spec)
     hint(f"the sweep with these changes is in {file}")
     return replace(submission, spec=replace(submission.spec, source=str(file), allowed_code=_own_code(submission.spec)))

@@ -10,13 +10,13 @@ from minrl.core.terminal import escape_all
 from minrl.core.values import plural
 from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.estimate.machine_plan import print_machine_plan
-from minrl.sweeps.planning.estimate.needs import no_gpus, print_disk, print_estimates, print_needs
+from minrl.sweeps.planning.estimate.needs import print_disk, print_estimates, print_needs, warn
 from minrl.sweeps.planning.estimate.pace import at_once
 from minrl.sweeps.planning.estimate.totals import Needs, describe_price
 from minrl.sweeps.planning.trials import Trial, bases_of, differences, of_what
 from minrl.sweeps.progress.matrix import matrix
 from minrl.sweeps.progress.table import count_states, print_differences
-from minrl.sweeps.running.preparation import Submission, check_all_data
+from minrl.sweeps.running.preparation import Submission, check_all_data, find_machine_problems
 from minrl.sweeps.storage.bases import describe_bases
 from minrl.sweeps.storage.sharing import finished
 from minrl.trainer.config.accelerators import Machine, machine_of
@@ -89,16 +89,19 @@ def _print_needs(
     console: Console,
 ) -> Mapping[TrialEstimate, Sequence[str]]:
     """Prints time, memory and disk in a few lines, with warnings. Returns the estimates of a trial."""
+    if machine is None:
+        for finding in find_machine_problems(submission, trials):
+            warn(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
     if submission.spec.program is not None:
         console.print("the memory and time of a custom trainer are not known")
         return {}
     concurrency = submission.concurrency or submission.spec.concurrency
     if machine is not None:
         return print_machine_plan(trials, to_run, machine, concurrency, submission.spec.price, console)
-    needs = print_needs(trials, [*missing, *no_gpus(trials)], console)
+    needs = print_needs(trials, missing, console)
     if to_run:
         together = at_once(to_run[0].config, concurrency)
-        print_disk(to_run, needs, min(together, len(to_run)), submission.runs_dir, console)
+        print_disk(to_run, needs, min(together, len(to_run)), console)
         _print_time_here(to_run, needs, submission, console)
     return needs
 

@@ -211,11 +211,13 @@ def _run() -> None:
         with custom_errors():
             app(prog_name="minrl")
     except ValueError as error:
-        from minrl.core.errors import ConfigError, brief  # not above: `minrl --help` needs none of the packages
+        # Not above, because `minrl --help` needs none of the packages.
+        from minrl.core.errors import ConfigError, UnsuitableMachineError, brief
 
         if not isinstance(error, ConfigError):
             raise
-        print(f"error: {brief(str(error))}", file=sys.stderr)
+        text = str(error) if isinstance(error, UnsuitableMachineError) else brief(str(error))
+        print(f"error: {text}", file=sys.stderr)
         sys.exit(2)
     except RuntimeError as error:
         from minrl.core.errors import MachineError  # as above

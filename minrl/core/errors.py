@@ -18,6 +18,10 @@ class MissingError(ConfigError):
     """The user's input is right, but this machine lacks a model, a data set or a package. A dry run continues."""
 
 
+class UnsuitableMachineError(MissingError):
+    """The check of the machine has failed. The message has one line for each problem."""
+
+
 class MachineError(RuntimeError):
     """The machine failed at a valid request. The one-line message says what to try."""
 

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from minrl.core.addresses import sqlite_file
-from minrl.core.errors import ConfigError
 from minrl.core.signals import signals_blocked
 from minrl.core.values import plural
 from minrl.sweeps.planning.estimate.gpu_sharing import gpus_to_reserve
@@ -49,9 +48,7 @@ def submit(submission: Submission, console: Console) -> int:
     os.environ["RAY_DEDUP_LOGS_SKIP_REGEX"] = "worker died or was killed"
     missing: list[str] = []
     trials = submission.trials(missing)
-    check_machine(submission, trials)
-    if missing:
-        raise ConfigError(f"{submission.spec.source}: {missing[0]}")
+    check_machine(submission, trials, console, missing)
     check_all_data(submission, trials, console)
     archived = submission.archived(trials)
     if submission.address is not None:

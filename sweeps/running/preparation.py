@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import math
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -11,9 +12,12 @@ from rich.console import Console
 
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError, MissingError
+from minrl.core.host import available_cores
+from minrl.core.machine_check import Finding, raise_if_fatal
 from minrl.core.terminal import escape_all
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import duration_here, warn
+from minrl.sweeps.planning.estimate.pace import at_once
 from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, read_rows
 from minrl.sweeps.planning.recorded import settings_of, with_kept_bases, with_recorded
@@ -22,7 +26,7 @@ from minrl.sweeps.running.job import Job
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED, can_continue, set_aside
 from minrl.sweeps.storage.bases import missing_bases
 from minrl.sweeps.storage.objects import Storage
-from minrl.trainer.config.machine import available_cores, check_bfloat16, check_gpus
+from minrl.sweeps.storage.sharing import finished
 from minrl.trainer.custom_code import looked_beside
 from minrl.trainer.record.continuing import why_outdated
 from minrl.trainer.record.directory import TrialRecord
@@ -31,6 +35,7 @@ from minrl.trainer.record.results import code_hash
 from minrl.trainer.tasks import data_parameters
 from minrl.trainer.tracking.parent import ensure_parent
 from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.trial.machine_needs import Workload, find_setup_problems, find_space_problems
 from minrl.trainer.trial.preflight import data_settings, summarize_data
 
 if TYPE_CHECKING:
@@ -115,25 +120,68 @@ class Submission:
         return row.standing not in FINISHED or (self.rerun_changed and bool(row.other_code))
 
 
-def check_machine(submission: Submission, trials: Sequence[Trial]) -> None:
-    """Raises `ConfigError` if a trial needs resources that this machine lacks. Clusters are checked separately."""
-    cores = available_cores()
+def check_machine(
+    submission: Submission, trials: Sequence[Trial], console: Console | None = None, missing: Sequence[str] = ()
+) -> None:
+    """Raises `ConfigError` with all problems of this machine, and all that is `missing`. Otherwise prints warnings."""
     for trial in trials:
         if submission.storage is not None and trial.config.trainer.trunks is not None:
             raise ConfigError(
                 f"{submission.spec.source}: {trial.identity.variant} needs the training of another variant, which "
                 "machines cannot share through --storage: use a runs folder that all of them can read"
             )
-        if submission.address is None:
-            check_gpus(trial.config)
-            check_bfloat16(trial.config)
-        cpus, ranks = trial.config.resources.cpus, trial.config.engine.ranks
-        if submission.address is None and cpus * ranks > cores:
-            each = f" for each of {ranks} ranks" if ranks > 1 else ""
-            raise ConfigError(
-                f"{submission.spec.source}: {trial.identity.run_name} reserves resources.cpus={cpus:g}{each}, "
-                f"but this machine has {cores}: set resources: {{cpus: {cores / ranks:g}}}"
-            )
+    findings = list(find_machine_problems(submission, trials))
+    findings += [Finding("missing", f"{submission.spec.source}: {text}") for text in missing]
+    warnings = raise_if_fatal(findings)
+    if console is not None:
+        for text in warnings:
+            warn(text, console)
+
+
+def find_machine_problems(submission: Submission, trials: Sequence[Trial]) -> Iterator[Finding]:
+    """What this machine lacks for the trials that have to run. A cluster's nodes are checked separately."""
+    rows = submission.rows(trials)
+    left = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
+    if not left:
+        return
+    on_cluster = submission.address is not None
+    if not on_cluster:
+        yield from find_setup_problems([trial.config for trial in left])
+        yield from _find_too_few_cores(submission, left)
+    if not (on_cluster and submission.storage):
+        reused = {*finished(left, submission.runs_dir, but=submission.spec.name), *submission.archived(left)}
+        if to_train := [trial for trial in left if trial.identity.trial_id not in reused]:
+            yield from find_space_problems(plan_workload(submission, to_train), on_cluster)
+
+
+def plan_workload(submission: Submission, trials: Sequence[Trial]) -> Workload:
+    """What this machine has to hold. Only a new sweep that will run here to its end must fit on the disk."""
+    concurrency = submission.concurrency or submission.spec.concurrency
+    together = min(len(trials), (concurrency or 1) if submission.address else at_once(trials[0].config, concurrency))
+    if submission.storage is not None:  # other machines may train the rest
+        trials = trials[:together]
+    is_whole_sweep = not (submission.address or submission.storage or submission.spec.budget_s)
+    return Workload(
+        configs=[trial.config for trial in trials],
+        runs_dir=submission.runs_dir,
+        together=together,
+        folders=[submission.sweep_dir / trial.directory for trial in trials],
+        must_fit=is_whole_sweep and not submission.sweep_dir.exists(),
+    )
+
+
+def _find_too_few_cores(submission: Submission, trials: Sequence[Trial]) -> Iterator[Finding]:
+    cores = available_cores()
+    largest = max(trials, key=lambda trial: trial.config.resources.cpus * trial.config.engine.ranks)
+    cpus, ranks = largest.config.resources.cpus, largest.config.engine.ranks
+    if cpus * ranks > cores:
+        each = f" for each of {ranks} ranks" if ranks > 1 else ""
+        share = cores / max(trial.config.engine.ranks for trial in trials)
+        yield Finding(
+            "cores",
+            f"{submission.spec.source}: {largest.identity.run_name} reserves resources.cpus={cpus:g}{each}, but this "
+            f"machine has {cores}: set resources: {{cpus: {math.floor(share) or math.floor(100 * share) / 100:g}}}",
+        )
 
 
 def check_all_data(submission: Submission, trials: Sequence[Trial], console: Console) -> None:

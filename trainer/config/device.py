@@ -6,17 +6,21 @@ although its id means float32, and resume a checkpoint from a CPU.
 
 from __future__ import annotations
 
+import importlib
+import logging
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
+from functools import cache
+from importlib.util import find_spec
 
 import torch
 
-from minrl.core.errors import MissingError
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.machine import check_driver
 
-DRIVER = Path("/sys/module/nvidia/version")
+log = logging.getLogger(__name__)
 
 _most_used = 0
 
@@ -29,12 +33,9 @@ def on_gpu(config: TrialConfig) -> bool:
 def pick_device(config: TrialConfig) -> torch.device:
     """The device for the trial's models. Raises `MissingError` if the machine has GPUs that PyTorch cannot use."""
     if not on_gpu(config):
-        if config.resources.gpus > 0 and torch.cuda.device_count() > 0:  # the driver counts these, not CUDA
-            raise MissingError(
-                f"PyTorch {torch.__version__} cannot use the GPU with NVIDIA driver {_driver()}: update the driver, or "
-                f"install a build of PyTorch for an earlier CUDA than {torch.version.cuda}"
-            )
+        check_driver(config)
         return torch.device("cpu")
+    hide_broken_flash_attn()
     # PyTorch prefers cuDNN's attention on recent GPUs. It prepares for each new shape, which in sampling is every
     # token.
     torch.backends.cuda.enable_cudnn_sdp(False)
@@ -59,11 +60,21 @@ def forget_gpu_memory() -> None:
     _most_used = 0
 
 
-def _driver() -> str:
+@cache
+def hide_broken_flash_attn() -> str | None:
+    """If flash-attn is installed and fails to import, warns and returns the error. It then counts as not installed.
+
+    vLLM also imports flash-attn, and tolerates only its absence. A build for another PyTorch would end the trial.
+    """
+    if find_spec("flash_attn") is None:
+        return None
     try:
-        return DRIVER.read_text().strip()
-    except OSError:
-        return "of this machine"
+        importlib.import_module("flash_attn")
+    except Exception as error:  # of a compiled extension, so it can have any type
+        sys.modules["flash_attn"] = None  # type: ignore[assignment]
+        log.warning("flash-attn fails to import (%s), so minrl does not use it: run `make flash-attn`", error)
+        return repr(error)
+    return None
 
 
 def ask_for_same_bits(config: TrialConfig) -> None:

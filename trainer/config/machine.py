@@ -5,22 +5,27 @@ This is separate from `validate`, because a configuration can also be checked on
 
 from __future__ import annotations
 
-import os
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
-from shutil import which
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import local_path
 from minrl.core.host import available_cores as available_cores
 from minrl.core.host import read_host_memory
 from minrl.core.installation import install_command, install_extra
-from minrl.trainer.config.accelerators import WITHOUT_BFLOAT16
-from minrl.trainer.config.choices import Dtype, EngineBackend, GeneratorBackend
+from minrl.core.machine_check import (
+    LOCKED_CUDA,
+    Finding,
+    find_compiler_problems,
+    find_old_driver,
+    raise_if_fatal,
+    read_driver_version,
+)
+from minrl.trainer.config.choices import Dtype, EngineBackend, GeneratorBackend, Offload
 from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
 from minrl.trainer.config.model import at_step
 from minrl.trainer.config.pretrained import has_copy
@@ -28,6 +33,7 @@ from minrl.trainer.config.schema import TrialConfig
 
 ADAPTER = "adapter"  # folder of a LoRA adapter in peft's format, inside the folder of a trained policy
 FIRST_WITH_BFLOAT16 = (8, 0)  # CUDA's compute capability of the A100
+FIRST_WITH_CUDA_13 = (7, 5)  # of the T4
 
 
 def total_memory() -> int:
@@ -35,31 +41,37 @@ def total_memory() -> int:
 
 
 def check_installed(config: TrialConfig) -> None:
-    """Raises `MissingError` if this machine lacks a package or a compiler that the trial needs."""
+    """Raises `MissingError` if vLLM or a compiler is missing. A trial calls it, because it may run on another node."""
+    check_vllm(config)
+    raise_if_fatal(find_missing_compilers([config]))
+
+
+def check_vllm(config: TrialConfig) -> None:
+    """Raises `MissingError` if the trial samples with vLLM, and that is not installed."""
     if config.rollout.backend is GeneratorBackend.vllm and find_spec("vllm") is None:
+        awake = " rollout.sleep=false" if config.rollout.sleep else ""
         raise MissingError(
-            "rollout.backend=vllm needs vLLM, which is not installed: set rollout=transformers, or on a machine with a "
-            f"GPU run {install_extra('gpu')}"
-        )
-    if config.rollout.backend is GeneratorBackend.vllm and config.resources.gpus > 0 and not _has_c_compiler():
-        raise MissingError(
-            "rollout.backend=vllm needs a C compiler on a GPU, because Triton compiles code at its first start: "
-            "install gcc, or set rollout=native"
-        )
-    if config.engine.backend is EngineBackend.deepspeed and not (which("c++") or which("g++")):
-        raise MissingError(
-            "engine.backend=deepspeed needs a C++ compiler, because DeepSpeed compiles code at its first start: "
-            "install g++, or set engine=torch"
-        )
-    if config.engine.fused and not (which("c++") or which("g++")):
-        raise MissingError(
-            "engine.fused needs a C++ compiler for torch.compile: install g++, or set engine.fused=false"
+            f"rollout.backend=vllm needs vLLM, which is not installed: set rollout=transformers{awake}, or on a "
+            f"machine with a GPU run {install_extra('gpu')}"
         )
 
 
-def _has_c_compiler() -> bool:
-    """Whether Triton finds one."""
-    return bool(os.environ.get("CC") or which("gcc") or which("clang"))
+def find_missing_compilers(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
+    """Triton, DeepSpeed and torch.compile build Python extensions at their first start."""
+    c_for = cxx_for = headers_for = ""
+    for config in configs:
+        has_gpu = config.resources.gpus > 0
+        if config.engine.fused:
+            cxx_for = headers_for = "engine.fused"
+            if has_gpu:
+                c_for = "engine.fused"
+        if config.engine.backend is EngineBackend.deepspeed:
+            cxx_for = "engine.backend=deepspeed"
+            if not has_gpu or config.engine.offload is not Offload.none:
+                headers_for = cxx_for
+        if has_gpu and config.rollout.backend is GeneratorBackend.vllm:
+            c_for = headers_for = "rollout.backend=vllm"
+    return find_compiler_problems(c_for, cxx_for, headers_for)
 
 
 def check_peft(config: TrialConfig) -> None:
@@ -89,10 +101,47 @@ def check_gpus(config: TrialConfig) -> None:
     there = torch.cuda.device_count()
     if needed > there:
         each = f" on each of engine.ranks={config.engine.ranks}" if config.engine.ranks > 1 else ""
-        raise MissingError(
-            f"the trial needs resources.gpus={config.resources.gpus:g}{each}, and this machine has {there or 'none'}: "
-            "use a machine with enough GPUs, or set resources.gpus=0 to train on the CPU"
-        )
+        wanted = f"the trial needs resources.gpus={config.resources.gpus:g}{each}"
+        if not there and torch.version.cuda is None and (driver := read_driver_version()):
+            remedies = ["run `make install-gpu`", *(old.text for old in find_old_driver(driver, LOCKED_CUDA))]
+            raise MissingError(f"{wanted}, and this PyTorch is built without CUDA: {'. Also, '.join(remedies)}")
+        raise MissingError(f"{wanted}, and this machine has {there or 'none'}: use a machine with enough GPUs")
+
+
+def check_driver(config: TrialConfig) -> None:
+    """Raises `MissingError` if the trial reserves GPUs that the driver counts, but that PyTorch cannot use."""
+    if config.resources.gpus <= 0:
+        return
+    import torch  # here, because most commands do not need it and it takes seconds
+
+    if torch.cuda.is_available() or not torch.cuda.device_count():
+        return
+    cuda, driver = _cuda_major() or LOCKED_CUDA, read_driver_version()
+    if driver is not None:
+        raise_if_fatal(find_old_driver(driver, cuda))
+    raise MissingError(
+        f"PyTorch cannot start CUDA {cuda} with NVIDIA driver {driver or 'of unknown version'}: check that nvidia-smi "
+        f"works and shows CUDA {cuda} or later, or use another machine"
+    )
+
+
+def check_cuda(config: TrialConfig) -> None:
+    """Raises `MissingError` if the driver or the GPU is too old for PyTorch's CUDA."""
+    check_driver(config)
+    if config.resources.gpus <= 0:
+        return
+    import torch  # as above
+
+    if torch.cuda.is_available() and _cuda_major() >= 13 and torch.cuda.get_device_capability(0) < FIRST_WITH_CUDA_13:
+        name = torch.cuda.get_device_name(0)
+        raise MissingError(f"CUDA {_cuda_major()} does not support the GPU {name}: use an Ampere GPU or a later one")
+
+
+def _cuda_major() -> int:
+    """0 for a PyTorch without CUDA."""
+    import torch  # as above
+
+    return int((torch.version.cuda or "0").split(".")[0])
 
 
 def check_bfloat16(config: TrialConfig) -> None:
@@ -105,7 +154,7 @@ def check_bfloat16(config: TrialConfig) -> None:
         return
     # torch.cuda.is_bf16_supported also counts a slow emulation, which vLLM rejects.
     if torch.cuda.get_device_capability(0) < FIRST_WITH_BFLOAT16:
-        raise MissingError(f"the GPU {torch.cuda.get_device_name(0)} has no bfloat16: {WITHOUT_BFLOAT16}")
+        raise MissingError(f"the GPU {torch.cuda.get_device_name(0)} has no bfloat16: use an Ampere GPU or a later one")
 
 
 def slow_arithmetic(config: TrialConfig) -> str | None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from minrl.core.machine_check import format_bytes
 from minrl.core.text_table import TextTable
 from minrl.trainer.forecast.estimate import RESERVED_GIB, TrialEstimate
-from minrl.trainer.forecast.memory import GIB
 
 HEADINGS = {"all_wrong_frac": "all wrong", "mixed_frac": "mixed", "all_correct_frac": "all correct"}
 
@@ -35,6 +35,8 @@ _WRITTEN = {  # parts of what a trial writes, with remarks
     "samples": "",
     "metrics": "with MLflow's copy",
 }
+
+size = format_bytes
 
 
 def base_table(report: Mapping[str, Any]) -> TextTable:
@@ -90,11 +92,6 @@ def estimate_table(needs: TrialEstimate, title: str) -> TextTable:
             rows.append(["the final evaluation", _seconds(seconds.final), ranks])
         rows.append(["checkpoints and policies", _seconds(seconds.saving), "time that training waits"])
     return TextTable(["", "estimate", ""], rows, title=title, framed=True)
-
-
-def size(count: float) -> str:
-    """A number of bytes for people."""
-    return f"{count / GIB:,.1f} GiB" if count >= GIB else f"{count / 2**20:,.1f} MiB"
 
 
 def _seconds(value: float) -> str:

@@ -10,7 +10,7 @@ import torch
 
 from minrl.core.errors import ConfigError
 from minrl.core.former import hint
-from minrl.trainer.config import TrialConfig
+from minrl.trainer.config import EngineConfig, TrialConfig
 from minrl.trainer.config.machine import check_installed
 from minrl.trainer.evaluation.measures import Comparison, Measures, compare, measure, parted
 from minrl.trainer.evaluation.sampling import OnProgress, respond
@@ -109,7 +109,7 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
         refuse_same(*subjects)
     config = configure(asked.overrides, subjects[0].trial, asked.data, asked.allowed_code)
     config = with_sampling(config, asked.k, asked.temperature, asked.top_p)
-    check_installed(config)
+    check_installed(replace(config, engine=EngineConfig()))  # it samples without the engine
     subjects = [replace(each, template_kwargs=config.model.chat_template_kwargs) for each in subjects]
     task = load_task(config.task)
     check_reward(task, config.task)

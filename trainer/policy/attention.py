@@ -18,9 +18,9 @@ from transformers import PreTrainedConfig, PreTrainedModel
 from transformers.utils import is_flash_attn_2_available
 
 from minrl.core.errors import ConfigError
-from minrl.core.installation import install_command
 from minrl.trainer.config import EngineConfig
 from minrl.trainer.config.choices import Attention, Dtype
+from minrl.trainer.config.device import hide_broken_flash_attn
 from minrl.trainer.policy.rows import ROWS
 
 SDPA, FLASH = "sdpa", "flash_attention_2"  # Hugging Face's names
@@ -92,7 +92,8 @@ def _lacking(config: EngineConfig, device: torch.device) -> str | None:
         return "needs a CUDA device"
     if compute_dtype(config, device) is not torch.bfloat16:
         return "computes in bfloat16 only, and engine.dtype is float32"
+    if error := hide_broken_flash_attn():
+        return f"needs flash-attn, which fails to import ({error})"
     if not is_flash_attn_2_available():
-        install = install_command("flash-attn", "--no-build-isolation")  # built against the installed torch
-        return f"needs the package flash-attn ({install})"
+        return "needs the package flash-attn (`make flash-attn`)"
     return None

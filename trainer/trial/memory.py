@@ -15,9 +15,9 @@ import torch
 from minrl.core import keys
 from minrl.core.allocator import give_back, keep_freed_memory, return_freed_memory
 from minrl.core.errors import MachineError
+from minrl.core.host import read_host_memory
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import forget_gpu_memory, note_gpu_memory, on_gpu
-from minrl.trainer.config.machine import total_memory
 
 TIGHT = 0.5  # share of the host's memory that a trial holds before its first step
 
@@ -40,7 +40,7 @@ def spare_if_tight(config: TrialConfig) -> None:
     Otherwise the pieces that `give_back` describes add up within one update: to 0.1 GiB for each layer of a model with
     1.7 B parameters. Giving them back makes an update about a quarter slower.
     """
-    if on_gpu(config) or _resident() < TIGHT * total_memory():
+    if on_gpu(config) or _resident() < TIGHT * read_host_memory().limit:
         return
     return_freed_memory()
 

@@ -20,11 +20,9 @@ from minrl.trainer.config.choices import GeneratorBackend, Reward
 from minrl.trainer.config.compose import flatten
 from minrl.trainer.config.hub import cached_folder
 from minrl.trainer.config.machine import (
-    check_bfloat16,
-    check_gpus,
-    check_installed,
     check_model,
     check_peft,
+    check_vllm,
     check_wandb,
     model_folder,
 )
@@ -41,6 +39,7 @@ from minrl.trainer.tasks import GradingTask, Task, data_parameters, load_task
 from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.sample import evaluated_in_training
 from minrl.trainer.tasks.verify import close
+from minrl.trainer.trial.machine_needs import check_trial_machine
 
 log = logging.getLogger(__name__)
 
@@ -239,12 +238,12 @@ def checks(runs_dir: Path | None) -> Checks:
     """
     models = partial(check_model, runs_dir=runs_dir)
     task = partial(check_task, passed=set())
-    return check_installed, check_peft, check_wandb, check_custom, models, check_response, check_generator, task
+    return check_vllm, check_peft, check_wandb, check_custom, models, check_response, check_generator, task
 
 
 def checks_here(runs_dir: Path) -> Checks:
     """The checks of a trial that starts on this machine. Call `check_prompts` next, with its final settings."""
-    return check_gpus, check_bfloat16, *checks(runs_dir)
+    return partial(check_trial_machine, runs_dir=runs_dir), *checks(runs_dir)
 
 
 def names_before(config: TrialConfig) -> Names:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
+from minrl.core.machine_check import read_gpu_memory_gib
 from minrl.sweeps.planning.estimate.needs import gpu_shares
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config.accelerators import ACCELERATORS
@@ -14,7 +14,6 @@ from minrl.trainer.forecast.placement import to_reserve, trials_on_one_gpu
 if TYPE_CHECKING:
     from rich.console import Console
 
-ASKED = ("nvidia-smi", "--query-gpu=memory.total", "--format=csv,noheader,nounits")
 PATIENCE_S = 30.0  # the driver may have to start first
 
 
@@ -46,15 +45,6 @@ def gpus_to_reserve(trials: Sequence[Trial], on_cluster: bool, console: Console)
 
 def _memory(trial: Trial, on_cluster: bool) -> float | None:
     """GiB of the smallest GPU of this machine, or of the GPU type in the configuration. None if unknown."""
-    found = None if on_cluster else memory_here()
+    found = None if on_cluster else read_gpu_memory_gib(PATIENCE_S)
     name = trial.config.resources.accelerator
     return found or (ACCELERATORS[name].memory_gib if name is not None else None)
-
-
-def memory_here() -> float | None:
-    """GiB of this machine's smallest GPU. Asks the driver, because PyTorch would use GPU memory to find out."""
-    try:
-        told = subprocess.run(ASKED, capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
-        return min(float(line) for line in told.splitlines()) / 1024
-    except (OSError, subprocess.SubprocessError, ValueError):
-        return None

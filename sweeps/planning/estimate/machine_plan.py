@@ -68,7 +68,7 @@ def print_machine_plan(
     where = f", up to {min(sharing, together)} on each GPU" if min(sharing, together) > 1 else ""
     console.print(f"{machine}: {together} of {len(trials)} trials run at a time{where}")
     if left:
-        print_disk(left, grouped, min(together, len(left)), None, console)
+        print_disk(left, grouped, min(together, len(left)), console)
         _print_time([_on(machine, trial) for trial in left], grouped, together, sharing, price, console)
     return grouped
 

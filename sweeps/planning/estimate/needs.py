@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shutil
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -10,17 +9,17 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from minrl.core.durations import duration
-from minrl.core.errors import ConfigError, MissingError
+from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.estimate.pace import at_once, in_turn, measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import Machine
 from minrl.trainer.config.cautions import cautions
-from minrl.trainer.config.machine import check_bfloat16, check_gpus
 from minrl.trainer.config.model import at_step
 from minrl.trainer.display.tables import estimate_table, size
-from minrl.trainer.forecast.estimate import Disk, TrialEstimate, estimate, share_of_gpu
+from minrl.trainer.forecast.estimate import TrialEstimate, estimate, share_of_gpu
 from minrl.trainer.forecast.shapes import fetch_config, has_known_shape, parameters_on_meta
+from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk
 from minrl.trainer.trial.preflight import heldout_problems, longest_prompt
 
 if TYPE_CHECKING:
@@ -69,17 +68,8 @@ def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Conso
             console.print(f"a trial takes about {duration(found.seconds.trial)}, with its evaluations")
 
 
-def print_disk(
-    trials: Sequence[Trial],
-    needs: dict[TrialEstimate, list[str]],
-    together: int,
-    runs_dir: Path | None,
-    console: Console,
-) -> None:
-    """Prints what these trials write if so many run `together`, and warns if the disk of `runs_dir` has less room.
-
-    runs_dir: None if the trials run elsewhere.
-    """
+def print_disk(trials: Sequence[Trial], needs: dict[TrialEstimate, list[str]], together: int, console: Console) -> None:
+    """Prints what these trials write if so many run `together`."""
     by_variant = {name: found.disk for found, names in needs.items() for name in names}
     disks = [by_variant[variant_of(trial)] for trial in trials if variant_of(trial) in by_variant]
     if not disks:
@@ -87,19 +77,6 @@ def print_disk(
     after = sum(disk.after for disk in disks)
     most = peak_disk(disks, together)
     console.print(f"they write {size(after)} in all, and up to {size(most)} while they run")
-    if runs_dir is None:
-        return
-    there = next(folder for folder in (runs_dir.absolute(), *runs_dir.absolute().parents) if folder.is_dir())
-    free = shutil.disk_usage(there).free
-    if free < most:
-        without = after - sum(disk.state for disk in disks) + together * max(disk.checkpoints for disk in disks)
-        other = f", or set trainer.keep_state=false ({size(without)})" if without < most else ""
-        warn(f"the disk of {runs_dir} has {size(free)} left: choose another with --runs-dir{other}", console)
-
-
-def peak_disk(disks: Sequence[Disk], together: int) -> float:
-    """The most bytes that these trials take if so many run `together`."""
-    return sum(disk.after for disk in disks) + together * max(disk.peak - disk.after for disk in disks)
 
 
 def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | None = None) -> float | None:
@@ -149,7 +126,7 @@ def group_by_need(trials: Sequence[Trial], machine: Machine | None = None) -> di
     for name, trial in first_trials.items():
         prompt, heldout = _problems(trial.config, longest)
         parameters = _parameters(trial.config.model, counted)
-        need = estimate(trial.config, parameters, prompt, heldout=heldout, gpus=gpus)
+        need = estimate(drop_unused_accelerator(trial.config), parameters, prompt, heldout=heldout, gpus=gpus)
         needs.setdefault(need, []).append(name)
     return needs
 
@@ -196,16 +173,6 @@ def _problems(config: TrialConfig, known: dict[str, tuple[int | None, int | None
     if asked not in known:
         known[asked] = longest_prompt(config), count_heldout(config)
     return known[asked]
-
-
-def no_gpus(trials: Sequence[Trial]) -> list[str]:
-    """A message if this machine lacks GPUs that the trials need, or theirs lack bfloat16; otherwise an empty list."""
-    try:
-        check_gpus(trials[0].config)
-        check_bfloat16(trials[0].config)
-    except MissingError as error:
-        return [str(error)]
-    return []
 
 
 def warn(text: str, console: Console) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from minrl.core.durations import duration
 from minrl.sweeps.file.values import Price
-from minrl.sweeps.planning.estimate.needs import count_heldout, duration_here, group_by_need, peak_disk, variant_of
+from minrl.sweeps.planning.estimate.needs import count_heldout, duration_here, group_by_need, variant_of
 from minrl.sweeps.planning.estimate.pace import measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import TrialConfig
@@ -16,6 +16,7 @@ from minrl.trainer.config.base_evaluation import base_evaluation_settings
 from minrl.trainer.display.tables import count
 from minrl.trainer.forecast.estimate import TrialEstimate, estimate
 from minrl.trainer.forecast.shapes import fetch_config
+from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk
 
 FORECAST_NOTE = (
     "The range is an estimate from the response lengths and sampling times of public runs. minrl has not been tested "
@@ -135,7 +136,7 @@ def _index_by_variant(needs: Needs) -> dict[str, TrialEstimate]:
 
 
 def _estimate_variants(trials: Sequence[Trial]) -> dict[str, TrialEstimate]:
-    configs = {variant_of(trial): trial.config for trial in trials}
+    configs = {variant_of(trial): drop_unused_accelerator(trial.config) for trial in trials}
     for path in {config.model.path for config in configs.values()}:
         if path is not None:
             fetch_config(path)

@@ -6,7 +6,6 @@ A file on this machine lists what each worker uses. Under Slurm, a worker sees o
 from __future__ import annotations
 
 import os
-import subprocess
 import tempfile
 import time
 from collections import Counter
@@ -17,10 +16,10 @@ from typing import Any
 
 from minrl.core.files import read_json, write_json
 from minrl.core.locks import locked
+from minrl.core.machine_check import query_gpus
 from minrl.trainer.record.owner import is_alive
 
 VISIBLE = "CUDA_VISIBLE_DEVICES"
-ASKED = ("nvidia-smi", "--query-gpu=index,uuid", "--format=csv,noheader")
 PATIENCE_S = 30.0  # the driver may have to start first
 ROUNDING = 1e-6  # three thirds of a GPU are one
 
@@ -55,11 +54,8 @@ def _visible(named: str | None) -> dict[str, str]:
 
     Slurm may count the GPUs of each job from 0.
     """
-    try:
-        told = subprocess.run(ASKED, capture_output=True, text=True, timeout=PATIENCE_S, check=True).stdout
-        ids = dict(line.split(", ") for line in told.splitlines())
-    except (OSError, subprocess.SubprocessError, ValueError):  # GPUs of AMD
-        ids = {}
+    lines = query_gpus("index,uuid", PATIENCE_S)  # none for GPUs of AMD
+    ids = dict(line.split(", ", 1) for line in lines if ", " in line)
     if named:
         return {each: ids.get(each, each) for each in named.split(",")}
     if ids:

@@ -19,7 +19,7 @@ from typing import Any
 from rich.console import Console
 
 from minrl.core.addresses import sqlite_file
-from minrl.core.errors import ConfigError, DamagedError, MachineError
+from minrl.core.errors import DamagedError, MachineError
 from minrl.sweeps.planning.estimate.gpu_sharing import gpus_to_reserve
 from minrl.sweeps.planning.ledger import FINISHED, CachedLedger, TrialRow, TrialState
 from minrl.sweeps.planning.trials import (
@@ -78,9 +78,7 @@ def work(submission: Submission, console: Console) -> int:
     if all(row.standing in FINISHED for row in submission.rows(trials)):
         console.print(f"{spec.name}: all {len(trials)} trials have ended, so nothing is left to train")
         return 0
-    check_machine(submission, trials)
-    if missing:
-        raise ConfigError(f"{spec.source}: {missing[0]}")
+    check_machine(replace(submission, concurrency=1), trials, console, missing)  # a worker trains one at a time
     check_all_data(submission, trials, console)
     of = of_what(trials)
     with joined(sweep_dir), shared.followed():

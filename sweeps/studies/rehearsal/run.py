@@ -19,7 +19,7 @@ from minrl.sweeps.planning.estimate.needs import print_cautions
 from minrl.sweeps.planning.estimate.pace import at_once
 from minrl.sweeps.planning.estimate.totals import Totals, forecast_totals
 from minrl.sweeps.planning.trials import Trial
-from minrl.sweeps.running.preparation import Submission, check_all_data, check_machine
+from minrl.sweeps.running.preparation import Submission, check_all_data, check_machine, plan_workload
 from minrl.sweeps.studies.rehearsal.display import print_conclusion, print_measured, print_totals
 from minrl.sweeps.studies.rehearsal.less_memory import smaller_settings
 from minrl.sweeps.studies.rehearsal.plan import Shortener, by_path, lacks_gpus, pause_of
@@ -29,13 +29,14 @@ from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
 from minrl.sweeps.studies.rehearsal.totals import measured_totals
 from minrl.sweeps.studies.rehearsal.tracking import delete_run, mlflow_warning
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.machine import check_bfloat16, total_memory
+from minrl.trainer.config.machine import total_memory
 from minrl.trainer.display.tables import size
 from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.fitting import with_settings
 from minrl.trainer.record.directory import REHEARSALS, TrialIdentity
 from minrl.trainer.rehearsal.job import RehearsalJob
 from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.trial.machine_needs import check_trial_machine, find_small_disk
 from minrl.trainer.trial.preflight import check_task, checks
 
 NEVER_CHECKED = "Ray, other machines, evaluations at their full size, and whether the model learns"
@@ -55,7 +56,7 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
     trials = submission.trials(missing=[])
     groups = by_path(trials)
     configs = [next(iter(group.values())) for group in groups]
-    check_machine(submission, [trial for trial in trials if not lacks_gpus(trial.config)])
+    check_machine(submission, [trial for trial in trials if not lacks_gpus(trial.config)], console)
     for config in configs:
         check_task(config)
     console.print(f"{spec.name}: {plural(len(groups), 'short trial')} for {plural(sum(map(len, groups)), 'variant')}")
@@ -102,7 +103,7 @@ def _job(
 ) -> RehearsalJob:
     label, real = next(iter(variants.items()))
     config = shortener.short(real)
-    check_bfloat16(config)
+    check_trial_machine(config, submission.runs_dir)
     for check in checks(submission.runs_dir):
         check(config)
     return RehearsalJob(
@@ -183,11 +184,11 @@ def _concluded(
                 len(to_run), at_once(to_run[0].config, submission.concurrency or submission.spec.concurrency)
             )
             totals = measured_totals(to_run, rehearsed, together)
-            failures += _lack_of_disk(totals, submission.runs_dir)
+            failures += _lack_of_disk(totals, submission, to_run)
             failures += _lack_of_memory(rehearsed, together)
         else:
             totals = forecast_totals(to_run)
-            warnings += _lack_of_disk(totals, submission.runs_dir)
+            warnings += _lack_of_disk(totals, submission, to_run)
         print_totals(totals, len(to_run), is_measured, submission.spec.price, console)
     return Rehearsal(
         trials=rehearsed,
@@ -211,13 +212,8 @@ def _weak_signal(trial: RehearsedTrial) -> Iterator[str]:
         yield f"{all_wrong:.0%} of the groups are all wrong, so most methods have little to learn from"
 
 
-def _lack_of_disk(totals: Totals, runs_dir: Path) -> Iterator[str]:
-    free = shutil.disk_usage(runs_dir).free
-    if totals.disk_bytes > free:
-        yield (
-            f"the sweep needs {size(totals.disk_bytes)}, and the disk of {runs_dir} has {size(free)} left: choose "
-            "another with --runs-dir, or keep less (trainer.keep_state, trainer.keep_policy_every, model.lora_merge)"
-        )
+def _lack_of_disk(totals: Totals, submission: Submission, to_run: Sequence[Trial]) -> list[str]:
+    return [finding.text for finding in find_small_disk(plan_workload(submission, to_run), totals.disk_bytes)]
 
 
 def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], together: int) -> Iterator[str]:

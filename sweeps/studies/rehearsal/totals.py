@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from minrl.sweeps.planning.estimate.needs import peak_disk, variant_of
+from minrl.sweeps.planning.estimate.needs import variant_of
 from minrl.sweeps.planning.estimate.pace import in_turn
 from minrl.sweeps.planning.estimate.totals import Totals, mark_base_evaluations, sum_gpu_hours
 from minrl.sweeps.planning.trials import Trial
@@ -13,6 +13,7 @@ from minrl.sweeps.studies.rehearsal.results import RehearsedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.forecast.estimate import Disk, checkpoints_at_once, estimate, kept_policies
 from minrl.trainer.forecast.work import evaluated, evaluations, final_policies
+from minrl.trainer.trial.machine_needs import peak_disk
 from minrl.trainer.trial.preflight import heldout_problems
 
 

@@ -9,8 +9,9 @@ from pathlib import Path
 import pytest
 import torch
 
+from minrl.core import machine_check
 from minrl.core.errors import ConfigError, MissingError
-from minrl.trainer.config import TrialConfig, device
+from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import machine_of
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.device import ask_for_same_bits, pick_device, same_bits_backward
@@ -41,7 +42,7 @@ def test_a_driver_that_is_too_old_ends_a_trial_on_a_gpu(
 ) -> None:
     """It would train on the CPU, and be recorded as a trial on a GPU."""
     (tmp_path / "version").write_text("550.54.15\n")
-    monkeypatch.setattr(device, "DRIVER", tmp_path / "version")
+    monkeypatch.setattr(machine_check, "DRIVER_FILE", tmp_path / "version")
     gpus(1, False)
     with pytest.raises(MissingError, match=r"driver 550\.54\.15: update the driver"):
         pick_device(trial())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import sys
 
 import pytest
@@ -70,13 +71,14 @@ def test_a_missing_vllm_is_told_with_what_to_install(monkeypatch: pytest.MonkeyP
 
 def test_on_a_gpu_vllm_needs_a_c_compiler(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(machine, "find_spec", lambda name: object())
+    compiler = shutil.which("gcc") or pytest.skip("no gcc")
     monkeypatch.setenv("PATH", "")
     monkeypatch.delenv("CC", raising=False)
     on_gpu = compose(["rollout=vllm", "resources.gpus=1"])
     check_installed(compose(["rollout=vllm"]))
     with pytest.raises(ConfigError, match="install gcc"):
         check_installed(on_gpu)
-    monkeypatch.setenv("CC", "cc")
+    monkeypatch.setenv("CC", compiler)
     check_installed(on_gpu)
 
 

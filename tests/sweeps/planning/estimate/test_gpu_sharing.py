@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from minrl.core.machine_check import read_gpu_memory_gib
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.estimate import gpu_sharing
-from minrl.sweeps.planning.estimate.gpu_sharing import gpus_to_reserve, memory_here
+from minrl.sweeps.planning.estimate.gpu_sharing import gpus_to_reserve
 from minrl.sweeps.planning.trials import Trial, expand
 
 WriteSpec = Callable[..., Path]
@@ -19,7 +20,7 @@ WriteSpec = Callable[..., Path]
 
 def reserved(trials: list[Trial], memory: float | None, monkeypatch: pytest.MonkeyPatch) -> tuple[set[float], str]:
     """What the trials reserve where GPUs have so much memory, and what is printed."""
-    monkeypatch.setattr(gpu_sharing, "memory_here", lambda: memory)
+    monkeypatch.setattr(gpu_sharing, "read_gpu_memory_gib", lambda timeout_s: memory)
     printed = StringIO()
     found = gpus_to_reserve(trials, on_cluster=False, console=Console(file=printed, width=200))
     assert found.keys() == {trial.identity.trial_id for trial in trials}
@@ -64,4 +65,4 @@ def test_the_driver_gives_the_memory_of_the_smallest_gpu(tmp_path: Path, monkeyp
             stdout = answer
 
         monkeypatch.setattr("subprocess.run", lambda *_, **__: Answered)
-        assert memory_here() == memory
+        assert read_gpu_memory_gib() == memory

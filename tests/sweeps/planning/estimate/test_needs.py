@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from io import StringIO
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import torch
@@ -53,26 +52,21 @@ def test_gpu_hours_are_those_of_all_ranks_of_all_trials(write_spec: WriteSpec, t
     assert Price(2.5, "EUR").of(1000) == "2,500 EUR"
 
 
-def test_a_sweep_s_disk_space_is_added_up_and_compared_with_what_is_free(
-    write_spec: WriteSpec, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_sweep_s_disk_space_is_added_up(write_spec: WriteSpec) -> None:
     trials = expand(load_spec(write_spec(seeds=[0, 1], overrides=["trainer.steps=10", "trainer.checkpoint_every=2"])))
     needs = group_by_need(trials)
     [disk] = {found.disk for found in needs}
     most = len(trials) * disk.after + 2 * disk.state  # two run, with a second checkpoint each
 
-    def printed(free: float) -> str:
-        monkeypatch.setattr("shutil.disk_usage", lambda folder: SimpleNamespace(free=free))
-        console = Console(file=StringIO(), width=200)
-        print_disk(trials, needs, 2, tmp_path / "runs", console)
-        return console.file.getvalue()  # type: ignore[attr-defined]
+    printed = StringIO()
+    print_disk(trials, needs, 2, Console(file=printed, width=200))
+    assert f"{size(len(trials) * disk.after)} in all, and up to {size(most)}" in printed.getvalue()
 
-    enough = printed(most + 1)
-    assert enough == f"they write {size(len(trials) * disk.after)} in all, and up to {size(most)} while they run\n"
-    few = printed(1024)
-    assert "has 0.0 MiB left: choose another with --runs-dir" in few
-    stateless = len(trials) * (disk.after - disk.state) + 2 * disk.checkpoints
-    assert f", or set trainer.keep_state=false ({size(stateless)})" in few
+
+@pytest.mark.parametrize(("gpus", "accelerator"), [(0, None), (1, "l4-24gb")])
+def test_only_a_trial_that_reserves_a_gpu_is_planned_for_one(write_spec, gpus, accelerator):
+    spec = write_spec(overrides=["resources.accelerator=l4-24gb", f"resources.gpus={gpus}"])
+    assert {need.accelerator for need in group_by_need(expand(load_spec(spec)))} == {accelerator}
 
 
 @without_gpu
@@ -84,10 +78,7 @@ def test_a_gpu_scale_is_refused_on_a_machine_without_one_and_nothing_is_written(
     for command in (("sweep", str(spec)), ("train", "scale=small")):
         code, output = minrl(*command)
         assert code == 2
-        assert output.splitlines() == [
-            "error: the trial needs resources.gpus=1, and this machine has none: use a machine with enough GPUs, or "
-            "set resources.gpus=0 to train on the CPU"
-        ]
+        assert "the trial needs resources.gpus=1, and this machine has none" in output
     assert set(tmp_path.rglob("*")) == before
 
 

@@ -1,0 +1,266 @@
+"""Compares what trials need with this machine, for `minrl train`, sweeps, workers, rehearsals and dry runs.
+
+It reads no data and no weights. A setting is suggested only if the check passes with it.
+"""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.host import read_host_memory
+from minrl.core.machine_check import (
+    GIB,
+    Finding,
+    find_small_shared_memory,
+    format_bytes,
+    is_same_disk,
+    raise_if_fatal,
+    read_free_bytes,
+    read_gpu_memory_gib,
+)
+from minrl.core.values import plural, written
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.accelerators import WITHOUT_BFLOAT16
+from minrl.trainer.config.choices import Attention, Dtype, GeneratorBackend, Offload
+from minrl.trainer.config.hub import cached_folder
+from minrl.trainer.config.machine import (
+    check_bfloat16,
+    check_cuda,
+    check_gpus,
+    check_peft,
+    check_vllm,
+    check_wandb,
+    find_missing_compilers,
+    model_folder,
+)
+from minrl.trainer.forecast.estimate import Disk, disk_of, estimate, share_of_gpu
+from minrl.trainer.forecast.fitting import with_settings
+from minrl.trainer.forecast.scenarios import assume_scenarios
+from minrl.trainer.forecast.shapes import fetch_config, has_known_shape, shape_of
+
+DISK_SAVINGS = {"model.lora_merge": False, "trainer.keep_state": False, "trainer.keep_policy_every": 0}
+CERTAIN_SHARE = 0.75  # of the calculated weights: a model of another family can have fewer parameters
+GPU_PROCESS_BYTES = 4 * GIB  # assumed host memory of a rank with CUDA's libraries and vLLM
+
+
+@dataclass(frozen=True)
+class Workload:
+    """The trials that have to run, `together` at a time.
+
+    - folders: those of the trials. Their files are already on the disk
+    - must_fit: whether a disk that is certainly too small is an error
+    """
+
+    configs: Sequence[TrialConfig]
+    runs_dir: Path
+    together: int = 1
+    folders: Sequence[Path] = ()
+    must_fit: bool = False
+
+
+def check_trial_machine(config: TrialConfig, runs_dir: Path) -> None:
+    """Raises `UnsuitableMachineError` with all problems if a single trial cannot start here."""
+    findings = list(find_setup_problems([config]))
+    for check in (check_vllm, check_peft, check_wandb):
+        try:
+            check(config)
+        except MissingError as error:
+            findings.append(Finding("missing", str(error)))
+    if any(finding.is_fatal for finding in findings):
+        raise_if_fatal([*findings, *find_space_problems(Workload([config], runs_dir))])
+
+
+def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
+    """Checks GPUs, driver and compilers. A custom trainer has its own software, so only its GPUs are counted."""
+    own = [config for config in configs if config.program.command is None]
+    for topic, check, checked, suggest in (
+        ("gpus", check_gpus, configs, _suggest_cpu),
+        ("driver", check_cuda, own, None),
+        ("bfloat16", check_bfloat16, own, _suggest_float32),
+    ):
+        try:
+            for config in sorted(checked, key=lambda config: -config.resources.gpus * config.engine.ranks):
+                check(config)
+        except MissingError as error:
+            advice = None
+            with suppress(ConfigError):  # no estimate, which `find_space_problems` reports
+                advice = suggest(checked) if suggest else None
+            yield Finding(topic, f"{error}, or {advice}" if advice else str(error))
+            if topic == "driver":  # no other dtype would help
+                break
+    yield from find_missing_compilers(own)
+
+
+def _suggest_cpu(configs: Sequence[TrialConfig]) -> str | None:
+    for config in _distinct(configs):
+        needs_gpu = config.engine.attention is Attention.flash or config.engine.offload is not Offload.none
+        if needs_gpu or config.rollout.backend is GeneratorBackend.vllm or config.program.command is not None:
+            return None
+        if _host_bytes(with_settings(config, {"resources.gpus": 0.0})) > read_host_memory().limit:
+            return None
+    return "set resources.gpus=0 to train on the CPU"
+
+
+def _suggest_float32(configs: Sequence[TrialConfig]) -> str | None:
+    memory = read_gpu_memory_gib()
+    if memory is None:
+        return WITHOUT_BFLOAT16
+    for lora, text in (({}, ""), ({"model.lora_rank": 16}, " model.lora_rank=16")):
+        changed = [with_settings(config, {"engine.dtype": Dtype.float32, **lora}) for config in _distinct(configs)]
+        if all(share_of_gpu(config, memory, None, None) <= 1 for config in changed):
+            return f"set engine.dtype=float32{text}"
+    return None
+
+
+def find_space_problems(workload: Workload, on_cluster: bool = False) -> Iterator[Finding]:
+    """Checks disk, /dev/shm and host memory. Trials on a cluster share only the runs folder with this machine."""
+    if not workload.configs or workload.configs[0].program.command is not None:
+        return
+    if not on_cluster and any(config.resources.gpus and config.engine.ranks > 1 for config in workload.configs):
+        yield from find_small_shared_memory()
+    try:
+        for path in {config.model.path for config in workload.configs}:
+            if path is not None and not has_known_shape(path):
+                fetch_config(path)
+                if not has_known_shape(path):  # the check of the model reports why
+                    return
+        download = 0.0 if on_cluster else _download_bytes(workload.configs)
+        if download and not is_same_disk(_hub_cache(), workload.runs_dir):
+            yield from _find_small_cache(download)
+            download = 0.0
+        yield from find_small_disk(workload, download_bytes=download)
+        if not on_cluster:
+            yield from _find_small_memory(workload)
+    except Exception as error:  # the trials do not depend on the estimate
+        yield Finding("estimate", f"disk and memory are not checked, because their estimate failed: {error}", False)
+
+
+def find_small_disk(
+    workload: Workload, measured_bytes: float | None = None, download_bytes: float = 0.0
+) -> Iterator[Finding]:
+    """measured_bytes: the peak according to a rehearsal. It replaces the estimate."""
+    free = read_free_bytes(workload.runs_dir)
+    peak = _peak_bytes(workload) if measured_bytes is None else measured_bytes
+    if peak + download_bytes <= free:
+        return
+    used = sum(map(_folder_bytes, workload.folders))
+    needed = peak + download_bytes - used
+    if needed <= free:
+        return
+    text = (
+        f"training needs about {format_bytes(needed)}, and the disk of {workload.runs_dir} has {format_bytes(free)} "
+        "left: choose a larger one with --runs-dir"
+    )
+    try:
+        # Files that are already written may stay, so the advice does not count on their space.
+        text += _suggest_savings(workload, free, download_bytes + max(0.0, peak - _peak_bytes(workload)))
+    except ConfigError as error:
+        text += f". Savings cannot be estimated: {error}"
+    yield Finding("disk", text, is_fatal=workload.must_fit and _certain_bytes(workload) - used > free)
+
+
+def _suggest_savings(workload: Workload, free: float, other_bytes: float) -> str:
+    """The fewest settings with which the trials fit, as the end of a sentence; empty if none are enough."""
+    for count in range(1, len(DISK_SAVINGS) + 1):
+        for settings in itertools.combinations(DISK_SAVINGS.items(), count):
+            configs = [with_settings(config, dict(settings)) for config in workload.configs]
+            needed = _peak_bytes(replace(workload, configs=configs)) + other_bytes
+            if needed <= free:
+                text = " ".join(f"{key}={written(value)}" for key, value in settings)
+                return f", or set {text} ({format_bytes(needed)})"
+    return ""
+
+
+def peak_disk(disks: Sequence[Disk], together: int) -> float:
+    """The most bytes that these trials take if so many run `together`."""
+    return sum(disk.after for disk in disks) + together * max(disk.peak - disk.after for disk in disks)
+
+
+def _peak_bytes(workload: Workload) -> float:
+    return peak_disk([_estimate_disk(config) for config in workload.configs], workload.together)
+
+
+def _certain_bytes(workload: Workload) -> float:
+    """The final weights and optimizer states. They do not depend on responses, or on when a trial stops."""
+    disks = [_estimate_disk(with_settings(config, {"trainer.keep_policy_every": 0})) for config in workload.configs]
+    return CERTAIN_SHARE * sum(disk.state + disk.policies for disk in disks)
+
+
+def _estimate_disk(config: TrialConfig) -> Disk:
+    shape = shape_of(config.model)
+    _, expected, _ = assume_scenarios(config, None)
+    return disk_of(config, shape, shape.parameters, expected.lengths)
+
+
+def _folder_bytes(folder: Path) -> int:
+    total = 0
+    for file in folder.rglob("*"):
+        with suppress(FileNotFoundError):  # another worker has replaced a checkpoint
+            total += file.lstat().st_size
+    return total
+
+
+def _download_bytes(configs: Sequence[TrialConfig]) -> float:
+    """The size of the models that are not downloaded yet, if they are published in bfloat16."""
+    total = 0.0
+    for path, model in {config.model.path: config.model for config in configs}.items():
+        if path is not None and model_folder(path) is None:
+            cached = cached_folder(path)
+            if cached is None or not any(cached.glob("*.safetensors")):
+                total += 2 * shape_of(model).parameters
+    return total
+
+
+def _hub_cache() -> Path:
+    from huggingface_hub import constants  # only here, because toy models do not need it
+
+    return Path(constants.HF_HUB_CACHE)
+
+
+def _find_small_cache(download_bytes: float) -> Iterator[Finding]:
+    free = read_free_bytes(_hub_cache())
+    if download_bytes > free:
+        yield Finding(
+            "cache",
+            f"the model's download needs about {format_bytes(download_bytes)}, and the disk of {_hub_cache()} has "
+            f"{format_bytes(free)} left: choose a larger one with HF_HUB_CACHE",
+            is_fatal=False,
+        )
+
+
+def _find_small_memory(workload: Workload) -> Iterator[Finding]:
+    per_trial, limit = max(map(_host_bytes, _distinct(workload.configs))), read_host_memory().limit
+    if workload.together * per_trial > limit:
+        remedy = f"add --concurrency {int(limit // per_trial)}" if per_trial <= limit else "use a larger machine"
+        yield Finding(
+            "memory",
+            f"{plural(workload.together, 'trial')} at a time may need {format_bytes(workload.together * per_trial)} "
+            f"of host memory, and this machine allows {format_bytes(limit)}: {remedy}",
+            is_fatal=False,
+        )
+
+
+def _host_bytes(config: TrialConfig) -> float:
+    """A rough peak of all ranks. On GPUs, each loads the model on the host, and later stages checkpoints there."""
+    need = estimate(drop_unused_accelerator(config))
+    memory, ranks = need.memory, config.engine.ranks
+    if not config.resources.gpus:
+        return ranks * memory.peak + memory.host
+    training = ranks * memory.checkpoint + memory.average + memory.host
+    return ranks * GPU_PROCESS_BYTES + max(ranks * 4.0 * need.parameters, training)
+
+
+def drop_unused_accelerator(config: TrialConfig) -> TrialConfig:
+    """The settings to estimate with: a trial with `resources.gpus=0` does not run on the GPU that its scale names."""
+    return config if config.resources.gpus else with_settings(config, {"resources.accelerator": None})
+
+
+def _distinct(configs: Sequence[TrialConfig]) -> list[TrialConfig]:
+    """One of each group of trials that differ only in their seeds."""
+    unseeded = (replace(config, seed=0, model=replace(config.model, base_seed=0)) for config in configs)
+    return list({repr(config): config for config in unseeded}.values())
