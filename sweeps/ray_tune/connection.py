@@ -22,12 +22,12 @@ import ray
 from ray.job_config import JobConfig
 
 from minrl.core.errors import ConfigError, MachineError
+from minrl.core.host import available_cores
 from minrl.core.installation import install_command
 from minrl.core.signals import signals_blocked
 from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.machine import available_cores
 from minrl.trainer.record.owner import is_alive
 
 ENVIRONMENT = {

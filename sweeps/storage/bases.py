@@ -14,10 +14,10 @@ from types import TracebackType
 from typing import Self
 
 from minrl.core.errors import ConfigError
+from minrl.core.host import available_cores
 from minrl.core.signals import REQUESTS
 from minrl.core.values import plural
 from minrl.trainer.config import TrialConfig, is_given
-from minrl.trainer.config.machine import available_cores
 
 POLL_S = 0.2
 

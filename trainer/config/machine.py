@@ -14,7 +14,6 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import local_path
-from minrl.core.host import available_cores as available_cores
 from minrl.core.host import read_host_memory
 from minrl.core.installation import install_command, install_extra
 from minrl.core.machine_check import (

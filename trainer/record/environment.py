@@ -15,11 +15,12 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.files import FORMAT
+from minrl.core.host import available_cores
 from minrl.core.installation import installed_commit
 from minrl.core.moved import OWN
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.hub import cached_commit
-from minrl.trainer.config.machine import available_cores, model_folder
+from minrl.trainer.config.machine import model_folder
 from minrl.trainer.record.own_code import CODE, code_of
 from minrl.trainer.record.results import code_hash
 from minrl.trainer.record.task_sources import algorithm_code

@@ -14,10 +14,10 @@ from typing import Any
 
 from minrl.core import keys
 from minrl.core.errors import DamagedError
+from minrl.core.host import available_cores
 from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState, read_rows, sweep_names
 from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.machine import available_cores
 from minrl.trainer.forecast.placement import places
 from minrl.trainer.forecast.shapes import shape_of
 from minrl.trainer.forecast.work import trial_flops

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from minrl.core import keys
+from minrl.core.host import available_cores
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import duration_here
 from minrl.sweeps.planning.estimate.pace import at_once, in_turn, measured, time_left
@@ -18,7 +19,6 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
 from minrl.trainer.config import ProgramConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.machine import available_cores
 from minrl.trainer.record.directory import State, Status, TrialRecord
 
 PLANNED = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.planned, 0, 10)
