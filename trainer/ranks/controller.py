@@ -4,11 +4,13 @@ Rank 0 broadcasts the name of a method (``shard.update``) and its arguments. Eve
 object, and sends the result to rank 0. Errors that leave all ranks at the same point are sent as results too.
 
 If another rank fails, it prints the error and exits. With gloo, rank 0 notices at once, because the connection closes.
-Within an NCCL collective it notices after `trainer.ranks.world.COLLECTIVE_TIMEOUT`.
+NCCL may wait until its timeout instead. So a thread of rank 0 watches the processes, and ends that wait.
 """
 
 from __future__ import annotations
 
+import logging
+import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -20,6 +22,9 @@ from minrl.core.errors import ConfigError, DivergedError, RankDiedError
 from minrl.trainer.ranks.launch import Launcher, Seat
 from minrl.trainer.ranks.world import JOIN_TIMEOUT, World
 
+log = logging.getLogger(__name__)
+
+WATCH_EVERY_S = 1.0
 END_PATIENCE_S = 10.0
 END_NOTICE_S = 2.0
 IN_STEP = (DivergedError, ConfigError)  # raised before a collective or after all of them, never in between
@@ -38,6 +43,10 @@ class Controller:
         """Starts the other ranks. `seat` is rank 0's, and `build` creates its object while they create theirs."""
         self._launcher = launcher
         self._in_step = True
+        self._dead_rank: int | None = None
+        self._launcher_lock = threading.Lock()
+        self._closing = threading.Event()
+        self._watcher = threading.Thread(target=self._watch_ranks, name="rank watcher", daemon=True)
         self.world = World(replace(seat, host=launcher.host))
         seats = [replace(seat, rank=r, host=launcher.host, port=self.world.port) for r in range(1, seat.ranks)]
         try:
@@ -47,6 +56,7 @@ class Controller:
         except BaseException:
             launcher.end(0.0)
             raise
+        self._watcher.start()
         try:
             with self._stepping():
                 self.served = build(self.world)
@@ -83,6 +93,10 @@ class Controller:
 
     def close(self) -> None:
         """Ends the other ranks and leaves the group. Ranks in the middle of a command are killed."""
+        self._closing.set()
+        self._watcher.join(END_PATIENCE_S)
+        if self._find_dead_rank() is not None:
+            self._in_step = False
         if self._in_step:
             try:
                 self.world.broadcast(None)
@@ -132,9 +146,28 @@ class Controller:
     def _lost(self) -> RankDiedError | None:
         """An error that names a dead rank, or None. Waits a moment, because a process takes time to end."""
         deadline = time.monotonic() + END_NOTICE_S
-        while not (dead := self._launcher.dead()) and time.monotonic() < deadline:
+        while (rank := self._find_dead_rank()) is None and time.monotonic() < deadline:
             time.sleep(0.05)
-        return RankDiedError(f"rank {dead[0]} of {self.world.ranks} died: see what it printed") if dead else None
+        return None if rank is None else RankDiedError(f"rank {rank} of {self.world.ranks} died: see what it printed")
+
+    def _find_dead_rank(self) -> int | None:
+        """The rank that was first seen dead. Later deaths follow from it."""
+        with self._launcher_lock:
+            if self._dead_rank is None:
+                self._dead_rank = next(iter(self._launcher.dead()), None)
+            return self._dead_rank
+
+    def _watch_ranks(self) -> None:
+        """After a rank's death, makes rank 0's wait fail: it may wait for NCCL, or for a rank that waits for NCCL."""
+        while self._find_dead_rank() is None:
+            if self._closing.wait(WATCH_EVERY_S):
+                return
+        if self._closing.wait(END_NOTICE_S):  # rank 0 has noticed by itself
+            return
+        log.error("rank %s of %s died, so the other ranks are stopped", self._dead_rank, self.world.ranks)
+        with self._launcher_lock:
+            self._launcher.end(0.0)
+        self.world.abort_collectives()
 
 
 def follow_commands(served: Any, world: World) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pickle
 import sys
+from contextlib import ExitStack
 from dataclasses import dataclass
 from datetime import timedelta
 from types import TracebackType
@@ -46,6 +47,7 @@ class World:
         self._local_rank: str | None
         self._commands: dist.ProcessGroup
         self._background: dist.ProcessGroup
+        self._groups: list[Any] = []
 
     def seated(self) -> int:
         """The number of other ranks that have joined."""
@@ -70,7 +72,24 @@ class World:
 
     def beside_others(self) -> None:
         """Makes the earlier groups usable again, next to this one. Call it when all groups of this world exist."""
+        self._groups = list(c10d._world.pg_names)
         self._others.lend()
+
+    def abort_collectives(self) -> None:
+        """Ends the NCCL collectives that another thread waits for (not run on a GPU yet).
+
+        Unlike `abandon`, it leaves torch's tables alone, because that thread still uses them.
+        """
+        if not self._on_gpu:
+            return
+        groups = self._groups or list(c10d._world.pg_names)
+        backend = groups[0]._get_backend(torch.device("cuda"))
+        with ExitStack() as together:
+            if hasattr(backend, "_group_start"):  # NCCL's aborts can wait for each other unless they are grouped
+                backend._group_start()
+                together.callback(backend._group_end)
+            for group in reversed(groups):
+                group.abort()
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._others.take_again()
