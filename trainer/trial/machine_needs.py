@@ -89,7 +89,7 @@ def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
         except MissingError as error:
             advice = None
             with suppress(ConfigError):  # no estimate, which `find_space_problems` reports
-                advice = suggest(checked) if suggest else None
+                advice = suggest(checked) if suggest and _fetch_shapes(checked) else None
             yield Finding(topic, f"{error}, or {advice}" if advice else str(error))
             if topic == "driver":  # no other dtype would help
                 break
@@ -124,11 +124,8 @@ def find_space_problems(workload: Workload, on_cluster: bool = False) -> Iterato
     if not on_cluster and any(config.resources.gpus and config.engine.ranks > 1 for config in workload.configs):
         yield from find_small_shared_memory()
     try:
-        for path in {config.model.path for config in workload.configs}:
-            if path is not None and not has_known_shape(path):
-                fetch_config(path)
-                if not has_known_shape(path):  # the check of the model reports why
-                    return
+        if not _fetch_shapes(workload.configs):
+            return
         download = 0.0 if on_cluster else _download_bytes(workload.configs)
         if download and not is_same_disk(_hub_cache(), workload.runs_dir):
             yield from _find_small_cache(download)
@@ -258,6 +255,15 @@ def _host_bytes(config: TrialConfig) -> float:
 def drop_unused_accelerator(config: TrialConfig) -> TrialConfig:
     """The settings to estimate with: a trial with `resources.gpus=0` does not run on the GPU that its scale names."""
     return config if config.resources.gpus else with_settings(config, {"resources.accelerator": None})
+
+
+def _fetch_shapes(configs: Sequence[TrialConfig]) -> bool:
+    """Returns whether the sizes of all models are known now. If not, the check of the model reports why."""
+    paths = {config.model.path for config in configs if config.model.path is not None}
+    for path in paths:
+        if not has_known_shape(path):
+            fetch_config(path)
+    return all(map(has_known_shape, paths))
 
 
 def _distinct(configs: Sequence[TrialConfig]) -> list[TrialConfig]:

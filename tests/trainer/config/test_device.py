@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import importlib
 import os
+import sys
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,8 +16,9 @@ from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import machine_of
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.device import ask_for_same_bits, pick_device, same_bits_backward
+from minrl.trainer.config.device import ask_for_same_bits, hide_broken_flash_attn, pick_device, same_bits_backward
 from minrl.trainer.config.machine import check_bfloat16
+from minrl.trainer.policy import attention
 from minrl.trainer.policy.attention import compute_dtype
 
 ON_GPU = ["resources.gpus=1"]
@@ -92,11 +95,10 @@ def t4(gpus: Gpus, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.usefixtures("t4")
-def test_a_gpu_without_bfloat16_gets_advice_before_the_model_is_looked_for(minrl, tmp_path):
+def test_a_gpu_without_bfloat16_is_rejected_before_the_model_is_looked_for(minrl, tmp_path):
     done = minrl("train", *ON_GPU, "model.path=nobody/no-such-model")
     assert done.returncode == 2
     assert "Tesla T4" in done.stderr
-    assert "engine.dtype=float32" in done.stderr
     assert not list(tmp_path.iterdir())
 
 
@@ -116,3 +118,31 @@ def test_a_gpu_with_bfloat16_is_accepted(gpus, monkeypatch):
 def test_a_forecast_for_an_older_gpu_says_how_to_train_on_it():
     with pytest.raises(ConfigError, match=r"engine\.dtype=float32"):
         machine_of("1xT4")
+
+
+@pytest.fixture
+def flash_attn_file(gpus, tmp_path, monkeypatch):
+    gpus(1, True)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.delitem(sys.modules, "flash_attn", raising=False)
+    monkeypatch.setattr(attention, "is_flash_attn_2_available", lambda: True)
+    hide_broken_flash_attn.cache_clear()
+    yield tmp_path / "flash_attn.py"
+    hide_broken_flash_attn.cache_clear()
+    sys.modules.pop("flash_attn", None)
+
+
+def test_a_flash_attn_that_imports_is_used(flash_attn_file):
+    flash_attn_file.write_text("")
+    assert attention.implementation(trial().engine, torch.device("cuda")) == attention.FLASH
+
+
+def test_a_broken_flash_attn_is_reported_once_and_not_used(flash_attn_file, caplog):
+    flash_attn_file.write_text("raise ImportError('undefined symbol')")
+    cuda = pick_device(trial())
+    with pytest.raises(ModuleNotFoundError):  # the only error that vLLM tolerates
+        importlib.import_module("flash_attn.ops.triton.rotary")
+    assert attention.implementation(trial().engine, cuda) == attention.SDPA
+    assert caplog.text.count("undefined symbol") == 1
+    with pytest.raises(ConfigError, match="undefined symbol"):
+        attention.implementation(trial("engine.attention=flash").engine, cuda)
