@@ -1,14 +1,16 @@
 """Counts the operations of a training step in the real engine, and divides them by those that the formula needs.
 
-    python -m benchmarks.work [--setups vllm deepspeed]
+    python -m benchmarks.work [--setups vllm deepspeed] [--scales paper_small one_gpu] [--set KEY=VALUE]
 
-It needs vLLM (`make vllm-cpu`). benchmarks/studies/work.md has the needed work and the results. Operations are those
-of the linear layers. torch counts them in the engine, on every rank. For vLLM they follow from the sampled tokens.
+The setups need vLLM (`make vllm-cpu`). The scales have the settings that `minrl init` writes, with a smaller model and
+shorter responses. benchmarks/studies/work.md has the needed work and the results. Operations are those of the linear
+layers. torch counts them in the engine, on every rank. For the sampler they follow from the sampled tokens.
 """
 
 from __future__ import annotations
 
 import argparse
+import math
 import random
 import sys
 import tempfile
@@ -21,28 +23,38 @@ from typing import Any, cast
 
 import torch
 from torch.utils.flop_counter import FlopCounterMode
+from transformers import AutoModelForCausalLM
 
+from minrl.sweeps.file.changes import Changes, changed
+from minrl.sweeps.file.spec import find_spec, load_spec
+from minrl.sweeps.planning.economy import BY_SCALE, economical
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.algorithm.batch import MiniBatch
 from minrl.trainer.bases.ensure import ensure_base
-from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.config.choices import Ratio, Rejected
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Dtype, EngineBackend, Ratio, Rejected
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.deepspeed_shard import Shard
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.forecast.fitting import with_settings
+from minrl.trainer.forecast.scenarios import LOG_LENGTH_STD, NUMINA_MEDIANS, PROMPT_TOKENS
+from minrl.trainer.forecast.shapes import shape_of
 from minrl.trainer.loop import train_step
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.assemble import build_parts, close_parts
 from minrl.trainer.parts.member import follow
+from minrl.trainer.policy.attention import compute_dtype
+from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
+from minrl.trainer.policy.lora import load_models
+from minrl.trainer.policy.model import architecture
 from minrl.trainer.ranks.launch import LocalLauncher, read_seat
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, Verdict
 from minrl.trainer.tasks.order import ProblemOrder
 
-HIDDEN, INTERMEDIATE, VOCABULARY = 64, 256, 98
-BODY = 2 * (4 * HIDDEN * HIDDEN + 3 * HIDDEN * INTERMEDIATE)  # operations for a token, in the one layer
-HEAD = 2 * HIDDEN * VOCABULARY
 SETTINGS = (
-    f"model.hidden_size={HIDDEN}",
-    f"model.intermediate_size={INTERMEDIATE}",
+    "model.hidden_size=64",
+    "model.intermediate_size=256",
     "model.num_layers=1",
     "model.num_heads=2",
     "model.num_kv_heads=2",
@@ -68,6 +80,8 @@ METHODS = {
 }
 SAVINGS = ("rollout.score_problems=8", "rollout.resample_ahead=true")  # one problem in 16, as at the paper's scales
 STEPS = 3  # the first is not counted, because dynamic sampling knows no pass rate yet
+WIDTH_DIVISOR, LENGTH_DIVISOR = 32, 32  # of a scale. Layers, head and adapters keep their shares of the operations
+PROBLEMS, LAYERS = 64, 4  # of a shrunk scale
 
 
 def with_random_verdicts(groups: list[Group]) -> list[Group]:
@@ -81,25 +95,30 @@ def with_random_verdicts(groups: list[Group]) -> list[Group]:
     return graded
 
 
-def forward(rollouts: Iterable[Rollout]) -> int:
+def forward(rollouts: Iterable[Rollout], config: TrialConfig) -> int:
     """One forward pass. A prompt counts once for all of its responses, and the last token predicts nothing."""
     rollouts = list(rollouts)
     prompts = sum(map(len, {rollout.prompt_ids for rollout in rollouts}))
     predicted = sum(len(rollout.response_ids) for rollout in rollouts)
-    return BODY * (prompts + predicted - len(rollouts)) + HEAD * predicted
+    shape = shape_of(config.model)
+    body = shape.body_parameters + shape.adapter_parameters(config.model.lora_rank)
+    return 2 * (body * (prompts + predicted - len(rollouts)) + shape.head_parameters * predicted)
 
 
-def needed_for_updates(batches: Sequence[MiniBatch], algorithm: AlgorithmConfig) -> int:
+def needed_for_updates(batches: Sequence[MiniBatch], config: TrialConfig) -> int:
     """For each response with a gradient: forward, backward, the reference for KL, and the old policy for ratios."""
+    algorithm = config.algorithm
     total = 0
     for number, mini in enumerate(batches):
         learning = [sample.rollout for sample in mini.samples if sample.advantage or algorithm.kl_loss_coef]
-        passes = 3
+        policy = forward(learning, config)
+        base = forward(learning, with_settings(config, {"model.lora_rank": 0}))
+        weight_gradients = policy - base if config.model.lora_rank else policy
+        total += 2 * policy + weight_gradients
         if algorithm.kl_loss_coef:
-            passes += 1
+            total += base
         if number > 0 and algorithm.ratio is not Ratio.none:
-            passes += 1
-        total += passes * forward(learning)
+            total += policy
     return total
 
 
@@ -108,7 +127,7 @@ def needed_for_sampling(groups: Sequence[Group], config: TrialConfig) -> int:
     size = config.rollout.prompts_per_step
     if config.algorithm.rejected is Rejected.resample:
         size = [place for place, group in enumerate(groups) if group.mixed][size - 1] + 1
-    return forward(rollout for group in groups[:size] for rollout in group.rollouts)
+    return forward((rollout for group in groups[:size] for rollout in group.rollouts), config)
 
 
 class Meter:
@@ -162,8 +181,8 @@ class Counted:
     calls: int = 0
 
 
-def count(parts: Parts, config: TrialConfig, meter: Meter) -> Counted:
-    """The totals of `STEPS` steps with the settings of `config`, without the first."""
+def count(parts: Parts, config: TrialConfig, meter: Meter, steps: int = STEPS) -> Counted:
+    """The totals of `steps` steps with the settings of `config`. Of several steps, the first does not count."""
     calls: list[list[Group]] = []
     batches: list[MiniBatch] = []
     engine = cast(Any, parts.engine)
@@ -179,15 +198,15 @@ def count(parts: Parts, config: TrialConfig, meter: Meter) -> Counted:
 
     engine.update = recorded
     counted, progress = Counted(), TrialProgress()
-    for number in range(1, STEPS + 1):
+    for number in range(1, steps + 1):
         calls.clear()
         batches.clear()
         train_step(number, replace(parts, config=config, regrade=regrade), progress, lambda doing: None)
         in_engine = meter.take() if config.engine.ranks == 1 else sum(engine._controller.call("shard.meter.take"))
         groups = [group for call in calls for group in call]
-        if number > 1:
-            counted.spent += in_engine + forward(rollout for group in groups for rollout in group.rollouts)
-            counted.needed += needed_for_updates(batches, config.algorithm) + needed_for_sampling(groups, config)
+        if number > 1 or steps == 1:
+            counted.spent += in_engine + forward((rollout for group in groups for rollout in group.rollouts), config)
+            counted.needed += needed_for_updates(batches, config) + needed_for_sampling(groups, config)
             counted.calls += len(calls)
     engine.update = update
     return counted
@@ -241,6 +260,85 @@ class _WithoutModels:
     def load_weights(self, weights: object) -> None: ...
 
 
+class _RandomSampler(_WithoutModels):
+    """Samples random tokens. Lengths are those that the forecast expects, divided by `LENGTH_DIVISOR`."""
+
+    def __init__(self, config: TrialConfig) -> None:
+        self._vocabulary = range(shape_of(config.model).vocab_size)
+        self._limit = config.rollout.max_response_length
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int, how: object = None) -> list[list[Rollout]]:
+        rng = random.Random(seed)
+        groups = []
+        for problem in problems:
+            prompt = tuple(rng.choices(self._vocabulary, k=PROMPT_TOKENS // LENGTH_DIVISOR))
+            groups.append([Rollout(problem, index, prompt, self._draw_response(rng), "", "stop") for index in range(n)])
+        return groups
+
+    def _draw_response(self, rng: random.Random) -> tuple[int, ...]:
+        length = NUMINA_MEDIANS[1] / LENGTH_DIVISOR * rng.lognormvariate(0, LOG_LENGTH_STD)
+        return tuple(rng.choices(self._vocabulary, k=min(self._limit, 1 + int(length))))
+
+
+def config_from_init(scale: str, variant: str, *settings: str) -> TrialConfig:
+    """The first trial of `minrl init paper` with these arguments."""
+    spec, _ = changed(load_spec(find_spec("paper")), Changes(scale, "0", (variant,), settings))
+    return expand(economical(spec), missing=[])[0].config
+
+
+def shrink_config(config: TrialConfig) -> TrialConfig:
+    """The trial for one CPU. It keeps its scored share, and the responses in a micro-batch and a chunk."""
+    model, rollout, engine = config.model, config.rollout, config.engine
+    layers = model.num_layers if engine.stored_layers else LAYERS
+    shared_heads = model.num_kv_heads or model.num_heads
+    scored_share = (rollout.score_problems or 0) / rollout.prompts_per_step
+    settings = {
+        "model.path": None,
+        "model.hidden_size": model.hidden_size // WIDTH_DIVISOR,
+        "model.intermediate_size": model.intermediate_size // WIDTH_DIVISOR,
+        "model.vocab_size": shape_of(model).vocab_size * layers // model.num_layers // WIDTH_DIVISOR,
+        "model.num_layers": layers,
+        "model.lora_rank": math.ceil(model.lora_rank / WIDTH_DIVISOR),
+        "model.num_heads": model.num_heads // shared_heads,
+        "model.num_kv_heads": 1,
+        "rollout.prompts_per_step": PROBLEMS,
+        "rollout.score_problems": math.ceil(PROBLEMS * scored_share) or None,
+        "rollout.max_response_length": rollout.max_response_length // LENGTH_DIVISOR,
+        "engine.micro_batch_tokens": engine.micro_batch_tokens // LENGTH_DIVISOR,
+        "engine.logit_chunk_tokens": engine.logit_chunk_tokens // LENGTH_DIVISOR,
+        "engine.backend": EngineBackend.torch,
+        "engine.ranks": 1,
+        "engine.dtype": Dtype.bfloat16 if model.lora_rank else Dtype.float32,  # only LoRA's products depend on it
+    }
+    return with_settings(config, settings)
+
+
+def count_shrunk_step(config: TrialConfig) -> float:
+    """The spent operations of one step, divided by the needed ones."""
+    config, device = shrink_config(config), torch.device("cpu")
+    shape = architecture(config.model, shape_of(config.model).vocab_size)
+    dtype = compute_dtype(config.engine, device)
+    speed_up_bfloat16(dtype, device)
+    with tempfile.TemporaryDirectory() as folder:
+        AutoModelForCausalLM.from_config(shape).save_pretrained(folder)
+        policy, reference = load_models(Path(folder), dtype, config, device)
+    engine = TorchEngine(policy, reference, config.engine, config.optim, config.rollout.max_response_length, device)
+    meter = Meter()
+    meter.watch(engine)
+    problems = [Problem(str(number), "", "", "set", "level") for number in range(PROBLEMS)]
+    sampler = cast(Any, _RandomSampler(config))
+    parts = Parts(config, sampler, ProblemOrder(problems, PROBLEMS, config.seed), sampler, engine)
+    counted = count(parts, config, meter, steps=1)
+    return counted.spent / counted.needed
+
+
+def print_scales(scales: Sequence[str], settings: Sequence[str]) -> None:
+    print("\n| Scale | GRPO | RAFT |\n|---|--:|--:|")
+    for scale in scales:
+        grpo, raft = (count_shrunk_step(config_from_init(scale, variant, *settings)) for variant in ("grpo", "raft"))
+        print(f"| `{scale}` | {grpo:.3f} | {raft:.3f} |", flush=True)
+
+
 def host_seconds(*settings: str) -> float:
     """The processor time of a step's own code at the paper's shape. All GPUs wait for it."""
     config = compose(["scale=paper_qwen_7b", *settings])
@@ -257,9 +355,14 @@ def host_seconds(*settings: str) -> float:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--setups", nargs="*", choices=list(SETUPS), default=list(SETUPS))
-    setups = parser.parse_args().setups
+    parser.add_argument("--scales", nargs="*", choices=list(BY_SCALE), default=list(BY_SCALE))
+    parser.add_argument("--set", nargs="*", default=[], help="settings for `minrl init`")
+    arguments = parser.parse_args()
+    print_scales(arguments.scales, arguments.set)
+    if not arguments.setups:
+        return
     with tempfile.TemporaryDirectory() as bases:
-        for setup in setups:
+        for setup in arguments.setups:
             print_operations(setup, Path(bases))
     print("\n| Host seconds of a step | By default | With the savings |\n|---|---|---|")
     for name in ("GRPO", "RAFT++", "DAPO"):

@@ -8,14 +8,16 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from minrl.core.values import written
 from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.config.compose import compose, key_of
+from minrl.trainer.forecast.recomputation import RECOMPUTATION_KEYS, choose_recomputation
 
 # Curves get cheap evaluations. At the paper's sizes, the end gets at least its 16 responses to each problem.
 _ON_BENCHMARKS = ("rollout.score_problems=64", "evaluation.every=10", "evaluation.k=4", "evaluation.final_k=32")
-_ON_ONE_GPU = ("rollout.score_problems=16", "evaluation.every=20")
 BY_SCALE = {
     "paper_qwen_7b": _ON_BENCHMARKS,
     "paper_llama_3b": _ON_BENCHMARKS,
@@ -25,8 +27,9 @@ BY_SCALE = {
         "evaluation.problems=2000",
         "evaluation.final_k=16",
     ),
-    "paper_24gb": _ON_ONE_GPU,
-    "one_gpu": _ON_ONE_GPU,
+    "paper_24gb": ("rollout.score_problems=16", "evaluation.every=20"),
+    "paper_small": (),
+    "one_gpu": ("rollout.score_problems=8", "evaluation.every=20"),
 }
 RESAMPLE_AHEAD = "rollout.resample_ahead=true"
 AUTHORS_TASKS = {
@@ -48,6 +51,7 @@ def economical(spec: SweepSpec) -> SweepSpec:
     of_variants = [setting for own in spec.variants.values() for setting in own]
     taken = {key_of(setting) for setting in (*spec.overrides, *of_variants)} | set(spec.axes)
     savings = [*_choose_task(spec, configs, taken), *savings, *_choose_disk_savings(configs)]
+    savings += _choose_less_recomputation(spec, taken)
     added = [setting for setting in savings if key_of(setting) not in taken]
     return replace(spec, overrides=(*added, *spec.overrides))
 
@@ -68,6 +72,15 @@ def _choose_task(spec: SweepSpec, configs: Sequence[TrialConfig], taken: Collect
     if "task.params.chat" in spec.axes or not all(config.task.params["chat"] for config in configs):
         return [AUTHORS_TASKS[scale], "task.params.system=null"]  # plain text has no system message
     return [AUTHORS_TASKS[scale]]
+
+
+def _choose_less_recomputation(spec: SweepSpec, taken: Collection[str]) -> list[str]:
+    """These settings fit only together, so a sweep that has one of them gets none."""
+    if any(key in taken for key in ("engine", *RECOMPUTATION_KEYS)):
+        return []
+    trials = expand(replace(spec, seeds=spec.seeds[:1]), missing=[])
+    settings = choose_recomputation([trial.config for trial in trials])
+    return [f"{key}={written(value)}" for key, value in settings.items()]
 
 
 def _choose_disk_savings(configs: Sequence[TrialConfig]) -> list[str]:

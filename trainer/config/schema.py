@@ -265,11 +265,13 @@ class EngineConfig:
     micro_batch_tokens: int = field(default=4096, metadata=OPERATIONAL)
     """Most tokens in one forward and backward pass. Lower it to save memory."""
     logit_chunk_tokens: int = field(default=4096, metadata=OPERATIONAL)
-    """Most tokens whose logits are in memory at once. Lower it for large vocabularies."""
+    """Most tokens whose logits are in memory at once. Lower it to save memory; several chunks are recomputed."""
     attention: Attention = Attention.auto
     """The attention kernel."""
     gradient_checkpointing: bool = field(default=False, metadata=OPERATIONAL)
     """Recompute activations in the backward pass: far less memory, a third more computation."""
+    stored_layers: int = field(default=0, metadata=OPERATIONAL)
+    """With `gradient_checkpointing`: how many layers store their activations, and are not recomputed."""
     fused: bool = False
     """Compile the norms and activations into single kernels with `torch.compile`. It changes only the rounding."""
 

@@ -183,6 +183,7 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
         "rollout.max_tokens_in_flight": config.rollout.max_tokens_in_flight,
     }
     not_negative = {
+        "engine.stored_layers": config.engine.stored_layers,
         "task.retries": config.task.retries,
         "seed": config.seed,
         "model.base_seed": config.model.base_seed,

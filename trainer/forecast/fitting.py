@@ -94,7 +94,7 @@ def _levers(config: TrialConfig, gpus: int | None) -> list[Lever]:
         levers.append([{"rollout.gpu_memory_utilization": step / 20} for step in range(share, 0, -1)])
     else:
         levers.append(_halved(config, "rollout.max_tokens_in_flight"))
-    levers.append([{"engine.gradient_checkpointing": True}])
+    levers.append([{"engine.gradient_checkpointing": True, "engine.stored_layers": 0}])
     if config.resources.gpus >= 1:
         more = gpus is not None and gpus > engine.ranks and config.resources.gpus == 1
         levers.append(list(_spread(gpus if more and gpus else engine.ranks, max(1, engine.zero_stage))))

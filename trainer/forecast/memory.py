@@ -17,7 +17,7 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
-from minrl.trainer.config import TrialConfig
+from minrl.trainer.config import EngineConfig, TrialConfig
 from minrl.trainer.config.accelerators import Accelerator
 from minrl.trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
 from minrl.trainer.config.evaluation import average_power
@@ -42,8 +42,7 @@ class Memory:
 
     - others: the frozen models of `model.others`
     - copy: the generator's own weights, if it has any. For vLLM on a GPU they are part of `generator`.
-    - casts: a bfloat16 copy of the weights, if the engine has float32 weights but computes in bfloat16. With
-      adapters in bfloat16, the merged weight of one layer.
+    - casts: a bfloat16 copy of the weights, if the engine has float32 weights but computes in bfloat16.
     - scoring: what a forward pass over a micro-batch needs
     - generator: its cache, and for `native` also the weights during sampling. For vLLM on a GPU, the whole share that
       it takes.
@@ -109,7 +108,8 @@ def largest_pass(config: TrialConfig, shape: Shape, problems: int, n: int, promp
     rows = math.ceil(problems * n / config.engine.ranks)
     behind = min(rows, _behind_a_prompt(config, n, prompt_tokens))
     length = prompt_tokens + behind * response
-    tokens = min(max(budget, prompt_tokens + response), math.ceil(rows / behind) * length)
+    inseparable = 2 if config.algorithm.objective is Objective.dpo else 1  # responses, which may exceed the budget
+    tokens = min(max(budget, inseparable * (prompt_tokens + response)), math.ceil(rows / behind) * length)
     return Pass(tokens, min(config.engine.logit_chunk_tokens, rows * response, tokens))
 
 
@@ -122,6 +122,10 @@ def _behind_a_prompt(config: TrialConfig, n: int, prompt_tokens: int) -> int:
     """How many of n responses of maximum length share one copy of their prompt."""
     room = config.engine.micro_batch_tokens - prompt_tokens
     return max(1, min(n, room // config.rollout.max_response_length)) if _shares(config) else 1
+
+
+def count_recomputed_layers(engine: EngineConfig, shape: Shape) -> int:
+    return max(0, shape.num_layers - engine.stored_layers) if engine.gradient_checkpointing else 0
 
 
 def in_bfloat16(config: TrialConfig) -> bool:
@@ -187,16 +191,14 @@ def memory_of(
         response = config.rollout.max_response_length
         in_rows = behind * (prompt_tokens + response) / (prompt_tokens + behind * response)
         kept += (in_rows - 1) * shape.attention_bytes(compute) + compute * shape.attention_width
-    layers = 1 if engine.gradient_checkpointing else shape.num_layers
-    stored = shape.num_layers * shape.hidden_size * width if engine.gradient_checkpointing else 0
+    elif config.algorithm.objective is not Objective.dpo:  # a GPU without flash-attn also stores that result twice
+        kept += compute * shape.attention_width
+    recomputed = count_recomputed_layers(engine, shape)
+    layers = max(1, shape.num_layers - recomputed)
+    stored = recomputed * shape.hidden_size * width
     update, scored = _passes(config, shape, prompt_tokens)
     logit = shape.vocab_size * LOGITS_BYTES
-    if rank:
-        cast = shape.hidden_size * shape.intermediate_size
-    elif sharded:
-        cast = 0
-    else:
-        cast = parameters
+    cast = 0 if rank or sharded else parameters
     process_gib = PROCESS_GIB + DEEPSPEED_GIB if sharded else PROCESS_GIB
     return Memory(
         weights=weights,

@@ -144,10 +144,20 @@ def has_known_shape(path: str) -> bool:
     return config_file(path) is not None or path in _in_presets()
 
 
+def has_exact_shape(model: ModelConfig) -> bool:
+    """Whether `shape_of` gives the sizes of this pretrained model, and the formulas cover its family."""
+    file = config_file(model.path)
+    if file is not None:
+        return json.loads(file.read_text()).get("model_type") in list(Architecture)
+    preset = _in_presets().get(model.path or "", {})
+    return all(preset.get(key) == getattr(model, key) for key in ("hidden_size", "intermediate_size", "num_layers"))
+
+
 @cache
-def _in_presets() -> frozenset[str]:
+def _in_presets() -> dict[str, Mapping[str, Any]]:
+    """The presets of models, by their paths."""
     files = (PRESETS_DIR / "model").rglob("*.yaml")
-    return frozenset(str(read_yaml(file).get("path")) for file in files)
+    return {str(preset.get("path")): preset for preset in map(read_yaml, files)}
 
 
 def parameters_on_meta(model: ModelConfig) -> int:

@@ -18,7 +18,7 @@ from minrl.trainer.config.choices import GeneratorBackend, Rejected
 from minrl.trainer.config.evaluation import average_power
 from minrl.trainer.config.passes import needs_old_logprobs, needs_reference, spares_passes
 from minrl.trainer.config.sampling import problems_in_a_call
-from minrl.trainer.forecast.memory import Memory, has_copy, in_bfloat16
+from minrl.trainer.forecast.memory import Memory, count_recomputed_layers, has_copy, in_bfloat16
 from minrl.trainer.forecast.scenarios import Lengths, Scenario, assumed_lengths
 from minrl.trainer.forecast.shapes import Shape
 
@@ -141,10 +141,8 @@ def work_of(config: TrialConfig, shape: Shape, lengths: Lengths | None = None) -
     predicted = count * response
     forward = shape.forward_flops(tokens, predicted, (prompt + response) / 2)
     # In units of forward passes: gradients of inputs, those of trained weights (few with adapters), and recomputation.
-    backward = 1
+    backward = 1 + count_recomputed_layers(config.engine, shape) / shape.num_layers
     if config.model.lora_rank == 0:
-        backward += 1
-    if config.engine.gradient_checkpointing:
         backward += 1
     batches = sum(problems_by_call(config)) / config.rollout.prompts_per_step  # more than 1 with dynamic sampling
     scored = _scoring_passes(config)

@@ -1,8 +1,8 @@
 """Exact log-probabilities and entropies of sampled responses, computed in chunks. All engines use this.
 
 The head turns hidden states into logits over V entries. As float32 [B, L, V], they would be by far a trial's largest
-tensor. So only response positions reach the head, at most `chunk_tokens` at once, and the backward pass computes a
-chunk's logits again instead of keeping them. At most chunk_tokens * V logits exist, in one float32 tensor
+tensor. So only response positions reach the head, at most `chunk_tokens` at once. If there are several chunks, the
+backward pass computes their logits again. At most chunk_tokens * V logits exist, in one float32 tensor
 (see below). The head's gradient takes the size of the head once more, or twice while it is added
 up: `benchmarks/memory.py` measures it.
 

@@ -17,8 +17,11 @@ from transformers.modeling_layers import GradientCheckpointingLayer
 from minrl.core.errors import ConfigError
 
 
-def enable_recompute(model: PreTrainedModel) -> None:
-    """Makes `recomputed` work on this model. Raises `ConfigError` if its layers do not support it."""
+def enable_recompute(model: PreTrainedModel, stored_layers: int = 0) -> None:
+    """Makes `recomputed` work on this model. Raises `ConfigError` if its layers do not support it.
+
+    The last `stored_layers` are not recomputed. The backward pass frees their activations before it recomputes others.
+    """
     dropouts = {
         name: value
         for name, value in model.config.to_dict().items()
@@ -36,6 +39,8 @@ def enable_recompute(model: PreTrainedModel) -> None:
     # The first releases of transformers 5 have only the older name, and newer ones warn about it.
     enable = getattr(model, "activation_checkpointing_enable", None) or model.gradient_checkpointing_enable
     enable({"use_reentrant": False, "preserve_rng_state": False})  # nothing is random, so there is no state to preserve
+    for layer in _layers(model)[::-1][:stored_layers]:
+        layer.gradient_checkpointing = False
 
 
 @contextmanager
@@ -52,5 +57,5 @@ def recomputed(model: PreTrainedModel) -> Iterator[None]:
             layer.training = training
 
 
-def _layers(model: PreTrainedModel) -> list[torch.nn.Module]:
+def _layers(model: PreTrainedModel) -> list[GradientCheckpointingLayer]:
     return [module for module in model.modules() if isinstance(module, GradientCheckpointingLayer)]

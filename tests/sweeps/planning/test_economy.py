@@ -6,6 +6,8 @@ import minrl
 from minrl.sweeps.file.spec import load_spec
 from minrl.trainer.config.compose import compose
 from minrl.trainer.forecast.estimate import estimate
+from minrl.trainer.forecast.fitting import with_settings
+from minrl.trainer.forecast.recomputation import choose_recomputation
 from minrl.trainer.forecast.work import evaluation_share
 
 
@@ -33,6 +35,51 @@ def test_the_share_at_the_paper_s_own_settings():
 def test_a_setting_of_the_user_stays(tmp_path):
     config = written(tmp_path, "evaluation.every=3", "rollout.score_problems=null")
     assert (config.evaluation.every, config.rollout.score_problems, config.evaluation.k) == (3, None, 4)
+
+
+@pytest.mark.parametrize("scale", ["paper_small", "paper_24gb", "one_gpu", "paper_qwen_1_5b", "paper_llama_3b"])
+def test_a_new_file_recomputes_nothing_and_older_files_stay_as_they_are(scale, tmp_path):
+    config, usual = written(tmp_path, scale=scale), compose([f"scale={scale}"]).engine
+    assert not config.engine.gradient_checkpointing
+    assert config.engine.logit_chunk_tokens == config.engine.micro_batch_tokens
+    assert not estimate(config).warnings
+    assert (usual.gradient_checkpointing, usual.micro_batch_tokens, usual.logit_chunk_tokens) == (True, 16384, 1024)
+
+
+def test_as_many_layers_are_stored_as_leave_a_fifth_of_the_gpu_free(tmp_path):
+    config = written(tmp_path, "rollout.gpu_memory_utilization=0.3")  # so that updates need more than sampling
+    with_one_more = with_settings(config, {"engine.stored_layers": config.engine.stored_layers + 1})
+    assert estimate(config).gpu_share <= 0.8 < estimate(with_one_more).gpu_share
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "engine.micro_batch_tokens=8192",
+        "engine.dtype=float32",
+        "model.lora_rank=0",
+        "model.path=Qwen/Qwen2.5-Math-7B",
+        "resources.gpus=0.5",
+    ],
+)
+def test_all_is_recomputed_if_memory_is_short_or_uncertain(setting, tmp_path):
+    engine = written(tmp_path, setting, scale="paper_24gb").engine
+    assert (engine.gradient_checkpointing, engine.stored_layers, engine.logit_chunk_tokens) == (True, 0, 1024)
+
+
+def test_the_variant_that_needs_the_most_memory_decides():
+    """Both responses of a DPO pair are in one pass, whatever the size of micro-batches."""
+    grpo, dpo = (compose(["scale=paper_small", f"algorithm={name}"]) for name in ("grpo", "dpo"))
+    assert choose_recomputation([grpo, dpo]) == choose_recomputation([dpo]) != choose_recomputation([grpo])
+
+
+@pytest.mark.long
+def test_the_engine_spends_at_most_a_tenth_more_than_needed(tmp_path):
+    from benchmarks.work import count_shrunk_step
+
+    config = written(tmp_path, scale="paper_qwen_1_5b", variant="raft")
+    recomputing = with_settings(config, {"engine.gradient_checkpointing": True})
+    assert 1 <= count_shrunk_step(config) <= 1.1 < count_shrunk_step(recomputing)
 
 
 def test_the_forecast_includes_dynamic_sampling():

@@ -66,6 +66,18 @@ def test_a_model_that_recomputes_has_the_same_numbers_and_keeps_far_less(
     assert not any(module.training for module in model.modules())
 
 
+@pytest.mark.parametrize("stored", [0, 2, LAYERS, LAYERS + 1])
+def test_the_last_layers_are_stored_and_run_once(model: PreTrainedModel, batch: TokenBatch, stored: int) -> None:
+    _, expected = run(model, batch)
+    enable_recompute(model, stored)
+    calls = []
+    for index, layer in enumerate(model.base_model.layers):
+        layer.mlp.register_forward_pre_hook(lambda *_, index=index: calls.append(index))
+    _, found = run(model, batch)
+    assert calls == [*range(LAYERS), *reversed(range(LAYERS - stored))]
+    assert all(map(torch.equal, found, expected))
+
+
 def test_only_the_layers_are_in_training_mode_and_only_during_a_pass_with_gradients(model: PreTrainedModel) -> None:
     with recomputed(model):  # never enabled
         assert not any(module.training for module in model.modules())
