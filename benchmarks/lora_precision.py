@@ -1,125 +1,244 @@
-"""Measures whether sampler, engine and saved model have the same policy in bfloat16, with LoRA and in full training.
+"""Measures how much of a small LoRA update the trainer and each sampler keep in bfloat16.
 
-    python -m benchmarks.lora_precision                     # the toy model with the built-in sampler; one minute
-    python -m benchmarks.lora_precision rollout=vllm        # any settings of `minrl train`
+    python -m benchmarks.lora_precision [--adapters FOLDER] [SETTING=VALUE ...]
 
-The columns, after 5 and 50 updates:
+It trains an adapter on SmolLM2-135M in float32, with the rank and learning rate of `paper_24gb`. Rewards are random,
+which gives the smallest changes. The reference is peft's unmerged adapter in float32. vLLM runs if it is installed.
 
-- sampler - engine: the mean absolute difference of their log-probabilities on held-out samples. Most of it is the
-  rounding of activations, which hides a small difference in the weights.
-- weights - engine: the same for the engine of full training with the weights that the sampler gets. It has the same
-  kernels, so this is 0 exactly if these weights are the trained policy.
-- update: the mean absolute difference from the base model, as a scale for both.
-- accuracy, saved: held-out accuracy of the trial's sampler, and of one that loads the saved model.
+- Kept: the regression slope of a change in log-probabilities on float32's change, with its standard error over texts.
+  It covers the whole vocabulary at each position, weighted by probability. The change is that between the adapter and
+  its negative, which halves the rounding noise.
+- KL: the exact KL divergence from the base model, in nats per token. Each way computes its own base model.
 """
 
 from __future__ import annotations
 
 import argparse
+import random
 import tempfile
-from collections.abc import Iterator, Sequence
-from contextlib import closing
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import replace
+from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
+from typing import Any
 
 import torch
+from peft import LoraConfig, inject_adapter_in_model
 from torch import Tensor
+from transformers import PreTrainedModel
 
 from minrl.core.text_table import Cell, TextTable
-from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Dtype, EngineBackend
+from minrl.trainer.config.choices import Dtype, GeneratorBackend
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.device import pick_device
-from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.generators.build import build_generator
-from minrl.trainer.loop import train_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.policy.attention import compute_dtype
-from minrl.trainer.policy.model import load_pair
-from minrl.trainer.policy.saving import copy_settings
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.record.checkpoint import TrialProgress
-from minrl.trainer.rollout import Rollout
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.generators.decoding.cache import Cache
+from minrl.trainer.generators.decoding.network import Network
+from minrl.trainer.policy import lora
+from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
+from minrl.trainer.policy.model import load_policy
+from minrl.trainer.tasks import load_task
 
-METHODS = {"full": ("optim.lr=1e-5",), "LoRA": ("model.lora_rank=32", "optim.lr=1e-4")}
-SETTINGS = (
-    "algorithm=grpo",
-    "engine.dtype=bfloat16",
-    "optim.warmup_updates=0",
-    "rollout.prompts_per_step=20",
-    "trainer.updates_per_step=5",
-    "model.num_heads=2",  # the smallest heads of vLLM's CPU build
-)
-STEPS = (1, 10)
-PROBLEMS, K = 64, 4
-HEAD = ("Trained", "Updates", "Sampler - engine", "Weights - engine", "Update", "Accuracy", "Saved")
+CPU = torch.device("cpu")
+SETTINGS = ("scale=smollm2_135m", "task=word_problems", "model.lora_rank=32", "optim.lr=1e-5")
+UPDATES = (25, 100, 400)
+TEXTS = 32  # of each kind: for training, and for measuring
+
+AdapterState = Mapping[str, Tensor]
+Logits = Callable[[Tensor], Tensor]  # from tokens [texts, length] to logits [texts, length, vocabulary]
+Way = Callable[[AdapterState], Logits]
 
 
-def distance(one: Sequence[Tensor], other: Sequence[Tensor]) -> float:
-    return (torch.cat(list(one)) - torch.cat(list(other))).abs().mean().item()
+# --- adapters ---------------------------------------------------------------------------------------------------------
 
 
-def scored_by_weights(parts: Parts, base: Path, rollouts: Sequence[Rollout]) -> Sequence[Tensor]:
-    """The log-probabilities of the engine of full training, with the weights that the engine gives to samplers."""
-    config, device = parts.config, pick_device(parts.config)
-    engine, dtype = config.engine, torch.float32
-    if engine.backend is EngineBackend.deepspeed:  # which has bfloat16 weights instead of autocast
-        dtype = compute_dtype(engine, device)
-        engine = replace(engine, dtype=Dtype.float32)
-    policy, reference = load_pair(base, dtype, engine, device)
-    policy.load_state_dict(dict(parts.engine.weights()))
-    limit = config.rollout.max_response_length
-    return TorchEngine(policy, reference, engine, config.optim, limit, device).score(rollouts).logprobs
+def sample_texts(config: TrialConfig, base: str) -> Tensor:
+    """[2 TEXTS, length]: the last tokens of prompts with the base model's responses."""
+    problems = load_task(config.task).train()[: 2 * TEXTS]
+    with closing(build_generator(config, base, None, CPU, prompt_tokens=100)) as generator:
+        texts = [rollout.prompt_ids + rollout.response_ids for [rollout] in generator.sample(problems, 1, seed=0)]
+    length = min(config.rollout.max_response_length, *map(len, texts))
+    return torch.tensor([text[-length:] for text in texts])
 
 
-def accuracy(parts: Parts, sampled: Sequence[Sequence[Rollout]]) -> str:
-    right = sum(group.num_correct for group in verify(parts.task, sampled, parts.config.task))
-    return f"{right / (K * len(sampled)):.4f}"
+def train_adapters(config: TrialConfig, base: str, texts: Tensor, updates: Sequence[int]) -> dict[int, AdapterState]:
+    """The adapter after each number of `updates`. An update rewards or punishes one text."""
+    model = load_policy(base, torch.float32)
+    lora.add_adapters(model, config.model, seed=0)
+    optimizer = torch.optim.AdamW(lora.trained(model).values(), config.optim.lr, fused=True)
+    rng = random.Random(0)
+    adapters: dict[int, AdapterState] = {}
+    for update in range(1, max(updates) + 1):
+        text = texts[rng.randrange(len(texts))][None]
+        (rng.choice((-1, 1)) * model(text, labels=text).loss).backward()
+        optimizer.step()
+        optimizer.zero_grad()
+        if update in updates:
+            adapters[update] = {name: value.clone() for name, value in lora.own_state(model).items()}
+    return adapters
 
 
-def measure(config: TrialConfig, base: Path, steps: Sequence[int]) -> Iterator[list[Cell]]:
-    """Trains one run, and yields the columns from "Updates" on after each of `steps`."""
-    parts, progress = build_parts(config, base, LocalLauncher()), TrialProgress()
-    problems, rows = parts.task.heldout()[:PROBLEMS], []
-    with tempfile.TemporaryDirectory() as folder:
-        with closing(parts.generator), closing(parts.engine):
-            parts.generator.load_weights(parts.engine.weights())
-            for step in steps:
-                while progress.step < step:
-                    train_step(progress.step + 1, parts, progress, lambda doing: None)
-                sampled = parts.generator.sample(problems, K, seed=0)
-                rollouts = [rollout for group in sampled for rollout in group]
-                scores = parts.engine.score(rollouts)
-                own = [torch.tensor(each.logprobs) for each in rollouts if each.logprobs is not None]
-                row: list[Cell] = [
-                    str(step * config.trainer.updates_per_step),
-                    f"{distance(own, scores.logprobs):.5f}" if own else "",
-                    f"{distance(scored_by_weights(parts, base, rollouts), scores.logprobs):.5f}",
-                    f"{distance(scores.ref_logprobs, scores.logprobs):.5f}",
-                    accuracy(parts, sampled),
-                ]
-                saved = Path(folder, str(step))
-                parts.engine.save_policy(saved)
-                copy_settings(base, saved)
-                rows.append((row, saved))
-        for row, saved in rows:  # afterwards, because a process has one vLLM at a time
-            with closing(build_generator(config, saved, None, pick_device(config), prompt_tokens=32)) as generator:
-                yield [*row, accuracy(parts, generator.sample(problems, K, seed=0))]
+def scale_adapter(adapter: AdapterState, factor: float) -> AdapterState:
+    return {name: factor * value if ".lora_B." in name else value for name, value in adapter.items()}
+
+
+# --- ways to compute with an adapter ----------------------------------------------------------------------------------
+
+
+def model_logits(model: PreTrainedModel, autocast: bool, tokens: Tensor) -> Tensor:
+    with torch.autocast("cpu", torch.bfloat16, enabled=autocast):
+        logits: Tensor = model(tokens).logits
+    return logits
+
+
+def with_model(model: PreTrainedModel, autocast: bool, adapter: AdapterState) -> Logits:
+    lora.load_own_state(model, adapter)
+    return partial(model_logits, model, autocast)
+
+
+def peft_model(config: TrialConfig, base: str, dtype: torch.dtype) -> PreTrainedModel:
+    """With float32 adapters, which is peft's default."""
+    settings = LoraConfig(r=config.model.lora_rank, lora_alpha=config.model.lora_alpha, target_modules="all-linear")
+    model: PreTrainedModel = inject_adapter_in_model(settings, load_policy(base, dtype))
+    for parameter in lora.trained(model).values():
+        parameter.data = parameter.data.float()
+    return model
+
+
+def with_merging(policy: PreTrainedModel, rounding: Callable[[Tensor], Tensor], adapter: AdapterState) -> Logits:
+    """Computes like the trainer, with float32 states between the layers."""
+    lora.load_own_state(policy, adapter)
+    model = load_policy(policy.name_or_path, torch.float32)
+    torch.manual_seed(0)
+    model.load_state_dict({name: rounding(weight.float()) for name, weight in lora.merged_weights(policy)})
+    return partial(model_logits, model, True)
+
+
+def round_randomly(weight: Tensor) -> Tensor:
+    """Adds random values to the 16 bits that bfloat16 lacks, and then removes these bits."""
+    bits = weight.view(torch.int32) + torch.randint(2**16, weight.shape, dtype=torch.int32)
+    return (bits >> 16 << 16).view(torch.float32)
+
+
+def with_native_sampler(policy: PreTrainedModel, adapter: AdapterState) -> Logits:
+    lora.load_own_state(policy, adapter)
+
+    def logits(tokens: Tensor) -> Tensor:
+        rows, length = tokens.shape
+        network = Network(policy, torch.bfloat16, length)
+        cache = Cache(len(network.layers), rows, network.kv_heads, length, network.head_dim, torch.bfloat16, CPU)
+        states = [network.step(tokens[:, at], torch.full((rows,), at), cache, at + 1) for at in range(length)]
+        return network.logits(torch.stack(states, 1))
+
+    return logits
+
+
+@contextmanager
+def vllm_way(config: TrialConfig, policy: PreTrainedModel) -> Iterator[Way]:
+    """Reads the logits of prompts from vLLM's model, because its API returns only a few for each token."""
+    engine = replace(config.engine, dtype=Dtype.bfloat16)
+    config = replace(config, engine=engine, rollout=replace(config.rollout, backend=GeneratorBackend.vllm))
+    generator: Any = build_generator(config, policy.name_or_path, None, CPU, prompt_tokens=100)
+
+    def logits(tokens: Tensor) -> Tensor:
+        from vllm import SamplingParams
+
+        states: list[Tensor] = []
+        with generator._guest():
+            [model] = generator._llm.apply_model(lambda model: model)
+            last_norm = model.model.norm
+            with last_norm.register_forward_hook(lambda norm, inputs, outputs: states.append(outputs[0].clone())):
+                requests = [{"prompt_token_ids": text} for text in tokens.tolist()]
+                generator._llm.generate(requests, SamplingParams(max_tokens=1, detokenize=False), use_tqdm=False)
+            found: Tensor = model.compute_logits(torch.cat(states))
+        return found.view(*tokens.shape, -1)
+
+    def with_vllm(adapter: AdapterState) -> Logits:
+        lora.load_own_state(policy, adapter)
+        generator.load_weights(lora.policy_weights(policy))
+        return logits
+
+    with closing(generator):
+        yield with_vllm
+
+
+def bfloat16_ways(config: TrialConfig, base: str) -> Iterator[tuple[str, Way]]:
+    speed_up_bfloat16(torch.bfloat16, CPU)
+    policy = load_policy(base, torch.bfloat16)
+    lora.add_adapters(policy, config.model, seed=0)
+    yield "PyTorch engine", partial(with_model, policy, True)
+    yield "DeepSpeed, transformers sampler", partial(with_model, policy, False)  # both call it without autocast
+    yield "built-in sampler", partial(with_native_sampler, policy)
+    if find_spec("vllm") is not None:
+        with vllm_way(config, policy) as way:
+            yield "vLLM", way
+    yield "peft", partial(with_model, peft_model(config, base, torch.bfloat16), False)
+    yield "merged", partial(with_merging, policy, Tensor.bfloat16)
+    yield "merged, random rounding", partial(with_merging, policy, round_randomly)
+
+
+# --- measuring --------------------------------------------------------------------------------------------------------
+
+
+def changes(way: Way, adapters: Sequence[AdapterState], texts: Tensor) -> Iterator[tuple[Tensor, Tensor, float]]:
+    """For each adapter: probabilities and the change of their logarithms [texts, length, vocabulary], and the KL."""
+
+    def logprobs(adapter: AdapterState, factor: float) -> Tensor:
+        return way(scale_adapter(adapter, factor))(texts).float().log_softmax(-1)
+
+    before = logprobs(adapters[0], 0)
+    for adapter in adapters:
+        after = logprobs(adapter, 1)
+        probabilities = after.exp()
+        kl = (probabilities * (after - before)).sum(-1).mean().item()
+        yield probabilities, (after - logprobs(adapter, -1)) / 2, kl
+
+
+def share_kept(change: Tensor, exact: Tensor, probabilities: Tensor) -> tuple[float, float]:
+    """The weighted slope of `change` on `exact`, and its standard error."""
+    weighted = probabilities * exact
+    products = (weighted * change).sum((1, 2))
+    squares = (weighted * exact).sum((1, 2))
+    slope = products.sum() / squares.sum()
+    error = (products - slope * squares).std() * len(products) ** 0.5 / squares.sum()
+    return slope.item(), error.item()
+
+
+@torch.no_grad()
+def measure(
+    config: TrialConfig, base: str, adapters: Sequence[AdapterState], texts: Tensor
+) -> dict[str, list[tuple[float, float, float]]]:
+    """For each way and adapter: the share kept, its standard error, and the KL."""
+    reference = list(changes(partial(with_model, peft_model(config, base, torch.float32), False), adapters, texts))
+    results = {"peft in float32": [(1.0, 0.0, kl) for _, _, kl in reference]}
+    for name, way in bfloat16_ways(config, base):
+        pairs = zip(changes(way, adapters, texts), reference, strict=True)
+        results[name] = [(*share_kept(change, exact, weights), kl) for (_, change, kl), (weights, exact, _) in pairs]
+    return results
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("overrides", nargs="*", metavar="SETTING=VALUE")
-    parser.add_argument("--runs-dir", type=Path, default=Path("runs"))
+    parser.add_argument("--adapters", type=Path, help="a folder that keeps the adapters for the next run")
     given = parser.parse_args()
-    rows = []
-    for method, settings in METHODS.items():
-        config = compose([*SETTINGS, *settings, *given.overrides])
-        rows += [[method, *row] for row in measure(config, ensure_base(config, given.runs_dir / ".bases"), STEPS)]
-    print(TextTable(HEAD, rows, "lr").markdown(padded=True))
+    config = compose([*SETTINGS, *given.overrides])
+    base = str(config.model.path)
+    with tempfile.TemporaryDirectory() as scratch:
+        file = Path(given.adapters or scratch) / "adapters.pt"
+        if not file.is_file():
+            training, texts = sample_texts(config, base).split(TEXTS)
+            file.parent.mkdir(parents=True, exist_ok=True)
+            torch.save((train_adapters(config, base, training, UPDATES), texts), file)
+        adapters, texts = torch.load(file)
+    rows: list[list[Cell]] = []
+    for name, results in measure(config, base, list(adapters.values()), texts).items():
+        shares = [f"{100 * share:.0f} ± {100 * error:.0f}%" for share, error, _ in results]
+        rows.append([name, *shares, *(f"{kl:.5f}" for _, _, kl in results)])
+    head = ["Computed by", *(f"Kept, {count}" for count in adapters), *(f"KL, {count}" for count in adapters)]
+    print(TextTable(head, rows, "lr").markdown(padded=True))
 
 
 if __name__ == "__main__":

@@ -1,23 +1,28 @@
-"""The measurement of LoRA in bfloat16, on a model of one layer."""
+"""The trainer and all samplers keep a small LoRA update in bfloat16, on a model of one layer."""
 
 from __future__ import annotations
 
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
+import torch
 
-from benchmarks.lora_precision import METHODS, SETTINGS, measure
+from benchmarks.lora_precision import measure, train_adapters
 from minrl.trainer.config.compose import compose
 from minrl.trainer.policy.model import build_model, character_tokenizer
-from tests.trainer.conftest import TINY
 
 
-@pytest.mark.parametrize("sampler", ["native", "transformers"])
-def test_sampler_and_saved_model_have_the_trained_weights(sampler: str, tmp_path: Path) -> None:
-    pytest.importorskip("peft")
-    config = compose([*TINY, *SETTINGS, *METHODS["LoRA"], "algorithm=reinforce", f"rollout={sampler}"])
-    build_model(config.model, character_tokenizer(), seed=1).save_pretrained(tmp_path)
+@pytest.mark.both_transformers  # that environment has vLLM
+def test_minrl_keeps_an_update_that_merging_and_peft_lose(tmp_path: Path) -> None:
+    config = compose(["model.num_layers=1", "model.num_heads=2", "model.lora_rank=4", "optim.lr=1e-6"])
+    build_model(config.model, character_tokenizer(), seed=1).bfloat16().save_pretrained(tmp_path)
     character_tokenizer().save_pretrained(tmp_path)
-    [[updates, _, weights, update, accuracy, saved]] = measure(config, tmp_path, steps=[1])
-    assert (updates, weights, saved) == ("5", "0.00000", accuracy)
-    assert update != "0.00000"
+    texts = torch.randint(2, 90, (256, 24), generator=torch.Generator().manual_seed(0))
+    adapters = train_adapters(config, str(tmp_path), texts, [10])
+    kept = {name: share for name, [(share, _, _)] in measure(config, str(tmp_path), [adapters[10]], texts).items()}
+    assert ("vLLM" in kept) is (find_spec("vllm") is not None)
+    assert kept.pop("merged") < 0.5
+    assert kept.pop("peft") < 0.5
+    del kept["merged, random rounding"]  # unbiased, but noisy in so small a model
+    assert kept == pytest.approx(dict.fromkeys(kept, 1.0), abs=0.1)
