@@ -1,5 +1,5 @@
 # Five methods with ten seeds each on SmolLM2-135M-Instruct, after a short fine-tuning on solutions of word problems.
-# Needs a processor with bfloat16 instructions, or a GPU. `minrl tune word_problems` finds each method's learning rate.
+# Fastest on a processor with bfloat16 instructions, or a GPU. `minrl tune word_problems` finds each method's learning rate.
 name: word_problems
 scale: smollm2_135m
 overrides:

@@ -161,8 +161,8 @@ def slow_arithmetic(config: TrialConfig) -> str | None:
     if config.engine.dtype is not Dtype.bfloat16 or config.resources.gpus > 0 or multiplies_bfloat16():
         return None
     return (
-        "engine.dtype=bfloat16 takes about ten times as long as float32 on this processor, which has no instructions "
-        "for it: set engine.dtype=auto"
+        "engine.dtype=bfloat16 is slower than float32 on this processor, which has no instructions for it: "
+        "set engine.dtype=auto"
     )
 
 

@@ -52,9 +52,10 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 SLEEPING = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
-# Defaults of the CPU build, written out because the size of the cache depends on them: tokens in a block of the cache,
-# responses that are sampled at once, and prompt tokens that are processed at once.
-BLOCK, SEQUENCES, BATCHED_TOKENS = 128, 256, 4096
+# Defaults of the CPU build, written out because the size of the cache depends on them: responses that are sampled at
+# once, and prompt tokens that are processed at once.
+SEQUENCES, BATCHED_TOKENS = 256, 4096
+BLOCK = 32  # tokens in a block of the CPU's cache. Responses share only whole blocks of a prompt, so 128 is too many.
 
 
 class VllmGenerator:

@@ -14,6 +14,7 @@ import torch
 from torch import Tensor
 
 PRODUCTS = ("mm", "addmm", "bmm")
+LARGEST_COPY = 2**20  # numbers; a larger matrix is converted in parts, which stay in the cache
 
 
 def speed_up_bfloat16(dtype: torch.dtype, device: torch.device) -> None:
@@ -40,4 +41,8 @@ def _replace_kernels() -> torch.library.Library:
 def _multiply(kernel: Any, dispatch_keys: Any, *operands: Tensor, **factors: float) -> Any:
     if any(operand.dtype is not torch.bfloat16 for operand in operands):
         return kernel.call_boxed(dispatch_keys, *operands, **factors)
+    if len(operands) == 2 and operands[1].dim() == 2 and operands[0].numel() < LARGEST_COPY < operands[1].numel():
+        left = operands[0].float()
+        parts = operands[1].split(max(1, LARGEST_COPY // len(operands[1])), dim=1)
+        return torch.cat([kernel.call_boxed(dispatch_keys, left, part.float()).bfloat16() for part in parts], dim=1)
     return kernel.call_boxed(dispatch_keys, *(operand.float() for operand in operands), **factors).bfloat16()

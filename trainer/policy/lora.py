@@ -113,9 +113,8 @@ class _AdaptedProduct(torch.autograd.Function):
     def forward(ctx: Any, x: Tensor, down: Tensor, up: Tensor, layer: Any) -> Tensor:
         ctx.layer = layer
         ctx.save_for_backward(x)
-        return adapted_linear(
-            x, _linear_weight(layer), layer.base_layer.bias, _linear_adapter(layer, x.dtype, detached)
-        )
+        adapter = _linear_adapter(layer, x.dtype, detached)
+        return adapted_linear(x, _linear_weight(layer), layer.base_layer.bias, adapter)
 
     @staticmethod
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor | None, Tensor, Tensor, None]:

@@ -39,7 +39,7 @@ CPU = torch.device("cpu")
 # Heads of 32: the CPU's smallest. Positions for a prompt longer than what a step takes in by default.
 SHAPE = ModelConfig(hidden_size=64, intermediate_size=128, num_layers=2, num_heads=2, max_positions=6000)
 ROLLOUT = RolloutConfig(max_response_length=12, max_prompt_length=5000)
-TOKENS, PROMPT_TOKENS = 20_000, 120  # of the cache: 153 responses of at most two blocks, for 148 of 132 tokens
+TOKENS, PROMPT_TOKENS = 20_000, 120  # of the cache: 153 responses of at most five blocks, for 148 of 132 tokens
 EOS, SEMICOLON = character_tokenizer().eos_token_id, *character_tokenizer()(";")["input_ids"]
 PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range(16)]
 
@@ -232,11 +232,11 @@ def test_responses_that_outgrow_the_cache_are_drawn_all_the_same(pair: Pair) -> 
 @pytest.mark.parametrize(
     ("tokens", "usual", "longest", "blocks"),
     [
-        (64 * 110, 110, 110, 64 + 1),  # a response in one block
-        (64 * 130, 130, 130, 64 * 2 + 1),
-        (64 * 110, 110, 5000, 64 + 1),
-        (2 * 110, 110, 5000, 40 + 1),  # the longest that is allowed, which nobody expects
-        (10**9, 4096, 4096, 256 * 32 + 1),  # no more grow at a time
+        (64 * 110, 110, 110, 64 * 4 + 1),  # a response in four blocks
+        (64 * 130, 130, 130, 64 * 5 + 1),
+        (64 * 110, 110, 5000, 64 * 4 + 1),
+        (2 * 110, 110, 5000, 157 + 1),  # the longest that is allowed, which nobody expects
+        (10**9, 4096, 4096, 256 * 128 + 1),  # no more grow at a time
     ],
 )
 def test_the_cache_is_as_large_as_what_is_drawn_at_once(tokens: int, usual: int, longest: int, blocks: int) -> None:

@@ -64,7 +64,7 @@ def refusal(model: PreTrainedModel) -> str | None:
 class Network:
     """The weights of `model` in `dtype`, copied once. Create a new object after each update.
 
-    `head` [V, H] and its bias are the model's. `positions` is the number of positions available.
+    `positions` is the number of positions available.
     """
 
     def __init__(self, model: PreTrainedModel, dtype: torch.dtype, positions: int) -> None:
@@ -77,18 +77,18 @@ class Network:
         self.embedding = body.embed_tokens.weight.detach()
         self.norm = body.norm.weight.detach().float()
         head = model.get_output_embeddings()
-        self.head = head.weight.detach().to(dtype)
-        self.head_bias = None if head.bias is None else head.bias.detach().to(dtype)
-        places = torch.arange(positions, device=self.head.device)[None]
+        self.vocabulary_size = len(head.weight)
+        self._head = Projection((head,), dtype)
+        places = torch.arange(positions, device=self.embedding.device)[None]
         cos, sin = body.rotary_emb(self.norm[None].float(), places)
         half = self.head_dim // 2
         rotated = (self.heads + self.kv_heads) * self.head_dim
-        rows = torch.arange(rotated + self.kv_heads * self.head_dim, device=self.head.device)
+        rows = torch.arange(rotated + self.kv_heads * self.head_dim, device=self.embedding.device)
         paired = rows[:rotated].view(-1, 2, half).transpose(1, 2).flatten()
         order = torch.cat((paired, rows[rotated:]))
         self.layers = [_layer(layer, dtype, order) for layer in body.layers]
         self._turns = torch.complex(cos[0, :, :half], sin[0, :, :half])
-        self._scales = torch.ones(self.heads + self.kv_heads, 1, device=self.head.device)
+        self._scales = torch.ones(self.heads + self.kv_heads, 1, device=self.embedding.device)
         self._scales[: self.heads] = self.head_dim**-0.5  # scales the attention scores, by scaling the queries
 
     def prefill(self, prompts: Sequence[tuple[int, ...]], cache: Cache, rows: Tensor) -> Tensor:
@@ -96,7 +96,7 @@ class Network:
 
         Writes the keys and values of prompt p to the cache's row `rows[p]`.
         """
-        device, tree = self.head.device, tree_of(prompts)
+        device, tree = self.embedding.device, tree_of(prompts)
         layout = rows_of(tree, device)
         columns = np.arange(max(map(len, prompts)))
         padded = np.stack([path.take(columns, mode="clip") for path in tree.paths])  # `step` hides the padding
@@ -134,7 +134,7 @@ class Network:
 
     def logits(self, states: Tensor) -> Tensor:
         """float32 logits [R, V] for states [R, H]."""
-        return functional.linear(states.to(self.dtype), self.head, self.head_bias).float()
+        return self._head(states.to(self.dtype)).float()
 
     def _forward(self, tokens: Tensor, turns: Tensor, attend: Callable[[int, Tensor, Tensor], Tensor]) -> Tensor:
         """States [N, H] of `tokens` [N], whose positions are rotated by `turns` [N, d / 2].

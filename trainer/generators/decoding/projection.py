@@ -11,6 +11,10 @@ from torch.nn import functional
 from minrl.trainer.policy.adapter_weights import Adapter, adapted_linear, stack_adapters
 from minrl.trainer.policy.lora import weight_and_adapter
 
+# A CPU multiplies a few rows faster if oneDNN has rearranged the weight once. For small weights, that does not pay.
+MIN_PACKED_WEIGHT = 2**18  # numbers
+TYPICAL_ROWS = 16  # oneDNN chooses its layout for this many, and accepts any number
+
 
 class Projection:
     """Computes several linear `layers` of the same input as one, in `dtype`. `order` rearranges their outputs."""
@@ -26,11 +30,23 @@ class Projection:
         if adapters[0] is not None:
             down, up = stack_adapters(adapters)
             self._adapter = Adapter(down, up[rows])
+        if _packing_is_faster(self._weight):
+            self._weight = torch.ops.mkldnn._reorder_linear_weight(self._weight, TYPICAL_ROWS)
 
     def __call__(self, x: Tensor) -> Tensor:
         if self._adapter is not None:
             return adapted_linear(x, self._weight, self._bias, self._adapter)
+        if self._weight.is_mkldnn:
+            output: Tensor = torch.ops.mkldnn._linear_pointwise(x, self._weight, self._bias, "none", [], "")
+            return output
         return functional.linear(x, self._weight, self._bias)
+
+
+def _packing_is_faster(weight: Tensor) -> bool:
+    if not (weight.device == torch.device("cpu") and weight.dtype is torch.float32):
+        return False
+    is_x86 = torch.backends.cpu.get_cpu_capability().startswith("AVX")
+    return is_x86 and torch.backends.mkldnn.is_available() and weight.numel() >= MIN_PACKED_WEIGHT
 
 
 def _bias_or_zeros(layer: nn.Linear) -> Tensor:

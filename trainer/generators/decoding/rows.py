@@ -142,7 +142,7 @@ class Decoding:
         widest = max(map(len, rows))
         slots = self._tensor([[response.slot for response in row] + [0] * (widest - len(row)) for row in rows])
         uniform = self._uniforms[slots, self._tensor([len(row[0].tokens) for row in rows])[:, None]]
-        together = max(1, LOGITS // len(self._network.head))
+        together = max(1, LOGITS // self._network.vocabulary_size)
         parts = [
             draw(shaped(self._network.logits(some), self._sampling), numbers, self._entropies, self._sampling.is_greedy)
             for some, numbers in zip(states.split(together), uniform.split(together), strict=True)

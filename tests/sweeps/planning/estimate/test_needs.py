@@ -129,7 +129,7 @@ def test_bfloat16_on_a_processor_without_it_is_told_once_and_not_refused(
         monkeypatch.setattr("minrl.trainer.config.machine.multiplies_bfloat16", lambda can=can: can)
         console = Console(file=StringIO(), width=200)
         print_cautions(trials, console)
-        assert console.file.getvalue().count("warning: engine.dtype=bfloat16 takes about ten times as long") == count
+        assert console.file.getvalue().count("warning: engine.dtype=bfloat16 is slower than float32") == count
     monkeypatch.setattr("minrl.trainer.config.machine.multiplies_bfloat16", lambda: False)
     assert slow_arithmetic(compose(["scale=smollm2_135m"])) is None
     assert slow_arithmetic(compose(["engine.dtype=bfloat16", "resources.gpus=1"])) is None

@@ -11,6 +11,7 @@ from transformers.models.auto.modeling_auto import AutoModelForCausalLM
 
 from minrl.trainer.generators.decoding.cache import Cache
 from minrl.trainer.generators.decoding.network import Network, refusal
+from minrl.trainer.generators.decoding.projection import Projection
 
 CPU = torch.device("cpu")
 SHAPE = {
@@ -114,6 +115,7 @@ def test_a_head_may_have_a_bias() -> None:
 def test_it_holds_weights_without_gradients_and_its_logits_are_float32(dtype: torch.dtype) -> None:
     network = Network(random_model(KINDS["biases"]()), dtype, positions=16)
     held = [*vars(network).values(), *(getattr(layer, name) for layer in network.layers for name in layer.__slots__)]
+    held += [value for each in held if isinstance(each, Projection) for value in vars(each).values()]
     tensors = [each for each in held if isinstance(each, torch.Tensor)]
     assert len(tensors) > 20
     assert not any(each.requires_grad for each in tensors)
@@ -181,3 +183,10 @@ def test_what_it_cannot_compute_is_named() -> None:
     adapted = random_model(LlamaConfig(**SHAPE))
     adapted.model.layers[1].mlp.up_proj = torch.nn.Sequential(adapted.model.layers[1].mlp.up_proj)
     assert refusal(adapted) == "model.layers.1.mlp.up_proj is a Sequential, no plain layer"
+
+
+def test_weights_that_are_packed_for_the_cpu_give_the_same_logits(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("minrl.trainer.generators.decoding.projection.MIN_PACKED_WEIGHT", 1)
+    model = random_model(KINDS["biases"]())
+    found = decoded(Network(model, torch.float32, positions=16))
+    torch.testing.assert_close(found, expected(model), rtol=1e-5, atol=2e-5)
