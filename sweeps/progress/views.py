@@ -19,6 +19,7 @@ from minrl.sweeps.planning.estimate.pace import time_left
 from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState
 from minrl.sweeps.progress.late import SHOWN
 from minrl.sweeps.progress.matrix import matrix, metric, share_done
+from minrl.sweeps.progress.stalls import StallWatch
 from minrl.sweeps.progress.table import details, headline, warning_lines
 from minrl.trainer.display.progress import held_out_accuracy
 
@@ -58,6 +59,7 @@ class SweepProgress:
         self._rows: list[TrialRow] = []
         self._read_at = -1.0
         self._warned: set[str] = set()
+        self._stalls = StallWatch()
 
     def note(self, sweep_dir: Path) -> None:
         """Stores the arguments for `noted`, so that other processes show the same remaining time."""
@@ -80,7 +82,8 @@ class SweepProgress:
         lines = warning_lines(self.rows())
         new = [line for warning, line in lines.items() if warning not in self._warned]
         self._warned.update(lines)
-        return new
+        stalls = self._stalls.report_new_stalls(self.rows(), time.monotonic())
+        return new + [Text(f"warning: {line}", "yellow") for line in stalls]
 
     def headline(self) -> str:
         """How many trials and steps are done, and how much time is left."""

@@ -180,6 +180,9 @@ class TaskConfig:
     """Time limit of one such call, in seconds."""
     retries: int = field(default=8, metadata=OPERATIONAL)
     """How often such a call is repeated after a network error. 8 take about a minute."""
+    hang_timeout_s: float = field(default=600.0, metadata=OPERATIONAL)
+    """Any other call of a reward function or `verify` ends the trial after so many seconds. A call for more than 64
+    responses gets this time for every 64."""
     reward: str | None = None
     """Reward function as `file.py:function` or `module:function`, or several with commas. It replaces `verify`."""
     reward_weights: list[float] | None = None

@@ -144,6 +144,7 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
     positive = {
         "task.concurrency": config.task.concurrency,
         "task.timeout_s": config.task.timeout_s,
+        "task.hang_timeout_s": config.task.hang_timeout_s,
         "task.max_turns": config.task.max_turns,
         "task.tool_timeout_s": 1 if config.task.tool_timeout_s is None else config.task.tool_timeout_s,
         "rollout.n": config.rollout.n,

@@ -161,8 +161,9 @@ def _call(
     metrics: dict[str, list[float]] = {}
     arguments = function.arguments(rollouts, rows, _shared(state, extras, metrics), config.reward_params)
     threaded = bool(getattr(function.function, "threaded", False))
-    try:  # a call for all responses has no time limit, as in TRL
-        returned = results(function.function, [((), each) for each in arguments], config, threaded, not batched)
+    batch_size = len(rollouts) if batched else None
+    try:
+        returned = results(function.function, [((), each) for each in arguments], config, threaded, batch_size)
     except FailedCallError as failed:
         rollout = None if batched or failed.place is None else rollouts[failed.place]
         at = "" if rollout is None else f"problem {rollout.problem.id!r}"

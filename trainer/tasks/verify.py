@@ -121,7 +121,7 @@ def _verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: TaskCo
             "same time"
         )
     try:
-        [found] = results(task.verify_all, [([pairs], named)], config)
+        [found] = results(task.verify_all, [([pairs], named)], config, batch_size=len(pairs))
     except FailedCallError as failed:
         error = failed.error
         if isinstance(error, TypeError) and "NoneType" in str(error):  # TRL's functions may return None

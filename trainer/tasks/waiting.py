@@ -26,12 +26,14 @@ from minrl.core.errors import ConfigError, ServiceError
 from minrl.core.former import hint
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code import is_failure
+from minrl.trainer.tasks.hangs import interrupt_hangs
 
 log = logging.getLogger(__name__)
 
 Call = Callable[[], Any]  # returns the result, or an awaitable for it
 Arguments = tuple[Sequence[Any], Mapping[str, Any]]  # of one call, by position and by name
 SERVICE_HINT = "check the service's address, its key and what the task sends"
+RESPONSES_PER_LIMIT = 64  # a call for more responses gets a multiple of `task.hang_timeout_s`
 LONGEST_PAUSE_S = 60.0
 LONGEST_ASKED_S = 600.0  # by Retry-After
 AGAIN = (408, 409, 425, 429)  # HTTP status codes below 500 after which the same request may succeed
@@ -87,28 +89,40 @@ def results(
     arguments: Sequence[Arguments],
     config: TaskConfig,
     threaded: bool = False,
-    limited: bool = True,
+    batch_size: int | None = None,
 ) -> list[Any]:
     """The result of a plain or `async` function for each of `arguments`. Raises like `answers`.
 
     Calls of a plain function run one after the other in this thread, unless it is `threaded`.
+    batch_size: the number of responses, if one call grades them all. `task.timeout_s` then does not apply.
     """
     calls = [partial(function, *positional, **named) for positional, named in arguments]
-    if is_async(function):
-        return answers(calls, config, limited)
-    if threaded:
-        return answers([partial(in_thread, call) for call in calls], config, limited)
+    limit_s = config.hang_timeout_s * max(1, (batch_size or 1) / RESPONSES_PER_LIMIT)
+    if threaded and not is_async(function):
+        calls = [partial(in_thread, call) for call in calls]
+    elif not is_async(function) and (found := _call_in_order(calls, limit_s)) is not None:
+        return found
+    if batch_size is None:
+        return answers(calls, config)
+    with interrupt_hangs(limit_s):
+        return answers(calls, config, limited=False)
+
+
+def _call_in_order(calls: Sequence[Call], limit_s: float) -> list[Any] | None:
+    """None if the function turns out to be a plain decorator around an `async` one."""
     found = []
-    for place, call in enumerate(calls):
-        try:
-            found.append(call())
-        except BaseException as error:
-            if not is_failure(error):
-                raise
-            raise FailedCallError(place, error) from error
-        if place == 0 and inspect.iscoroutine(found[0]):  # a plain decorator around an `async` function
-            found[0].close()
-            return answers(calls, config, limited)
+    with interrupt_hangs(limit_s) as restart_time:
+        for place, call in enumerate(calls):
+            restart_time()
+            try:
+                found.append(call())
+            except BaseException as error:
+                if not is_failure(error):
+                    raise
+                raise FailedCallError(place, error) from error
+            if place == 0 and inspect.iscoroutine(found[0]):
+                found[0].close()
+                return None
     return found
 
 

@@ -54,7 +54,7 @@ WITHOUT_EFFECT = {
     *(f"model.sft.{name}" for name in vars(SftRecipe())),  # of a given model alone
     *("evaluation.final_k", "evaluation.final_problems", "evaluation.average_power"),  # after training
     *("task.clean", "task.data"),  # they count through the data that they give
-    *("task.concurrency", "task.timeout_s", "task.retries"),
+    *("task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s"),
     *("program.resume", "program.metrics", "program.folder", "program.evaluate"),
     *("program.grace", "program.time_limit", "program.silence", "program.hides_gpus"),
     *("tracking.wandb", "tracking.tensorboard"),
