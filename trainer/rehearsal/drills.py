@@ -13,6 +13,7 @@ from pathlib import Path
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.sampling import PROBLEMS, training_sampling
+from minrl.trainer.display.tables import size
 from minrl.trainer.forecast.work import evaluated
 from minrl.trainer.generators import Generator
 from minrl.trainer.generators.episodes import Episodes
@@ -23,8 +24,9 @@ from minrl.trainer.policy.model import load_shape
 from minrl.trainer.policy.prompts import encode_prompt
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.task_sources import has_custom_code
+from minrl.trainer.record.task_sources import custom_settings, foreign_modules, has_custom_code
 from minrl.trainer.rehearsal.job import Events, RehearsalJob
+from minrl.trainer.rehearsal.meters import GrowthMeter
 from minrl.trainer.rehearsal.staged import SHORT, FixedSampler, Regrade, StagedSampler, all_correct, all_wrong, mixed
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.step.state import load_method_state, method_state
@@ -52,6 +54,14 @@ ODD_RESPONSES = (
     "0",
     "nan",
     "答え \ufffd ²",
+)
+# Code that evaluates an answer never finishes these.
+POWER_TOWERS = (
+    "\\boxed{9^{9^{9^{9}}}}",
+    "\\boxed{9**9**9**9}",
+    "<answer>9**9**9**9</answer>",
+    "#### 9**9**9**9",
+    "9**9**9**9",
 )
 
 
@@ -158,9 +168,11 @@ class Drills:
         """Custom code takes all remaining steps. If that takes too long, it takes ten that lead to the last."""
         parts, last = self._small, self._job.real_steps
         deadline = time.monotonic() + TIME_LIMIT_S
+        growth = GrowthMeter()
         while self._number < last and time.monotonic() < deadline:
             self._events.send("doing", f"step {self._number + 1}")
             self._step(parts, self._staged(parts), mixed)
+            growth.count_step()
         reached = self._number
         numbers = sorted({last * tenth // 10 for tenth in range(1, 11)})
         for number in numbers:
@@ -168,8 +180,25 @@ class Drills:
                 self._events.send("doing", f"step {number}, after skipping most steps since {reached}")
                 self._number = number - 1
                 self._step(parts, self._staged(parts), mixed)
+                growth.count_step()
+        self._report_growth(growth)
         if reached < last:
             self._events.send("not_checked", f"most steps of {self._job.identity.variant} after step {reached}")
+
+    def _report_growth(self, growth: GrowthMeter) -> None:
+        steps = self._job.real_steps
+        batch_ratio = self._parts.config.rollout.prompts_per_step / self._small.config.rollout.prompts_per_step
+        for kind, per_step in growth.growth_per_step().items():
+            if not per_step:
+                continue
+            self._events.measured(**{f"{kind}_step_growth_bytes": per_step})
+            if kind == "host":
+                self._events.measured(host_later_growth_bytes=per_step * (steps - growth.steps))
+            total = f"{size(per_step * steps)} in {steps:,} steps"
+            if batch_ratio > 1:
+                total += f", or {size(per_step * steps * batch_ratio)} if it grows with each response"
+            name = "GPU" if kind == "gpu" else kind
+            self._events.send("warning", f"{name} memory grows by {size(per_step)} a step. That is {total}")
 
     def last_checkpoint(self) -> Path:
         """Writes a checkpoint with all the state that custom code has gathered. Returns the folder of checkpoints."""
@@ -193,6 +222,16 @@ class Drills:
                 self._events.send("not_checked", f"grading {len(problems) - start:,} of {len(problems):,} problems")
                 return
             self._grade(problems[start : start + GRADED_AT_ONCE], [self._samples[0].response])
+
+    def grade_power_towers(self) -> None:
+        """Only for custom tasks and rewards. The built-in answer checker has its own time limit."""
+        config = self._parts.config
+        if not (foreign_modules(config.task) or any(key.startswith("task.") for key, _ in custom_settings(config))):
+            return
+        for text in POWER_TOWERS:
+            self._events.send("doing", f"grading the response {text}")
+            with self._events.time_limit(2 * config.task.timeout_s):  # `_grade` adds a second response
+                self._grade(self._data.training[:1], [text])
 
     def _grade(self, problems: Sequence[Problem], texts: Sequence[str]) -> None:
         groups = []

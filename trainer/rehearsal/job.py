@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path
 from typing import Any, TextIO
+
+import psutil
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.record.directory import TrialIdentity
@@ -47,7 +51,7 @@ class Events:
         self._file = file
 
     def send(self, kind: str, value: Any) -> None:
-        """kind: begin, passed, doing, measured, warning, not_checked, error or end."""
+        """kind: begin, passed, doing, time_limit, measured, attention, warning, not_checked, error or end."""
         print(json.dumps({"kind": kind, "value": value}), file=self._file, flush=True)
 
     def measured(self, **values: float) -> None:
@@ -59,6 +63,43 @@ class Events:
         self.send("begin", name)
         yield
         self.send("passed", name)
+
+    @contextmanager
+    def time_limit(self, seconds: float) -> Iterator[None]:
+        """The parent ends this process if the block takes longer. That also stops code which ignores signals."""
+        self.send("time_limit", seconds)
+        yield
+        self.send("time_limit", None)
+
+
+class FullMemory(StrEnum):
+    """Which memory has run out."""
+
+    host = "host"
+    gpu = "gpu"
+    vllm = "vllm"  # the GPU's, when vLLM wanted its share
+
+
+def find_full_memory(text: str) -> FullMemory | None:
+    """Reads an error with its type, or a process's output. None if it reports no lack of memory."""
+    if ("out of memory" in text and "cumem_allocator" in text) or "less than desired GPU memory utilization" in text:
+        return FullMemory.vllm
+    if re.search(r"OutOfMemoryError|(?i:cuda.*out of memory)|CUBLAS_STATUS_ALLOC_FAILED", text):
+        return FullMemory.gpu
+    if re.search(r"MemoryError|(can't|Cannot) allocate memory|std::bad_alloc", text):
+        return FullMemory.host
+    return None
+
+
+def resident_bytes(pid: int) -> int:
+    """The memory of a process and all its descendants, without mapped files, which the system can drop."""
+    total = 0
+    with suppress(psutil.Error):  # one has just ended; the next reading is complete again
+        process = psutil.Process(pid)
+        for each in (process, *process.children(recursive=True)):
+            memory = each.memory_info()
+            total += memory.rss - memory.shared
+    return total
 
 
 class RehearsalError(RuntimeError):

@@ -2,7 +2,7 @@
 
 1. `start` takes the first step at its real size, and stops with a checkpoint.
 2. `resume` takes one more step, and ends the trial. Then it tries rare and late cases (`drills`).
-3. `reload` loads the saved model, and compares it with what the engine has computed (`plain`).
+3. `reload` loads the saved model, and compares it with the engine (`saved_weights`, `plain`).
 
 The first two use `trainer.run`, like any trial. Only the evaluations and the later batches are smaller.
 """
@@ -15,34 +15,46 @@ import sys
 import threading
 import time
 import traceback
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
+from typing import cast
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError, MachineError
+from minrl.core.values import few
 from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import is_given
 from minrl.trainer.config.device import on_gpu
 from minrl.trainer.custom_code import make_importable
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.parts import Parts
+from minrl.trainer.policy.model import load_tokenizer
 from minrl.trainer.ranks.launch import die_with
 from minrl.trainer.record.directory import AVERAGED_POLICY, CODE_WARNINGS, State, Status, TrialRecord
 from minrl.trainer.record.owner import owned
 from minrl.trainer.record.task_sources import has_custom_code
 from minrl.trainer.rehearsal.drills import Drills, with_small_batch
 from minrl.trainer.rehearsal.fusing import compare_fused
-from minrl.trainer.rehearsal.job import Events, RehearsalError, RehearsalJob
-from minrl.trainer.rehearsal.plain import by_engine, compare_with_saved
+from minrl.trainer.rehearsal.job import Events, FullMemory, RehearsalError, RehearsalJob, find_full_memory
+from minrl.trainer.rehearsal.meters import CompileMeter, list_called_tools
+from minrl.trainer.rehearsal.plain import compare_with_plain
+from minrl.trainer.rehearsal.probe import ProbedEngine, describe_attention, probe_engine
+from minrl.trainer.rehearsal.probe_batch import build_probe_batch
+from minrl.trainer.rehearsal.saved_weights import WeightChecksums, check_saved_weights, checksum_engine
 from minrl.trainer.rehearsal.staged import mixed
+from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.run import run_owned
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.determinism_check import weights_digest
 from minrl.trainer.trial.isolation import fresh_code
+from minrl.trainer.turns.tools import schemas_of
 
 EVALUATED, RESPONSES = 2, 2  # problems of an evaluation, and responses to each
-DIGEST, COMPUTED = "weights.sha256", "computed.pickle"  # what one process leaves for the next
+# What one process leaves for the next.
+DIGEST, CALLED_TOOLS, CHECKSUMS, PROBE = "weights.sha256", "tools.txt", "checksums.pickle", "probe.pickle"
+SAVING = "saving and evaluating"  # the beginning of a trial's last phase
 OF_FIRST_STEP = {
     "response_tokens": keys.RESPONSE_LENGTH_MEAN,
     "cut_off_share": keys.RESPONSE_LENGTH_CLIP_RATIO,
@@ -57,7 +69,8 @@ def start(job: RehearsalJob, events: Events) -> None:
         with events.check("start: load the data and the model, evaluate, take the first step"):
             _share_toy_base(job, events)
             trial.run_until(job.pause)
-            _measure_first_step(job, events)
+            _measure_first_step(job, events, trial.compilation)
+            (job.folder / CALLED_TOOLS).write_text("\n".join(trial.called_tools))
         with events.check("stop with a checkpoint"):
             (job.folder / DIGEST).write_text(weights_digest(trial.parts))
             statuses.close()
@@ -72,13 +85,19 @@ def resume(job: RehearsalJob, events: Events) -> None:
         with events.check("resume in a new process, take a step, save the model, evaluate it"):
             trial.run_until(job.config.trainer.steps)
             events.measured(policy_bytes=_bytes_in(job.trial_path / "policy"))
+            checksums = {"policy": trial.last_weights}
+            if (job.trial_path / AVERAGED_POLICY).is_dir():
+                checksums[AVERAGED_POLICY] = checksum_engine(trial.parts.engine, job.config)
+            (job.folder / CHECKSUMS).write_bytes(pickle.dumps(checksums))
         for line in TrialRecord(job.trial_path).environment().get(CODE_WARNINGS, ()):
             events.send("warning", line)
         parts = trial.parts
-        with events.check("update on the longest sequences"):
+        _report_uncalled_tools(parts, trial.called_tools | set((job.folder / CALLED_TOOLS).read_text().split()), events)
+        with events.check("compute a gradient in several micro-batches"):
             problems = sorted(parts.order.batch(1), key=lambda problem: len(problem.prompt))[:2]
             samples = [rollout for group in parts.generator.sample(problems, 2, 0) for rollout in group]
-            (job.folder / COMPUTED).write_bytes(pickle.dumps(by_engine(parts, samples)))
+            _write_probe(job, parts, samples)
+        with events.check("update on the longest sequences"):
             drills = Drills(job, parts, _base(job), samples, events)
             drills.update_on_longest()
         with events.check("sample the longest sequences next to the optimizer's state"):
@@ -88,6 +107,7 @@ def resume(job: RehearsalJob, events: Events) -> None:
             drills.rare_batches()
         with events.check("grade odd responses, and responses to each problem"):
             drills.grade()
+            drills.grade_power_towers()
         if has_custom_code(job.config):
             with events.check("custom code up to the last step, and a checkpoint there"):
                 drills.later_steps()
@@ -96,12 +116,19 @@ def resume(job: RehearsalJob, events: Events) -> None:
 
 
 def reload(job: RehearsalJob, events: Events) -> None:
+    with events.check("the saved weights equal the engine's"):
+        for name, checksums in pickle.loads((job.folder / CHECKSUMS).read_bytes()).items():
+            load_tokenizer(job.trial_path / name, job.config.model.chat_template_kwargs)
+            check_saved_weights(checksums, job.trial_path / name, _base(job))
     with events.check("load the saved model, and compare the engine with plain float32"):
         policy = job.trial_path / AVERAGED_POLICY  # the engine ends with these weights, if there are any
         if not policy.is_dir():
             policy = job.trial_path / "policy"
-        computed = pickle.loads((job.folder / COMPUTED).read_bytes())
-        events.measured(**compare_with_saved(computed, policy, _base(job), job.config))
+        comparison = compare_with_plain(pickle.loads((job.folder / PROBE).read_bytes()), policy, _base(job), job.config)
+        comparison.check()
+        events.measured(**comparison.measurements())
+        if unchecked := comparison.list_unchecked():
+            events.send("not_checked", f"the gradient of {few(unchecked, 2)}, where rounding hides large errors")
     if job.config.engine.fused:
         with events.check("compare the fused operations with the plain ones"):
             layer = compare_fused(job.config, _base(job))
@@ -117,6 +144,9 @@ class _Rehearsed:
         self._is_small = is_small
         self.parts: Parts  # at their real size
         self.expected_weights: str | None = None
+        self.last_weights: WeightChecksums | None = None  # before the averaged weights replace them
+        self.called_tools: set[str] = set()
+        self.compilation = CompileMeter()
         self.statuses = self._run()
 
     def run_until(self, step: int) -> None:
@@ -142,6 +172,8 @@ class _Rehearsed:
     def _on_parts(self, parts: Parts) -> Parts:
         self.parts = parts
         self._events.measured(start_s=time.monotonic() - self._begun)
+        self._events.send("attention", describe_attention(cast("ProbedEngine", parts.engine).policy))
+        self.compilation = CompileMeter()  # `start_s` includes what was compiled so far
         real = parts.config.evaluation
         evaluation = replace(
             real,
@@ -153,16 +185,40 @@ class _Rehearsed:
         if has_custom_code(parts.config):  # an advantage function also gets the groups of evaluations
             evaluation = replace(evaluation, k=real.k)
         parts = replace(parts, config=replace(parts.config, evaluation=evaluation))
-        return replace(with_small_batch(parts), regrade=mixed) if self._is_small else parts
+        return replace(with_small_batch(parts) if self._is_small else parts, regrade=self._on_groups)
+
+    def _on_groups(self, groups: list[Group]) -> list[Group]:
+        self.called_tools |= list_called_tools(groups)
+        return mixed(groups) if self._is_small else groups
 
     def _on_phase(self, step: int, doing: str) -> None:
         self._events.send("doing", f"step {step}: {doing}" if step else doing)
+        self.compilation.begin_phase(doing)
+        if doing.startswith(SAVING):
+            self.last_weights = checksum_engine(self.parts.engine, self._job.config)
         if step and self.expected_weights is not None:
             if step <= self._job.pause:
                 raise RehearsalError("the trial began again, because its checkpoint cannot be read")
             if weights_digest(self.parts) != self.expected_weights:
                 raise RehearsalError("the resumed trial has other weights than the one that wrote the checkpoint")
             self.expected_weights = None
+
+
+def _write_probe(job: RehearsalJob, parts: Parts, samples: Sequence[Rollout]) -> None:
+    assert isinstance(parts.generator, Episodes)
+    kl_loss_coef = max(variant.algorithm.kl_loss_coef for variant in job.variants.values())
+    config = replace(parts.config, algorithm=replace(parts.config.algorithm, kl_loss_coef=kl_loss_coef))
+    batch = build_probe_batch(samples, parts.generator.rules.ends[0], config)
+    probe = probe_engine(cast("ProbedEngine", parts.engine), parts.config, batch)
+    (job.folder / PROBE).write_bytes(pickle.dumps(probe))
+
+
+def _report_uncalled_tools(parts: Parts, called: set[str], events: Events) -> None:
+    """Their names go only to the warning, whose text stays out of the report."""
+    offered = [schema.get("function", schema)["name"] for schema in schemas_of(parts.task, parts.config.task)]
+    if uncalled := [name for name in offered if name not in called]:
+        events.measured(uncalled_tools=len(uncalled))
+        events.send("warning", f"no training step called these tools, so they were not tested: {', '.join(uncalled)}")
 
 
 def _base(job: RehearsalJob) -> Path:
@@ -179,7 +235,7 @@ def _share_toy_base(job: RehearsalJob, events: Events) -> None:
     shutil.copytree(base, job.folder / ".bases" / base.name)
 
 
-def _measure_first_step(job: RehearsalJob, events: Events) -> None:
+def _measure_first_step(job: RehearsalJob, events: Events, compilation: CompileMeter) -> None:
     """With `rollout.refresh_every`, the first step samples for the next, too. So times are means over both."""
     _measure_gpu(job, events)
     if job.is_shrunk:
@@ -187,8 +243,11 @@ def _measure_first_step(job: RehearsalJob, events: Events) -> None:
     steps = job.config.trainer.steps - job.pause
     lines = [line.metrics for line in TrialRecord(job.trial_path).metric_lines()][-steps:]
     events.measured(**{name: lines[0][key] for name, key in OF_FIRST_STEP.items() if key in lines[0]})
+    compilation.begin_phase("stopping")
+    events.measured(compile_s=sum(compilation.seconds.values()))
     for phase in ("step", "sample", "verify", "score"):
-        events.measured(**{f"{phase}_s": sum(line.get(keys.timing(phase), 0.0) for line in lines) / steps})
+        seconds = sum(line.get(keys.timing(phase), 0.0) for line in lines) - compilation.seconds_in(phase)
+        events.measured(**{f"{phase}_s": max(0.0, seconds) / steps})
 
 
 def _measure_gpu(job: RehearsalJob, events: Events) -> None:
@@ -200,7 +259,7 @@ def _bytes_in(folder: Path) -> int:
     return sum(file.stat().st_size for file in folder.rglob("*") if file.is_file())
 
 
-def _described(error: BaseException, job: RehearsalJob) -> dict[str, object]:
+def _described(error: BaseException) -> dict[str, object]:
     """The error for the report. It names the places in the code without their text, which might hold a key."""
     causes = [error]
     while (cause := causes[-1].__cause__ or causes[-1].__context__) is not None and cause not in causes:
@@ -212,11 +271,14 @@ def _described(error: BaseException, job: RehearsalJob) -> dict[str, object]:
         message += f" ({causes[-1]})"
     elif frames and not is_own:
         message += f" ({Path(frames[-1].filename).name}, line {frames[-1].lineno})"
+    full_memory = find_full_memory("\n".join(f"{type(cause).__name__}: {cause}" for cause in causes))
+    if full_memory is FullMemory.gpu and any("vllm" in Path(frame.filename).parts for frame in frames):
+        full_memory = FullMemory.vllm
     return {
         "message": message,
         "type": None if isinstance(error, RehearsalError) else " from ".join(type(cause).__name__ for cause in causes),
         "places": [f"{'/'.join(Path(frame.filename).parts[-3:])}:{frame.lineno} in {frame.name}" for frame in frames],
-        "out_of_memory": any(isinstance(each, Exception) and memory.shortage(each, job.config) for each in causes),
+        "full_memory": full_memory,
     }
 
 
@@ -227,7 +289,7 @@ def run_stage(stage: str, job: RehearsalJob, events: Events) -> None:
         {"start": start, "resume": resume, "reload": reload}[stage](job, events)
     except (Exception, SystemExit) as error:
         traceback.print_exc()
-        events.send("error", _described(error, job))
+        events.send("error", _described(error))
     events.send("end", None)
 
 

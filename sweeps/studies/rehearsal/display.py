@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 
 from rich.console import Console
@@ -18,6 +18,8 @@ from minrl.trainer.display.tables import size
 
 def print_first_step(trial: RehearsedTrial, console: Console) -> None:
     """Comes before the other checks, so that the user can stop early if the sweep is too slow or too hard."""
+    if trial.attention is not None:
+        _print_rows([("attention", trial.attention)], console)
     if not trial.is_shrunk:
         _print_rows(_first_step(trial.measured), console)
 
@@ -26,7 +28,7 @@ def print_measured(trial: RehearsedTrial, console: Console) -> None:
     _print_rows(_rows(trial), console)
 
 
-def _print_rows(rows: Iterator[tuple[str, str]], console: Console) -> None:
+def _print_rows(rows: Iterable[tuple[str, str]], console: Console) -> None:
     for name, text in rows:
         console.print(f"  {name + ':':19}{text}", soft_wrap=True)
 
@@ -37,6 +39,8 @@ def _first_step(measured: Mapping[str, float]) -> Iterator[tuple[str, str]]:
     if "all_wrong_share" in measured:
         yield "all-wrong groups", f"{measured['all_wrong_share']:.0%}, at an accuracy of {measured['accuracy']:.0%}"
     yield "first step", f"{measured['step_s']:,.1f} s, of which sampling takes {measured['sample_s']:,.1f} s"
+    if measured.get("compile_s"):
+        yield "compilation", f"{measured['compile_s']:,.1f} s more, once in each trial"
 
 
 def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
@@ -49,10 +53,11 @@ def _rows(trial: RehearsedTrial) -> Iterator[tuple[str, str]]:
     sampled = measured["longest_sampled_tokens"]
     yield "longest sequence", f"{trained:,.0f} tokens in an update, {sampled:,.0f} in the sampler"
     if "float32_logprob_difference" in measured:
-        difference = f"{measured['float32_logprob_difference']:.1g} nats a token"
-        if "float32_gradient_difference" in measured:
-            difference += f", and by {measured['float32_gradient_difference']:.1g} of the gradient's norm"
-        yield "plain float32", f"differs by {difference}"
+        yield "plain float32", f"differs by {measured['float32_logprob_difference']:.1g} nats a token"
+    if "float32_direction_difference" in measured:
+        direction, norm = measured["float32_direction_difference"], measured["float32_gradient_difference"]
+        worst = f"the worst part uses {measured['float32_gradient_limit_share']:.0%} of its limit"
+        yield "its gradient", f"differs by {direction:.2%} in direction and {norm:.2%} in size; {worst}"
     if "fused_speed" in measured:
         speed = f"a layer is {measured['fused_speed']:.2f} times as fast"
         yield "fused operations", f"{speed}, and its gradient differs by {measured['fused_gradient_difference']:.1g}"

@@ -2,35 +2,61 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
+
 from minrl.trainer.config import EngineConfig, RolloutConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
-from minrl.trainer.forecast.fitting import Settings
+from minrl.trainer.config.schema import sleeps
+from minrl.trainer.forecast.fitting import Settings, with_settings
+from minrl.trainer.rehearsal.job import FullMemory
 
 MOST_TOKENS = 16384  # of a micro-batch. A far larger limit may never be reached, so halving it would change nothing
+DIVISORS = (2, 4)  # of each further attempt: the first costs little time, and the last saves as much as possible
+VLLM_SHARE = 0.8  # of its previous share
 
 
-def smaller_settings(config: TrialConfig) -> list[Settings]:
-    """Two attempts: one that costs little time, and one that saves as much as possible."""
+def smaller_settings(config: TrialConfig, full_memory: FullMemory, divisor: int) -> Settings:
+    """Changes that save the memory which has run out with `config`. Empty if there are none."""
+    settings: dict[str, object]
+    if config.resources.gpus == 0:
+        settings = _smaller_passes(config, divisor) | _fewer_tokens_in_flight(config, divisor)
+    elif full_memory is FullMemory.host:  # passes and sampling use the GPU's memory
+        settings = {"engine.offload": Offload.none}
+    elif full_memory is FullMemory.vllm:
+        settings = _smaller_vllm_share(config)
+    else:
+        settings = _less_gpu_memory(config, divisor)
+    return {key: value for key, value in settings.items() if value != attrgetter(key)(config)}
+
+
+def _less_gpu_memory(config: TrialConfig, divisor: int) -> dict[str, object]:
+    settings = _smaller_passes(config, divisor)
+    if config.rollout.backend is not GeneratorBackend.vllm:
+        settings |= _fewer_tokens_in_flight(config, divisor)
+    elif sleeps(with_settings(config, {"rollout.sleep": True})):  # then its share does not matter in an update
+        settings["rollout.sleep"] = True
+    else:
+        settings |= _smaller_vllm_share(config)
     engine = config.engine
-    rollout = config.rollout
-    on_gpu = config.resources.gpus > 0
-    attempts: list[Settings] = []
-    for divisor, share in ((2, 0.8), (8, 0.6)):
-        settings: dict[str, object] = {
-            "engine.micro_batch_tokens": max(1, min(engine.micro_batch_tokens, MOST_TOKENS) // divisor),
-            "engine.logit_chunk_tokens": max(
-                1, min(engine.logit_chunk_tokens, EngineConfig.logit_chunk_tokens) // divisor
-            ),
-        }
-        if not engine.gradient_checkpointing:
-            settings["engine.gradient_checkpointing"] = True
-        if rollout.backend is GeneratorBackend.vllm and on_gpu:
-            settings["rollout.gpu_memory_utilization"] = round(rollout.gpu_memory_utilization * share, 2)
-            settings["rollout.sleep"] = True
-        else:
-            in_flight = min(rollout.max_tokens_in_flight, RolloutConfig.max_tokens_in_flight)
-            settings["rollout.max_tokens_in_flight"] = max(1, in_flight // divisor)
-        attempts.append(settings)
-    if engine.backend is EngineBackend.deepspeed and on_gpu and engine.offload is Offload.none:
-        attempts[-1] = {**attempts[-1], "engine.zero_stage": 3, "engine.offload": Offload.optimizer}
-    return attempts
+    if divisor == DIVISORS[-1] and engine.backend is EngineBackend.deepspeed and engine.offload is Offload.none:
+        settings |= {"engine.zero_stage": 3, "engine.offload": Offload.optimizer}
+    return settings
+
+
+def _smaller_passes(config: TrialConfig, divisor: int) -> dict[str, object]:
+    engine = config.engine
+    return {
+        "engine.micro_batch_tokens": max(1, min(engine.micro_batch_tokens, MOST_TOKENS) // divisor),
+        "engine.logit_chunk_tokens": max(1, min(engine.logit_chunk_tokens, EngineConfig.logit_chunk_tokens) // divisor),
+        "engine.gradient_checkpointing": True,
+        "engine.stored_layers": 0,
+    }
+
+
+def _fewer_tokens_in_flight(config: TrialConfig, divisor: int) -> dict[str, object]:
+    in_flight = min(config.rollout.max_tokens_in_flight, RolloutConfig.max_tokens_in_flight)
+    return {"rollout.max_tokens_in_flight": max(1, in_flight // divisor)}
+
+
+def _smaller_vllm_share(config: TrialConfig) -> dict[str, object]:
+    return {"rollout.gpu_memory_utilization": round(config.rollout.gpu_memory_utilization * VLLM_SHARE, 2)}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import pickle
 import signal
@@ -14,13 +15,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, TextIO
 
-import psutil
 from rich.console import Console
 
 from minrl.core.durations import duration
+from minrl.core.host import read_host_memory
 from minrl.sweeps.studies.rehearsal.display import print_first_step
 from minrl.sweeps.studies.rehearsal.results import Failure, RehearsedTrial
-from minrl.trainer.rehearsal.job import RehearsalJob
+from minrl.trainer.rehearsal.job import FullMemory, RehearsalJob, find_full_memory, resident_bytes
 
 STAGES = ("start", "resume", "reload")
 POLL_S, REMINDER_S = 0.25, 60.0
@@ -40,8 +41,8 @@ def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
                 print_first_step(result, console)
             continue
         if stage == "reload" and result.failure.out_of_memory:  # no trial loads the plain model
+            result.not_checked.append(f"for lack of memory, the checks from this one on: {result.failure.check}")
             result.failure = None
-            result.not_checked.append("the comparison with plain float32, which needs more memory")
         break
     return result
 
@@ -56,6 +57,7 @@ class _Stage:
         self._check, self._doing = name, ""
         self._begun = self._printed = time.monotonic()
         self._has_ended = False
+        self._limit_s, self._deadline = 0.0, math.inf
 
     def run(self, job: RehearsalJob, log: Path) -> None:
         events_file = job.folder / f"{self._name}.jsonl"
@@ -83,8 +85,10 @@ class _Stage:
         if not self._has_ended:
             self._result.failure = self._died(process.returncode)
         failure = self._result.failure
-        if failure is not None and b"out of memory" in log.read_bytes()[logged_before:]:  # perhaps on another rank
-            self._result.failure = replace(failure, out_of_memory=True)
+        # Another rank's error is only in the log. A wrong result is never blamed on memory.
+        if failure is not None and not failure.out_of_memory and (failure.error_type or not self._has_ended):
+            output_text = log.read_bytes()[logged_before:].decode(errors="replace")
+            self._result.failure = replace(failure, full_memory=find_full_memory(output_text))
 
     def _follow(self, process: subprocess.Popen[bytes], events: TextIO) -> None:
         unfinished = ""
@@ -95,8 +99,14 @@ class _Stage:
                 self._take(**json.loads(line))
             if is_gone or _is_memory_short():
                 return
+            if not self._has_ended and time.monotonic() > self._deadline:
+                message = (
+                    f"no result within {self._limit_s:g} s, twice task.timeout_s. The grading code needs a time limit"
+                )
+                self._result.failure = Failure(self._check, self._doing, message)
+                self._has_ended = True
             if self._name != "reload":  # no trial loads the plain model
-                self._take("measured", {"host_memory_bytes": _memory_of(process.pid)})
+                self._take("measured", {"host_memory_bytes": resident_bytes(process.pid)})
             if time.monotonic() - self._printed > REMINDER_S:
                 self._print(f"  ...     {self._doing or self._check}")
             time.sleep(POLL_S)
@@ -116,22 +126,26 @@ class _Stage:
                 for name, number in value.items():
                     is_peak = name.endswith("_bytes")
                     result.measured[name] = max(number, result.measured.get(name, 0)) if is_peak else number
+            case "time_limit":
+                self._limit_s = math.inf if value is None else value
+                self._deadline = time.monotonic() + self._limit_s
+            case "attention":
+                result.attention = value
             case "warning":
                 result.warnings.append(value)
             case "not_checked":
                 result.not_checked.append(value)
             case "error":
                 message, places = value["message"], tuple(value["places"])
-                result.failure = Failure(
-                    self._check, self._doing, message, places, value["out_of_memory"], value["type"]
-                )
+                full_memory = value["full_memory"] and FullMemory(value["full_memory"])
+                result.failure = Failure(self._check, self._doing, message, places, full_memory, value["type"])
             case "end":
                 self._has_ended = True
 
     def _died(self, code: int) -> Failure:
         if code == -signal.SIGKILL:
             message = "the process was killed, most likely because the machine ran out of memory"
-            return Failure(self._check, self._doing, message, out_of_memory=True)
+            return Failure(self._check, self._doing, message, full_memory=FullMemory.host)
         how = f"by signal {-code}" if code < 0 else f"with exit code {code}"
         return Failure(self._check, self._doing, f"the process ended {how}")
 
@@ -141,16 +155,5 @@ class _Stage:
 
 
 def _is_memory_short() -> bool:
-    memory = psutil.virtual_memory()
-    return bool(memory.available < min(LEAST_FREE_BYTES, LEAST_FREE_SHARE * memory.total))
-
-
-def _memory_of(pid: int) -> int:
-    """The resident bytes of a process and all its descendants, without mapped files, which the system can drop."""
-    total = 0
-    with suppress(psutil.Error):  # one has just ended; the next reading is complete again
-        process = psutil.Process(pid)
-        for each in (process, *process.children(recursive=True)):
-            memory = each.memory_info()
-            total += memory.rss - memory.shared
-    return total
+    memory = read_host_memory()
+    return memory.available < min(LEAST_FREE_BYTES, LEAST_FREE_SHARE * memory.limit)

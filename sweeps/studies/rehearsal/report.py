@@ -23,8 +23,8 @@ from minrl.trainer.record.environment import environment
 HIDDEN = "***"
 IN_THE_LOG = "the text is in the log"
 SWEEP_FIELDS = ("passed", "is_measured", "seconds", "gpu_hours", "disk_bytes")
-TRIAL_FIELDS = ("variants", "is_shrunk", "checks", "measured", "fits_with", "not_checked")
-FAILURE_FIELDS = ("check", "doing", "message", "places", "out_of_memory")
+TRIAL_FIELDS = ("variants", "is_shrunk", "checks", "measured", "fits_with", "fails_with", "attention", "not_checked")
+FAILURE_FIELDS = ("check", "doing", "message", "places", "out_of_memory", "full_memory")
 MACHINE_FIELDS = (
     "python",
     "versions",

@@ -5,6 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from minrl.trainer.rehearsal.job import FullMemory
+
+OUT_OF_MEMORY = {
+    FullMemory.host: "out of host memory",
+    FullMemory.gpu: "out of GPU memory",
+    FullMemory.vllm: "out of GPU memory for vLLM's share",
+}
+
 
 @dataclass(frozen=True)
 class Failure:
@@ -17,11 +25,17 @@ class Failure:
     doing: str
     message: str
     places: tuple[str, ...] = ()
-    out_of_memory: bool = False
+    full_memory: FullMemory | None = None
     error_type: str | None = None
 
+    @property
+    def out_of_memory(self) -> bool:
+        return self.full_memory is not None
+
     def __str__(self) -> str:
-        return f"{self.check} ({self.doing}): {self.message}" if self.doing else f"{self.check}: {self.message}"
+        # A trial's own message on memory names settings that the rehearsal has yet to try.
+        message = OUT_OF_MEMORY[self.full_memory] if self.full_memory and self.error_type else self.message
+        return f"{self.check} ({self.doing}): {message}" if self.doing else f"{self.check}: {message}"
 
 
 @dataclass
@@ -29,7 +43,7 @@ class RehearsedTrial:
     """The rehearsal of one trial, which stands for these `variants`.
 
     checks: the seconds of each check that has passed. measured: by names that end with their unit.
-    fits_with: if memory ran out, settings with which the rehearsal then passed.
+    fits_with: if memory ran out, settings with which the rehearsal then passed. fails_with: the last that did not.
     """
 
     variants: list[str]
@@ -40,16 +54,21 @@ class RehearsedTrial:
     fits_with: str | None = None
     warnings: list[str] = field(default_factory=list)
     not_checked: list[str] = field(default_factory=list)
+    fails_with: str | None = None
+    attention: str | None = None
 
     def describe_failure(self) -> str:
-        """One line on the `failure`, with a remedy if memory ran out."""
+        """One line on the `failure`, with a remedy only if the rehearsal has passed with it."""
         assert self.failure is not None
-        if not self.failure.out_of_memory:
-            return f"{', '.join(self.variants)}: {self.failure}"
-        remedy = "Try model.lora_rank=32, a lower rollout.max_response_length, or a larger machine"
+        variants = ", ".join(self.variants)
+        if self.failure.full_memory is None:
+            return f"{variants}: {self.failure}"
+        line = f"{variants}: {self.failure.check}: {OUT_OF_MEMORY[self.failure.full_memory]}"
         if self.fits_with is not None:
-            remedy = f"It passes with {self.fits_with}: add these to the overrides"
-        return f"{', '.join(self.variants)}: {self.failure.check}: out of memory. {remedy}"
+            return f"{line}. It passes with {self.fits_with}: add these to the overrides"
+        if self.fails_with is not None:
+            return f"{line}. It also fails with {self.fails_with}"
+        return f"{line}. minrl found no setting that saves this memory and keeps the results"
 
 
 @dataclass(frozen=True)

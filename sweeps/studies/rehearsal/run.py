@@ -21,11 +21,11 @@ from minrl.sweeps.planning.estimate.totals import Totals, forecast_totals
 from minrl.sweeps.planning.trials import Trial
 from minrl.sweeps.running.preparation import Submission, check_all_data, check_machine, plan_workload
 from minrl.sweeps.studies.rehearsal.display import print_conclusion, print_measured, print_totals
-from minrl.sweeps.studies.rehearsal.less_memory import smaller_settings
+from minrl.sweeps.studies.rehearsal.less_memory import DIVISORS, smaller_settings
 from minrl.sweeps.studies.rehearsal.plan import Shortener, by_path, lacks_gpus, pause_of
 from minrl.sweeps.studies.rehearsal.process import rehearse_trial
 from minrl.sweeps.studies.rehearsal.report import write_report
-from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
+from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.sweeps.studies.rehearsal.totals import measured_totals
 from minrl.sweeps.studies.rehearsal.tracking import delete_run, mlflow_warning
 from minrl.trainer.config import TrialConfig
@@ -34,7 +34,7 @@ from minrl.trainer.display.tables import size
 from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.fitting import with_settings
 from minrl.trainer.record.directory import REHEARSALS, TrialIdentity
-from minrl.trainer.rehearsal.job import RehearsalJob
+from minrl.trainer.rehearsal.job import FullMemory, RehearsalJob
 from minrl.trainer.tracking.store import Tracking, prepare_store
 from minrl.trainer.trial.machine_needs import check_trial_machine, find_small_disk
 from minrl.trainer.trial.preflight import check_task, checks
@@ -126,15 +126,19 @@ def _rehearse_path(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
     if job.is_shrunk:  # the forecast is all that is known about the real model's memory
         result.warnings += estimate(next(iter(job.variants.values()))).warnings
         return result
-    failure = result.failure
-    for settings in smaller_settings(job.config):
-        if failure is None or not failure.out_of_memory:
+    attempt = result
+    settings: dict[str, object] = {}
+    for divisor in DIVISORS:
+        if attempt.failure is None or attempt.failure.full_memory is None:
             break
+        changes = smaller_settings(with_settings(job.config, settings), attempt.failure.full_memory, divisor)
+        if not changes:
+            break
+        settings.update(changes)
         text = " ".join(f"{key}={written(value)}" for key, value in settings.items())
         console.print(f"trying again with {text}", soft_wrap=True)
-        failure = _attempt(replace(job, config=with_settings(job.config, settings)), log, console).failure
-        if failure is None:
-            result.fits_with = text
+        attempt = _attempt(replace(job, config=with_settings(job.config, settings)), log, console)
+        result.fits_with, result.fails_with = (text, None) if attempt.failure is None else (None, text)
     return result
 
 
@@ -142,6 +146,8 @@ def _attempt(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
     warnings: list[str | None] = []
     try:
         result = rehearse_trial(job, log, console)
+        if result.failure is None and not job.is_shrunk:
+            result.failure = _find_memory_failure(result)
         if result.failure is None and job.tracking is not None:
             warnings.append(mlflow_warning(job, job.tracking))
             console.print(f"  warning {warnings[0]}" if warnings[0] else "  ok      MLflow has all metrics and files")
@@ -216,15 +222,30 @@ def _lack_of_disk(totals: Totals, submission: Submission, to_run: Sequence[Trial
     return [finding.text for finding in find_small_disk(plan_workload(submission, to_run), totals.disk_bytes)]
 
 
+def _find_memory_failure(trial: RehearsedTrial) -> Failure | None:
+    """A trial that has passed alone must also fit next to Ray, and up to its last step."""
+    needed, usable = _host_bytes_at_end(trial), _usable_host_bytes()
+    if needed <= usable:
+        return None
+    message = f"a trial needs {size(needed)} of host memory, and Ray leaves {size(usable)} on this machine"
+    if trial.measured["host_memory_bytes"] <= usable:  # smaller passes would not stop the growth
+        return Failure("memory that grows in each step", "", f"by its last step, {message}")
+    return Failure("memory next to Ray", "", message, full_memory=FullMemory.host)
+
+
 def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], together: int) -> Iterator[str]:
-    each = max(trial.measured["host_memory_bytes"] for trial in rehearsed)
-    usable = RAY_KILLS_AT * total_memory() - SWEEP_BYTES
-    if together * each <= usable:
-        return
-    remedy = "lower rollout.max_tokens_in_flight and engine.micro_batch_tokens, or use a larger machine"
-    if each <= usable:
-        remedy = f"add --concurrency {int(usable // each)}"
-    yield (
-        f"with {plural(together, 'trial')} at a time, the sweep needs {size(together * each)} of memory, and Ray "
-        f"leaves {size(usable)} on this machine: {remedy}"
-    )
+    """For trials that each fit alone."""
+    each, usable = max(map(_host_bytes_at_end, rehearsed)), _usable_host_bytes()
+    if together * each > usable:
+        yield (
+            f"with {plural(together, 'trial')} at a time, the sweep needs {size(together * each)} of host memory, and "
+            f"Ray leaves {size(usable)} on this machine: add --concurrency {int(usable // each)}"
+        )
+
+
+def _host_bytes_at_end(trial: RehearsedTrial) -> float:
+    return trial.measured["host_memory_bytes"] + trial.measured.get("host_later_growth_bytes", 0.0)
+
+
+def _usable_host_bytes() -> float:
+    return RAY_KILLS_AT * total_memory() - SWEEP_BYTES

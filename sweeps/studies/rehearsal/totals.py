@@ -53,7 +53,8 @@ def trial_seconds(
     evaluation = settings.k * (during * to_answer + scored * to_score)
     policies = final_policies(config) + (1 if evaluates_base else 0)
     last = policies * final * (settings.final_k or 0) * to_answer
-    return measured["start_s"] + config.trainer.steps * measured["step_s"] + evaluations(config) * evaluation + last
+    once = measured["start_s"] + measured.get("compile_s", 0.0)
+    return once + config.trainer.steps * measured["step_s"] + evaluations(config) * evaluation + last
 
 
 def _disk(config: TrialConfig, measured: Mapping[str, float]) -> Disk:

@@ -9,13 +9,16 @@ from types import SimpleNamespace
 
 import pytest
 
+from minrl.core.host import HostMemory
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.sweeps.studies.rehearsal import process
+from minrl.sweeps.studies.rehearsal.less_memory import DIVISORS, smaller_settings
 from minrl.sweeps.studies.rehearsal.plan import by_path
-from minrl.sweeps.studies.rehearsal.run import _lack_of_memory
+from minrl.sweeps.studies.rehearsal.run import _find_memory_failure, _lack_of_memory
 from minrl.sweeps.studies.rehearsal.totals import trial_seconds
 from minrl.trainer.config.compose import compose
+from minrl.trainer.rehearsal.job import FullMemory, find_full_memory
 from tests.small_model import small_settings, sums, write_model, write_rows
 
 STEP = """
@@ -69,20 +72,46 @@ def test_variants_share_a_trial_unless_they_take_another_path(write_spec):
 
 @pytest.mark.parametrize(("total", "available", "is_short"), [(24, 0.8, True), (1000, 2, False), (4, 0.8, False)])
 def test_a_stage_is_stopped_before_the_machine_stalls(monkeypatch, total, available, is_short):
-    memory = SimpleNamespace(total=total * 2**30, available=available * 2**30)
-    monkeypatch.setattr(process.psutil, "virtual_memory", lambda: memory)
+    monkeypatch.setattr(process, "read_host_memory", lambda: HostMemory(total * 2**30, available * 2**30))
     assert process._is_memory_short() is is_short
 
 
 def test_trials_must_fit_into_the_memory_that_ray_leaves(monkeypatch):
     monkeypatch.setattr("minrl.sweeps.studies.rehearsal.run.total_memory", lambda: 20 * 2**30)
 
-    def failures(gib, together):
-        return list(_lack_of_memory([SimpleNamespace(measured={"host_memory_bytes": gib * 2**30})], together))
+    def trial(gib, growth=0):
+        return SimpleNamespace(measured={"host_memory_bytes": gib * 2**30, "host_later_growth_bytes": growth * 2**30})
 
-    assert not failures(17.9, 1)
-    assert "max_tokens_in_flight" in failures(18.1, 1)[0]
-    assert "--concurrency 3" in failures(4.8, 4)[0]
+    assert _find_memory_failure(trial(17.9)) is None
+    assert _find_memory_failure(trial(18.1)).full_memory is FullMemory.host
+    assert not _find_memory_failure(trial(2, growth=38)).out_of_memory, "smaller settings are no remedy"
+    assert not list(_lack_of_memory([trial(4.8)], 3))
+    assert "--concurrency 3" in next(_lack_of_memory([trial(4, growth=0.8)], 4))
+
+
+@pytest.mark.parametrize(
+    ("error", "expected"),
+    [
+        ("OutOfMemoryError: CUDA out of memory. Tried to allocate 2 GiB", FullMemory.gpu),
+        ("RuntimeError: CUDA Error: out of memory at cumem_allocator.cpp:62", FullMemory.vllm),
+        ("MachineError: out of memory\nRuntimeError: DefaultCPUAllocator: can't allocate memory", FullMemory.host),
+        ("MemoryError: ", FullMemory.host),
+        ("ValueError: the judge is out of memory", None),
+    ],
+)
+def test_an_error_shows_which_memory_is_full(error, expected):
+    assert find_full_memory(error) is expected
+
+
+def test_a_retry_saves_the_memory_that_was_full():
+    def retry(full_memory, *settings):
+        return smaller_settings(compose(["scale=paper_qwen_7b", *settings]), full_memory, DIVISORS[-1])
+
+    assert not retry(FullMemory.host, "engine.offload=none")
+    assert retry(FullMemory.host, "engine.offload=optimizer") == {"engine.offload": "none"}
+    assert retry(FullMemory.gpu, "engine.offload=none")["engine.offload"] == "optimizer"
+    assert "rollout.gpu_memory_utilization" not in retry(FullMemory.gpu)
+    assert list(retry(FullMemory.vllm)) == ["rollout.gpu_memory_utilization"]
 
 
 def test_the_time_of_a_trial_by_hand():
@@ -90,6 +119,8 @@ def test_the_time_of_a_trial_by_hand():
     measured = {"start_s": 7, "step_s": 100, "sample_s": 36, "verify_s": 4, "score_s": 20}  # of 400 responses
     evaluations, final = 6 * (40 * 0.1 + 20 * 0.05), 2 * 30 * 32 * 0.1
     assert trial_seconds(config, measured, heldout=30) == pytest.approx(7 + 50 * 100 + evaluations + final)
+    compiled = trial_seconds(config, measured | {"compile_s": 30}, heldout=30)
+    assert compiled == pytest.approx(trial_seconds(config, measured, heldout=30) + 30)
 
 
 @pytest.mark.long
@@ -99,6 +130,8 @@ def test_a_sound_sweep_passes_and_leaves_no_trial(rehearse, minrl, tmp_path):
     assert code == 0, printed
     assert "MLflow has all" in printed
     assert report["is_measured"]
+    assert "sdpa" in report["trials"][0]["attention"]
+    assert report["trials"][0]["attention"] in printed
     assert report["seconds"] > 20 * report["trials"][0]["measured"]["step_s"]
     assert report["trials"][0]["measured"]["all_wrong_share"] == 1
     assert not list((tmp_path / "runs").glob("[!m]*/**/trial.json"))
@@ -116,6 +149,16 @@ def test_a_process_that_dies_is_reported(rehearse):
 
 
 @pytest.mark.long
+@pytest.mark.thorough
+def test_a_reward_that_hangs_on_a_tower_of_powers(rehearse):
+    reward = "reward = lambda response: float(response.startswith('9**9') and eval(response) == 7)"
+    code, _, report = rehearse("task.reward=mine:reward", "task.timeout_s=1", code=reward)
+    assert code == 1
+    assert "9**9" in report["trials"][0]["failure"]["doing"]
+    assert not report["trials"][0]["failure"]["out_of_memory"]
+
+
+@pytest.mark.long
 @pytest.mark.usefixtures("in_this_process")
 class TestChecks:
     @pytest.mark.parametrize(
@@ -126,6 +169,7 @@ class TestChecks:
             "algorithm=dapo",
             "algorithm=remax",
             "model.lora_rank=2 rollout.temperature=0.7",
+            "model.lora_rank=2 engine.dtype=bfloat16",
             "model.lora_rank=2 model.lora_merge=false evaluation.final_k=null",
             "rollout.refresh_every=4 algorithm.tis_clip=2 optim.schedule=cosine",
             "rollout.refresh_every=null rollout=transformers trainer.keep_state=false",
@@ -204,6 +248,33 @@ class TestChecks:
         code, printed, report = rehearse("rollout=transformers")
         assert code == 1, printed
         assert cause in report["failures"][0]
+
+    def test_no_setting_is_advised_if_none_has_passed(self, rehearse):
+        code, _, report = rehearse("algorithm.step=mine:step", code=STEP.format(line="raise MemoryError"))
+        [trial] = report["trials"]
+        assert (code, trial["failure"]["full_memory"], trial["fits_with"]) == (1, "host", None)
+        assert "=" not in report["failures"][0].replace(trial["fails_with"], "")
+
+    def test_a_reward_that_leaks_and_a_tool_that_is_never_called(self, rehearse, tmp_path):
+        write_model(tmp_path / "model", positions=512)
+        own = '''
+        kept = []
+
+        def reward(completions, **others):
+            kept.append(b"x" * 5_000_000)
+            return [0.0] * len(completions)
+
+        def unused_tool() -> str:
+            """Returns nothing."""
+        '''
+        code, printed, report = rehearse(
+            "task.reward=mine:reward", "task.tools=mine:unused_tool", "task.max_turns=2", code=own
+        )
+        assert code == 0, printed
+        measured = report["trials"][0]["measured"]
+        assert measured["host_step_growth_bytes"] == pytest.approx(5e6, rel=0.3)
+        assert measured["uncalled_tools"] == 1
+        assert "unused_tool" in printed
 
     def test_the_disk_space_counts_a_state_that_grows(self, rehearse):
         line = "step.state[step.number] = __import__('torch').zeros(250_000)"

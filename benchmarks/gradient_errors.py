@@ -1,0 +1,82 @@
+"""Measures the errors of sound bfloat16 gradients, and how much of the rehearsal's limits they use.
+
+python -m benchmarks.gradient_errors                                  # the toy model
+python -m benchmarks.gradient_errors model.lora_rank=8 --batches 20
+python -m benchmarks.gradient_errors model=smollm2_135m task=word_problems
+
+It exits with 1 if the rehearsal would reject a batch.
+"""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import cast
+
+from minrl.core.allocator import keep_freed_memory
+from minrl.core.text_table import aligned
+from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.generators.episodes import Episodes
+from minrl.trainer.parts.assemble import build_parts, close_parts
+from minrl.trainer.ranks.launch import LocalLauncher
+from minrl.trainer.rehearsal.plain import PlainComparison, compare_with_plain
+from minrl.trainer.rehearsal.probe import ProbedEngine, probe_engine
+from minrl.trainer.rehearsal.probe_batch import build_probe_batch
+
+HEADING = ["batch", "nats (limit)", "direction (limit)", "size (limit)", "most of a limit", "where", "not checked"]
+
+
+def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[PlainComparison]:
+    """Each batch is cut from two responses to each of two problems, as in a rehearsal."""
+    parts = build_parts(config, base, LocalLauncher())
+    try:
+        assert isinstance(parts.generator, Episodes)
+        parts.generator.load_weights(parts.engine.weights())
+        problems = [problem for number in range(batches) for problem in parts.order.batch(number + 1)[:2]]
+        groups = parts.generator.sample(problems, 2, config.seed)
+        with tempfile.TemporaryDirectory() as policy:
+            parts.engine.save_policy(Path(policy), merged=False)
+            for number in range(batches):
+                sampled = [*groups[2 * number], *groups[2 * number + 1]]
+                batch = build_probe_batch(sampled, parts.generator.rules.ends[0], config, config.seed + number)
+                probe = probe_engine(cast("ProbedEngine", parts.engine), config, batch)
+                yield compare_with_plain(probe, Path(policy), base, config)
+    finally:
+        close_parts(parts)
+
+
+def format_row(number: int, comparison: PlainComparison) -> list[str]:
+    whole = map(comparison.whole_gradient, ("direction", "size"))
+    return [
+        str(number),
+        f"{comparison.logprob_difference:.3f} ({comparison.logprob_limit:.3f})",
+        *(f"{deviation.error:.1%} ({deviation.limit:.1%})" for deviation in whole),
+        f"{comparison.worst.share_of_limit:.0%}",
+        f"{comparison.worst.aspect} of {comparison.worst.parameters}",
+        str(len(comparison.list_unchecked())),
+    ]
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
+    parser.add_argument("settings", nargs="*")
+    parser.add_argument("--batches", type=int, default=10)
+    parser.add_argument("--runs-dir", type=Path, default=Path("runs"), help="where the toy base model is kept")
+    options = parser.parse_args(arguments)
+    config = compose(["algorithm=grpo", "engine.dtype=bfloat16", *options.settings])
+    keep_freed_memory()
+    comparisons = list(compare_batches(config, ensure_base(config, options.runs_dir / ".bases"), options.batches))
+    rows = [format_row(number, comparison) for number, comparison in enumerate(comparisons, 1)]
+    print("\n".join(aligned([HEADING, *rows], "rrrrrlr")))
+    passed = sum(it.worst.share_of_limit <= 1 and it.logprob_difference <= it.logprob_limit for it in comparisons)
+    print(f"{passed} of {len(comparisons)} batches pass")
+    return int(passed < len(comparisons))
+
+
+if __name__ == "__main__":
+    sys.exit(main())

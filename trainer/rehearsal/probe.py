@@ -1,0 +1,152 @@
+"""Records what the trial's engine computes for a `ProbeBatch`. Another process compares that with `plain`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, TypeAlias
+
+import torch
+from torch import Tensor
+from torch.optim.optimizer import register_optimizer_step_pre_hook
+from transformers import PreTrainedModel
+
+from minrl.core import keys
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Baseline
+from minrl.trainer.engines.optimizers import BUILT_IN
+from minrl.trainer.engines.passes import Passes
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.policy.attention import takes_packed, takes_shared
+from minrl.trainer.policy.lora import trained
+from minrl.trainer.policy.sharing import shared_tokens
+from minrl.trainer.rehearsal.gradients import Gradient, sketch_gradient
+from minrl.trainer.rehearsal.probe_batch import GROUP_SIZE, ProbeBatch
+from minrl.trainer.rollout import Scores
+
+if TYPE_CHECKING:
+    from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
+
+ProbedEngine: TypeAlias = "TorchEngine | DeepSpeedEngine"
+
+LOGIT_CHUNK_TOKENS = 40
+ADAPTER_SIZE = 0.2  # the norm of an adapter's change, as a share of its weight's norm
+MAX_CLIPPED_NORM = 100.0  # a larger optim.grad_clip is meant to switch clipping off
+
+
+@dataclass(frozen=True)
+class Probe:
+    """The engine's results.
+
+    - saved_logprobs: of the batch's first group, under the weights that the trial has saved
+    - adapter: with LoRA, the parameters with which `scores` and `gradient` were computed
+    """
+
+    batch: ProbeBatch
+    saved_logprobs: Sequence[Tensor]
+    adapter: Mapping[str, Tensor]
+    scores: Scores
+    gradient: Gradient
+
+
+def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> Probe:
+    """Changes the optimizer's moments, but no weights. `config.engine` must be the engine's own object."""
+    saved_logprobs = engine.score(batch.rollouts[:GROUP_SIZE]).logprobs
+    with _large_adapter(engine, config) as adapter, _small_passes(engine, config, batch):
+        scores = engine.score(batch.rollouts)
+        shifted = replace(
+            scores,
+            logprobs=list(map(torch.sub, scores.logprobs, batch.log_ratios)),
+            ref_logprobs=list(map(torch.sub, scores.logprobs, batch.reference_log_ratios)),
+        )
+        if config.algorithm.baseline is Baseline.critic or config.optim.optimizer not in BUILT_IN:
+            # An update would need the critic's returns, and a custom optimizer may move weights at a rate of zero.
+            gradient = sketch_gradient(engine.gradient(batch.mini, shifted, batch.algorithm).items())
+        else:
+            # The second update gets twice the norm at which it is clipped. It also shows what the first left behind.
+            norm = engine.update(batch.mini, shifted, batch.algorithm, lr=0.0)[keys.ACTOR_GRAD_NORM]
+            batch = batch.scale_loss(2 * min(config.optim.grad_clip, MAX_CLIPPED_NORM) / (norm or 1.0))
+            gradient = _read_update(engine, batch, shifted, config.optim.grad_clip)
+    return Probe(batch, saved_logprobs, adapter, scores, gradient)
+
+
+def describe_attention(policy: PreTrainedModel) -> str:
+    """The kernel and the layout of sequences with which the engine trains."""
+    if takes_packed(policy):
+        return "flash-attn, with packed sequences"
+    return "sdpa, with shared prompts" if takes_shared(policy) else "sdpa, with padded sequences"
+
+
+def _read_update(engine: ProbedEngine, batch: ProbeBatch, scores: Scores, clip: float) -> Gradient:
+    """The gradient that reaches the optimizer, divided by the factor with which it should have been clipped."""
+    if isinstance(engine, TorchEngine):
+        parameters = trained(engine.policy)
+        seen: list[Gradient] = []
+
+        def record_gradient(*_: object) -> None:
+            if not seen:  # Muon has two optimizers
+                seen.append(sketch_gradient((name, parameter.grad) for name, parameter in parameters.items()))
+
+        with register_optimizer_step_pre_hook(record_gradient):
+            metrics = engine.update(batch.mini, scores, batch.algorithm, lr=0.0)
+        clipped = seen[0] if seen else Gradient({}, 0.0)
+    else:
+        metrics, tensors = engine.probe_gradient(batch.mini, scores, batch.algorithm)
+        clipped = sketch_gradient(tensors)
+    norm = metrics[keys.ACTOR_GRAD_NORM]
+    factor = max(1.0, (norm + 1e-6) / clip)  # torch and DeepSpeed both add this epsilon
+    return Gradient({name: factor * sketch for name, sketch in clipped.sketches.items()}, norm)
+
+
+@contextmanager
+def _large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[str, Tensor]]:
+    """Gives LoRA a random B within the block. After two steps, B is so small that errors in its terms would hide."""
+    if not config.model.lora_rank:
+        yield {}
+        return
+    original = engine.state()["policy"]
+    norms = {name: weight.float().norm().item() for name, weight in engine.weights()}
+    scaling = config.model.lora_alpha / config.model.lora_rank
+    generator = torch.Generator().manual_seed(0)
+    adapter = dict(original)
+    for name, up in original.items():
+        layer, is_up, suffix = name.partition(".lora_B.")
+        if is_up:
+            unit_change = scaling * len(up) ** 0.5 * original[f"{layer}.lora_A.{suffix}"].norm().item()
+            deviation = ADAPTER_SIZE * norms[f"{layer}.weight"] / unit_change
+            adapter[name] = deviation * torch.randn(up.shape, generator=generator)
+    engine.set_trained_weights(adapter)
+    yield adapter
+    engine.set_trained_weights(original)  # not after an error, when ranks take no more commands
+
+
+@contextmanager
+def _small_passes(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> Iterator[None]:
+    """Within the block, each rank takes several micro-batches, with several chunks of logits."""
+    settings = config.engine
+
+    def resize_passes(micro_batch_tokens: int, logit_chunk_tokens: int) -> None:
+        if isinstance(engine, TorchEngine):  # it reads this object in each pass
+            settings.micro_batch_tokens, settings.logit_chunk_tokens = micro_batch_tokens, logit_chunk_tokens
+        else:
+            engine.resize_passes(micro_batch_tokens, logit_chunk_tokens)
+
+    original = settings.micro_batch_tokens, settings.logit_chunk_tokens
+    resize_passes(_choose_token_budget(engine.policy, config, batch), LOGIT_CHUNK_TOKENS)
+    yield
+    resize_passes(*original)
+
+
+def _choose_token_budget(policy: PreTrainedModel, config: TrialConfig, batch: ProbeBatch) -> int:
+    """At most half of a rank's tokens. If possible, one rank gets a pass that only keeps it in step with the others."""
+    rollouts, ranks = batch.rollouts, config.engine.ranks
+    groups = [range(start, start + GROUP_SIZE) for start in range(0, len(rollouts), GROUP_SIZE)]
+    half = sum(shared_tokens(rollouts, group) for group in groups) // (2 * ranks)
+    for budget in range(half, 3 * half // 4, -1):
+        settings = replace(config.engine, micro_batch_tokens=budget)
+        for rank in range(ranks):
+            passes = Passes(settings, config.rollout.max_response_length, torch.device("cpu"), rank, ranks)
+            if not passes.share(policy, batch.mini, batch.algorithm)[-1].counts:
+                return budget
+    return half
