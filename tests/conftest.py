@@ -23,6 +23,7 @@ ROOT = Path(__file__).parent.parent
 
 # Files whose long tests take more than 20 s together, in the order of their time.
 LONGEST = (
+    "test_simulated_gpu.py",
     "test_at_paper_scale.py",
     "test_deepspeed.py",
     "test_rehearsal.py",

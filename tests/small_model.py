@@ -1,18 +1,19 @@
 """A very small model with a chat template and one token for each character, and data files for it."""
 
 import json
+from dataclasses import replace
 
 from minrl.trainer.config import ModelConfig
 
+SHAPE = ModelConfig(hidden_size=32, intermediate_size=32, num_layers=1, num_heads=1)
 TEMPLATE = "{% for m in messages %}[{{ m.role }}]{{ m.content }}{% endfor %}[assistant]"
 
 
-def write_model(folder, positions=256):
+def write_model(folder, positions=256, shape=SHAPE):
     from minrl.trainer.policy.model import build_model, character_tokenizer
 
     tokenizer = character_tokenizer()
-    shape = ModelConfig(hidden_size=32, intermediate_size=32, num_layers=1, num_heads=1, max_positions=positions)
-    build_model(shape, tokenizer, seed=0).save_pretrained(folder)
+    build_model(replace(shape, max_positions=positions), tokenizer, seed=0).save_pretrained(folder)
     tokenizer.chat_template = TEMPLATE
     tokenizer.save_pretrained(folder)
     return folder
