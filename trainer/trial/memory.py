@@ -55,9 +55,11 @@ def shortage(error: Exception, config: TrialConfig) -> MachineError | None:
         )
     if not isinstance(error, MemoryError | torch.OutOfMemoryError) and "can't allocate memory" not in str(error):
         return None
-    fewer = max(config.engine.micro_batch_tokens // 2, 1)
+    settings = f"engine.micro_batch_tokens={max(config.engine.micro_batch_tokens // 2, 1)}"
+    if config.resources.gpus and not config.engine.gradient_checkpointing:  # one sequence may fill a micro-batch
+        settings += " engine.gradient_checkpointing=true"
     return MachineError(
-        f"out of memory: add engine.micro_batch_tokens={fewer} and run the same command again to resume. "
+        f"out of memory: add {settings} and run the same command again to resume. "
         "docs/troubleshooting.md lists more settings that save memory"
     )
 

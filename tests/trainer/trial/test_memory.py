@@ -57,3 +57,8 @@ print((before - psutil.Process().memory_info().rss) / 2**20)
 def test_freed_tensors_go_back_at_once_only_if_memory_is_tight(tight_from, is_given_back):
     done = subprocess.run([sys.executable, "-c", FREEING, tight_from], capture_output=True, text=True, check=True)
     assert (float(done.stdout) > 200) is is_given_back, "of the 256 MiB that were freed"
+
+
+def test_a_gpu_trial_that_stores_all_layers_is_advised_to_recompute() -> None:
+    config = compose(["scale=paper_24gb", "engine.gradient_checkpointing=false"])
+    assert "engine.gradient_checkpointing=true" in str(memory.shortage(torch.OutOfMemoryError(), config))
