@@ -88,6 +88,6 @@ def _choose_disk_savings(configs: Sequence[TrialConfig]) -> list[str]:
     savings = []
     if any(config.trainer.keep_state for config in configs):
         savings.append("trainer.keep_state=false")
-    if all(config.model.lora_rank for config in configs):
+    if all(config.model.lora_rank for config in configs) and any(config.model.lora_merge for config in configs):
         savings.append("model.lora_merge=false")
     return savings

@@ -126,7 +126,7 @@ def thorough(*values):
     return [pytest.param(value, marks=pytest.mark.thorough) for value in values]
 
 
-@pytest.mark.parametrize("settings", ["scale=paper_qwen_1_5b", *thorough("scale=paper_qwen_7b model.lora_rank=32")])
+@pytest.mark.parametrize("settings", thorough("scale=paper_qwen_1_5b", "scale=paper_qwen_7b model.lora_rank=32"))
 def test_the_forecast_is_at_most_a_seventh_above_the_trace(settings):
     traced, forecast = trace_and_forecast(compose(settings.split()), LONG_PROMPT, n=1)
     assert traced <= forecast <= 8 / 7 * traced
