@@ -2,7 +2,7 @@
 
 python -m benchmarks.gradient_errors                                  # the toy model
 python -m benchmarks.gradient_errors model.lora_rank=8 --batches 20
-python -m benchmarks.gradient_errors model=smollm2_135m task=word_problems
+python -m benchmarks.gradient_errors model.path=HuggingFaceTB/SmolLM2-135M-Instruct task=word_problems
 
 It exits with 1 if the rehearsal would reject a batch.
 """

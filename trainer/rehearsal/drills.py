@@ -24,13 +24,14 @@ from minrl.trainer.policy.model import load_shape
 from minrl.trainer.policy.prompts import encode_prompt
 from minrl.trainer.record.checkpoint import TrialProgress
 from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.task_sources import custom_settings, foreign_modules, has_custom_code
+from minrl.trainer.record.task_sources import custom_settings, has_custom_code
 from minrl.trainer.rehearsal.job import Events, RehearsalJob
 from minrl.trainer.rehearsal.meters import GrowthMeter
 from minrl.trainer.rehearsal.staged import SHORT, FixedSampler, Regrade, StagedSampler, all_correct, all_wrong, mixed
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.step.state import load_method_state, method_state
 from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.tasks.__init__ import foreign_modules
 from minrl.trainer.tasks.order import ProblemOrder
 from minrl.trainer.tasks.verify import TrainerState, verify
 from minrl.trainer.trial import memory
