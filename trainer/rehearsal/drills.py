@@ -31,7 +31,7 @@ from minrl.trainer.rehearsal.staged import SHORT, FixedSampler, Regrade, StagedS
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.step.state import load_method_state, method_state
 from minrl.trainer.step.sync_check import check_sync
-from minrl.trainer.tasks.__init__ import foreign_modules
+from minrl.trainer.tasks import foreign_modules
 from minrl.trainer.tasks.order import ProblemOrder
 from minrl.trainer.tasks.verify import TrainerState, verify
 from minrl.trainer.trial import memory
