@@ -36,4 +36,4 @@ resources: {gpus: 0, cpus: 1}
 variants:
   grpo: [algorithm=grpo]
   shuffled: [algorithm=reinforce, algorithm.advantage=control:shuffled]
-seeds: [0, 1, 2, 3]
+seeds: [0, 1, 2]
