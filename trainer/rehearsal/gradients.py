@@ -15,7 +15,7 @@ import torch
 from torch import Tensor
 
 SKETCH_SIZE = 16381  # a prime, so that the columns of a matrix do not line up
-ALL = "all parameters"
+ALL = "all parameters together"
 NEGLIGIBLE = 1e-4  # of the whole gradient's norm. Some gradients are zero in theory, such as that of a bias of keys
 FLOAT32_LIMIT = 0.005
 # What bfloat16 adds to that limit, in multiples of the plain model's rounding error.

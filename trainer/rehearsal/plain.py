@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import torch
@@ -16,7 +17,7 @@ from minrl.trainer.policy.attention import compute_dtype
 from minrl.trainer.rehearsal.gradients import ALL, Deviation, Gradient, compare_gradients
 from minrl.trainer.rehearsal.job import RehearsalError
 from minrl.trainer.rehearsal.plain_model import PlainModel, load_plain_model
-from minrl.trainer.rehearsal.probe import Probe
+from minrl.trainer.rehearsal.probe import Probe, repeat_in_float32
 from minrl.trainer.rehearsal.probe_batch import GROUP_SIZE
 
 FLOAT32_LOGPROB_LIMIT = 1e-3  # mean difference in nats
@@ -60,9 +61,11 @@ class PlainComparison:
             )
         worst = self.worst
         if worst.share_of_limit > 1:
+            failed = sum(deviation.share_of_limit > 1 for deviation in self.deviations)
             raise RehearsalError(
                 f"the engine's gradient differs from plain float32: for {worst.parameters}, its {worst.aspect} is "
-                f"wrong by {worst.error:.1%} (limit {worst.limit:.1%}). Please send us the report"
+                f"wrong by {worst.error:.1%} of its norm (limit {worst.limit:.1%}). {failed} of {len(self.deviations)} "
+                "comparisons fail. Please send us the report"
             )
 
 
@@ -94,7 +97,12 @@ def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConf
         comparison = PlainComparison(difference, limit, compare_gradients(probe.gradient, exact, rounded))
         if len(rounded) == 1 and comparison.worst.share_of_limit <= 1:
             break
-    return comparison
+    device = pick_device(config) if plain.device == "cuda" else torch.device("cpu")
+    del plain, model
+    gc.collect()
+    repeated = repeat_in_float32(probe, base if probe.adapter else policy, config, device)
+    precise = [replace(each, aspect=f"{each.aspect} in float32") for each in compare_gradients(repeated, exact, [])]
+    return replace(comparison, deviations=[*comparison.deviations, *precise])
 
 
 def _mean_difference(first: Sequence[Tensor], second: Sequence[Tensor]) -> float:

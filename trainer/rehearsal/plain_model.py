@@ -39,11 +39,11 @@ class PlainModel:
 
     def __init__(self, model: nn.Module, config: TrialConfig) -> None:
         needed = 3 * sum(parameter.nbytes for parameter in model.parameters())
-        self._device = "cpu"
+        self.device = "cpu"
         if on_gpu(config):
             torch.cuda.empty_cache()
-            self._device = "cuda" if torch.cuda.mem_get_info()[0] > needed else "cpu"
-        self._model = model.to(self._device)
+            self.device = "cuda" if torch.cuda.mem_get_info()[0] > needed else "cpu"
+        self._model = model.to(self.device)
         self._config = config
 
     @torch.no_grad()
@@ -86,9 +86,9 @@ class PlainModel:
             sequence += inserted.get(index, ())
             places.append(len(sequence) - 1)
             sequence.append(token)
-        logits = self._model(input_ids=torch.tensor([sequence], device=self._device), use_cache=False).logits
+        logits = self._model(input_ids=torch.tensor([sequence], device=self.device), use_cache=False).logits
         distributions = (logits[0, places] / self._config.rollout.temperature).log_softmax(-1)
-        targets = torch.tensor(rollout.response_ids, device=self._device)
+        targets = torch.tensor(rollout.response_ids, device=self.device)
         return distributions.gather(-1, targets[:, None])[:, 0], -(distributions.exp() * distributions).sum(-1)
 
     def _denominator(self, batch: ProbeBatch, length: int) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
 import torch
@@ -14,16 +15,17 @@ from transformers import PreTrainedModel
 
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.choices import Baseline
+from minrl.trainer.config.choices import Attention, Baseline, Dtype
 from minrl.trainer.engines.optimizers import BUILT_IN
 from minrl.trainer.engines.passes import Passes
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.policy.attention import takes_packed, takes_shared
-from minrl.trainer.policy.lora import trained
+from minrl.trainer.policy.lora import add_adapters, load_own_state, trained
+from minrl.trainer.policy.model import load_trained
 from minrl.trainer.policy.sharing import shared_tokens
 from minrl.trainer.rehearsal.gradients import Gradient, sketch_gradient
 from minrl.trainer.rehearsal.probe_batch import GROUP_SIZE, ProbeBatch
-from minrl.trainer.rollout import Scores
+from minrl.trainer.rollout import Scores, Scoring
 
 if TYPE_CHECKING:
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
@@ -55,11 +57,7 @@ def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -
     saved_logprobs = engine.score(batch.rollouts[:GROUP_SIZE]).logprobs
     with _large_adapter(engine, config) as adapter, _small_passes(engine, config, batch):
         scores = engine.score(batch.rollouts)
-        shifted = replace(
-            scores,
-            logprobs=list(map(torch.sub, scores.logprobs, batch.log_ratios)),
-            ref_logprobs=list(map(torch.sub, scores.logprobs, batch.reference_log_ratios)),
-        )
+        shifted = _shift_scores(scores, batch)
         if config.algorithm.baseline is Baseline.critic or config.optim.optimizer not in BUILT_IN:
             # An update would need the critic's returns, and a custom optimizer may move weights at a rate of zero.
             gradient = sketch_gradient(engine.gradient(batch.mini, shifted, batch.algorithm).items())
@@ -69,6 +67,36 @@ def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -
             batch = batch.scale_loss(2 * min(config.optim.grad_clip, MAX_CLIPPED_NORM) / (norm or 1.0))
             gradient = _read_update(engine, batch, shifted, config.optim.grad_clip)
     return Probe(batch, saved_logprobs, adapter, scores, gradient)
+
+
+def repeat_in_float32(probe: Probe, folder: Path, config: TrialConfig, device: torch.device) -> Gradient:
+    """The gradient of the trainer's own passes in float32, on one rank. Here rounding hides no small error of theirs.
+
+    folder: the saved policy, or with LoRA the base model.
+    """
+    attention = Attention.auto if config.engine.attention is Attention.flash else config.engine.attention
+    settings = replace(config.engine, dtype=Dtype.float32, attention=attention, fused=False)
+    policy = load_trained(folder, torch.float32, settings, device)
+    if probe.adapter:
+        add_adapters(policy, config.model, seed=0)
+        load_own_state(policy, probe.adapter)
+    policy.to(device).eval()
+    batch, rollout = probe.batch, config.rollout
+    settings.micro_batch_tokens = _choose_token_budget(policy, config, batch)
+    settings.logit_chunk_tokens = LOGIT_CHUNK_TOKENS
+    passes = Passes(settings, rollout.max_response_length, device, temperature=rollout.temperature)
+    _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
+    passes.differentiate(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
+    return sketch_gradient((name, parameter.grad) for name, parameter in trained(policy).items())
+
+
+def _shift_scores(scores: Scores, batch: ProbeBatch) -> Scores:
+    """The old policy's and the reference's log-probabilities, from the policy's own `scores`."""
+    return replace(
+        scores,
+        logprobs=list(map(torch.sub, scores.logprobs, batch.log_ratios)),
+        ref_logprobs=list(map(torch.sub, scores.logprobs, batch.reference_log_ratios)),
+    )
 
 
 def describe_attention(policy: PreTrainedModel) -> str:

@@ -93,7 +93,7 @@ def resume(job: RehearsalJob, events: Events) -> None:
             events.send("warning", line)
         parts = trial.parts
         _report_uncalled_tools(parts, trial.called_tools | set((job.folder / CALLED_TOOLS).read_text().split()), events)
-        with events.check("compute a gradient in several micro-batches"):
+        with events.check("record a gradient for the comparison with float32"):
             problems = sorted(parts.order.batch(1), key=lambda problem: len(problem.prompt))[:2]
             samples = [rollout for group in parts.generator.sample(problems, 2, 0) for rollout in group]
             _write_probe(job, parts, samples)

@@ -75,6 +75,15 @@ def detach_queries(engine, patch):
     wrap(patch, rows, "scaled_dot_product_attention", lambda attend, q, *rest, **by: attend(q.detach(), *rest, **by))
 
 
+def shrink_queries_by_less_than_rounding(engine, patch):
+    def attend_with_error(attend, queries, *others, **options):
+        if queries.requires_grad:
+            queries.register_hook(lambda gradient: 0.99 * gradient)
+        return attend(queries, *others, **options)
+
+    wrap(patch, rows, "scaled_dot_product_attention", attend_with_error)
+
+
 def shrink_one_matrix(engine, patch):
     engine.policy.model.layers[1].self_attn.k_proj.weight.register_hook(lambda gradient: 0.85 * gradient)
 
@@ -115,7 +124,8 @@ FAULTS = [
     (detach_queries, "", "q_proj"),
     (shrink_one_matrix, "", "layers.1.self_attn.k_proj"),
     (transpose_one_matrix, "", "o_proj"),
-    (shrink_the_loss, "", "all"),
+    (shrink_the_loss, "", ""),
+    (shrink_queries_by_less_than_rounding, "", "q_proj"),
     (keep_only_the_last_micro_batch, "", ""),
     (keep_the_previous_gradient, "", ""),
     (skip_clipping, "", "all"),
