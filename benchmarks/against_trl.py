@@ -106,8 +106,8 @@ def smollm2(runs_dir: Path) -> Case | None:
 
 
 def with_trls_defaults(name: str, work: Work) -> Case:
-    """minrl measures entropy and KL on one problem. It skips responses without an advantage, which TRL does not."""
-    return Case(name, replace(work, kl=0.0, updates=1, score_problems=1, lr=STILL))
+    """Unlike TRL, minrl still measures KL, and it skips responses without an advantage."""
+    return Case(name, replace(work, kl=0.0, updates=1, lr=STILL))
 
 
 def chosen(name: str, folder: Path, runs_dir: Path, tiny: bool) -> Case | None:
@@ -192,6 +192,10 @@ def show(file: Path, case: Case) -> None:
                 f"{case.name}: TRL / {side}, {quantity}: {found.middle:.2f} ({found.low:.2f} to {found.high:.2f}), "
                 f"{found.count} rounds"
             )
+        if case.work.kl == 0 and case.work.updates == 1:  # minrl then scores only for its KL metric and its checks
+            total, scoring = (values(rows, PART, case.name, side, name) for name in (WALL, "scoring"))
+            found = summary(ratios(theirs[WALL], {number: total[number] - scoring[number] for number in total}))
+            print(f"{case.name}: without minrl's scoring: {found.middle:.2f} ({found.low:.2f} to {found.high:.2f})")
 
 
 def main() -> None:

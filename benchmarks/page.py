@@ -17,16 +17,10 @@ PEER = {  # a part: its case in the results, and its work
     "trl_small": ("small", "0.2 M parameters, 64 x 4 responses of exactly 48 tokens, 4 updates"),
     "trl_middle": ("middle", "4.2 M parameters, 16 x 4 responses of exactly 48 tokens, 4 updates"),
     "trl_long": ("long", "4.2 M parameters, 8 x 4 responses of exactly 256 tokens, 4 updates"),
-    "trl_defaults": (
-        "defaults",
-        "the same with one update and no KL loss, and in minrl rollout.score_problems=1",
-    ),
+    "trl_defaults": ("defaults", "the same with one update and no KL loss"),
     "trl_real": ("real", "0.2 M parameters, trained as at scale tiny, so that responses end early"),
     "trl_smollm2": ("smollm2", "SmolLM2-135M, word problems, 4 x 4 responses of up to 24 tokens, 2 updates"),
-    "trl_essays": (
-        "essays",
-        "SmolLM2-135M, 2 x 4 stories of up to 192 tokens, one update, no KL loss, rollout.score_problems=1",
-    ),
+    "trl_essays": ("essays", "SmolLM2-135M, 2 x 4 stories of up to 192 tokens, one update, no KL loss"),
 }
 NAMES = {  # of the cases, on the page and in its figure
     "small": "toy 0.2 M",

@@ -26,6 +26,7 @@ from minrl.trainer.policy.model import build_model, character_tokenizer, load_to
 from minrl.trainer.policy.prompts import encode_prompts
 from minrl.trainer.ranks.launch import LocalLauncher
 from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.trial.memory import start_afresh
 
 PHASES = {"sampling": "sampling", "checking": "verifying", "scoring": "scoring", "updating": "updating"}
 
@@ -47,7 +48,7 @@ def configuration(work: Work, algorithm: str) -> TrialConfig:
         config,
         task=TaskConfig(work.task, work.params),
         model=replace(config.model, path=work.model),
-        rollout=replace(rollout, score_problems=work.score_problems),
+        rollout=rollout,
         engine=engine,
         optim=replace(config.optim, lr=work.lr, weight_decay=work.weight_decay, warmup_updates=0),
         trainer=replace(config.trainer, updates_per_step=work.updates),
@@ -59,6 +60,7 @@ def configuration(work: Work, algorithm: str) -> TrialConfig:
 def main() -> None:
     work, algorithm = read_work(sys.argv[1]), sys.argv[2]
     config = configuration(work, algorithm)
+    start_afresh(config)  # sets up the memory allocator, as each trial does
     parts = build_parts(config, Path(work.model), LocalLauncher())
     meter, progress = Meter(work.device), TrialProgress()
     parameters = sum(parameter.numel() for parameter in parts.engine.policy.parameters())  # type: ignore[attr-defined]

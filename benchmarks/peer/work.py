@@ -48,7 +48,6 @@ class Work:
     device: str = "cpu"
     threads: int = 1
     seed: int = 0
-    score_problems: int | None = None  # of minrl
 
     def write(self, file: Path) -> Path:
         file.write_text(json.dumps(asdict(self)))
