@@ -16,6 +16,7 @@ from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.generators.transformers_generator import TransformersGenerator
+from minrl.trainer.policy.adapter_weights import Adapter, adapted_linear
 from minrl.trainer.policy.collate import collate
 from minrl.trainer.policy.logprob import logprobs_and_entropies
 from minrl.trainer.policy.model import build_model, load_pair, load_policy, load_tokenizer
@@ -111,3 +112,17 @@ def test_gradient_checkpointing_lowers_the_peak_of_an_update(tiny_config: Compos
         return torch.cuda.max_memory_allocated()
 
     assert peak(recompute=True) < peak(recompute=False) / 2
+
+
+@pytest.mark.parametrize("rows", [8, 4096])  # CUDA chooses other kernels for few rows
+def test_a_product_keeps_an_adapters_small_change(rows: int) -> None:
+    noise = torch.Generator().manual_seed(0)
+    shapes = [(4096, 1536), (1536, 1536), (4, 1536), (1536, 4)]
+    x, weight, down, up = (torch.randn(shape, generator=noise).to("cuda", torch.bfloat16) for shape in shapes)
+    adapter = Adapter(down, 1e-4 * up)
+    after, before = (
+        torch.cat([adapted_linear(part, weight, None, applied) for part in x.split(rows)])
+        for applied in (adapter, None)
+    )
+    exact = x.float() @ adapter.weight_change().T
+    assert (((after - before) * exact).sum() / exact.square().sum()).item() == pytest.approx(1, abs=0.1)

@@ -14,7 +14,6 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import local_path
-from minrl.core.host import read_host_memory
 from minrl.core.installation import install_command, install_extra
 from minrl.core.machine_check import (
     LOCKED_CUDA,
@@ -33,10 +32,6 @@ from minrl.trainer.config.schema import TrialConfig
 ADAPTER = "adapter"  # folder of a LoRA adapter in peft's format, inside the folder of a trained policy
 FIRST_WITH_BFLOAT16 = (8, 0)  # CUDA's compute capability of the A100
 FIRST_WITH_CUDA_13 = (7, 5)  # of the T4
-
-
-def total_memory() -> int:
-    return read_host_memory().limit
 
 
 def check_installed(config: TrialConfig) -> None:

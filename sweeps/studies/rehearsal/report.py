@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.files import write_json
+from minrl.core.host import read_host_memory
 from minrl.core.installation import installed_version
 from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import flatten, is_free_form
-from minrl.trainer.config.machine import total_memory
 from minrl.trainer.record.environment import environment
 
 HIDDEN = "***"
@@ -67,7 +67,7 @@ def write_report(rehearsal: Rehearsal, configs: Sequence[TrialConfig]) -> None:
         "failures": [_abbreviate_home(line) for line in failures],
         "warnings": [IN_THE_LOG for _ in rehearsal.warnings],
         "not_checked": [_abbreviate_home(line) for line in rehearsal.not_checked],
-        "machine": {**{name: machine[name] for name in MACHINE_FIELDS}, "memory_bytes": total_memory()},
+        "machine": {**{name: machine[name] for name in MACHINE_FIELDS}, "memory_bytes": read_host_memory().limit},
     }
     write_json(rehearsal.report, content)
 

@@ -13,6 +13,7 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.core.errors import ConfigError
+from minrl.core.host import read_host_memory
 from minrl.core.locks import locked
 from minrl.core.values import plural, written
 from minrl.sweeps.planning.estimate.needs import print_cautions
@@ -29,7 +30,6 @@ from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, Rehearsed
 from minrl.sweeps.studies.rehearsal.totals import measured_totals
 from minrl.sweeps.studies.rehearsal.tracking import delete_run, mlflow_warning
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.machine import total_memory
 from minrl.trainer.display.tables import size
 from minrl.trainer.forecast.estimate import estimate
 from minrl.trainer.forecast.fitting import with_settings
@@ -248,4 +248,4 @@ def _host_bytes_at_end(trial: RehearsedTrial) -> float:
 
 
 def _usable_host_bytes() -> float:
-    return RAY_KILLS_AT * total_memory() - SWEEP_BYTES
+    return RAY_KILLS_AT * read_host_memory().limit - SWEEP_BYTES

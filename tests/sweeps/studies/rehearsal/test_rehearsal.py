@@ -77,7 +77,7 @@ def test_a_stage_is_stopped_before_the_machine_stalls(monkeypatch, total, availa
 
 
 def test_trials_must_fit_into_the_memory_that_ray_leaves(monkeypatch):
-    monkeypatch.setattr("minrl.sweeps.studies.rehearsal.run.total_memory", lambda: 20 * 2**30)
+    monkeypatch.setattr("minrl.sweeps.studies.rehearsal.run.read_host_memory", lambda: HostMemory(20 * 2**30, 2**34))
 
     def trial(gib, growth=0):
         return SimpleNamespace(measured={"host_memory_bytes": gib * 2**30, "host_later_growth_bytes": growth * 2**30})
