@@ -56,7 +56,7 @@ def compose_seeds(overrides: Sequence[str], seeds: Iterable[int]) -> dict[int, T
 def compose_on(own: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
     """`own` with `overrides` applied in order. A preset replaces its section, and a scale everything except the seed.
 
-    Raises `ConfigError` like `compose`.
+    Another sampler keeps lengths and temperature, and another engine the precision. Raises `ConfigError` like `compose`.
     """
     from omegaconf import OmegaConf
     from omegaconf.errors import OmegaConfBaseException
@@ -71,6 +71,11 @@ def compose_on(own: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
             key = key_of(override)
             if key == "scale":
                 content = OmegaConf.merge(OmegaConf.structured(composed), {"seed": content.seed})
+            elif key == "rollout":
+                content.rollout.backend = composed.rollout.backend
+                content.rollout.sleep = composed.rollout.sleep
+            elif key == "engine":
+                content.engine = OmegaConf.structured(replace(composed.engine, dtype=content.engine.dtype))
             elif key in GROUPS:
                 content[key] = OmegaConf.structured(getattr(composed, key))
             else:

@@ -109,3 +109,11 @@ def test_a_quoted_key_is_reported(override: str, message: str) -> None:
 def test_half_a_character_is_replaced() -> None:
     """It stands for a byte that is not UTF-8, and no file can hold it."""
     assert compose([*OWN, "task.params.of=caf\udce9"]).task.params == {"of": "caf\ufffd"}
+
+
+def test_another_sampler_or_engine_keeps_what_a_trial_measures() -> None:
+    trial = compose(["scale=paper_qwen_1_5b", "rollout.temperature=0.7", "engine.dtype=float32"])
+    changed = compose_on(trial, ["rollout=native", "engine=torch", "resources.gpus=1"])
+    assert (changed.rollout.backend.name, changed.engine.backend.name) == ("native", "torch")
+    assert changed.rollout.max_response_length == trial.rollout.max_response_length
+    assert (changed.rollout.temperature, changed.engine.dtype) == (0.7, trial.engine.dtype)
