@@ -168,8 +168,7 @@ def bfloat16_ways(config: TrialConfig, base: str) -> Iterator[tuple[str, Way]]:
     speed_up_bfloat16(torch.bfloat16, CPU)
     policy = load_policy(base, torch.bfloat16)
     lora.add_adapters(policy, config.model, seed=0)
-    yield "PyTorch engine", partial(with_model, policy, True)
-    yield "DeepSpeed, transformers sampler", partial(with_model, policy, False)  # both call it without autocast
+    yield "engines, transformers sampler", partial(with_model, policy, True)  # all call it with autocast
     yield "built-in sampler", partial(with_native_sampler, policy)
     if find_spec("vllm") is not None:
         with vllm_way(config, policy) as way:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -64,6 +65,13 @@ def test_the_commands_that_train_succeed(page: Path) -> None:
 @pytest.mark.parametrize("file", EXAMPLE_SWEEPS, ids=lambda file: file.name)
 def test_the_sweeps_of_the_examples_pass_their_dry_run(file: Path, minrl, tmp_path: Path) -> None:
     shutil.copytree(file.parent, tmp_path, dirs_exist_ok=True)
+    if file.stem == "asdiv":  # its dataset is not included, so these rows have its layout
+        rows = [
+            {"body": f"Eva has {a} pens and gets {b}.", "question": "How many has she?", "formula": f"{a}+{b}={a + b}"}
+            for a in range(20)
+            for b in range(20)
+        ]
+        (tmp_path / "asdiv.jsonl").write_text("\n".join(map(json.dumps, rows)))
     done = minrl("sweep", file.name, "--dry-run")
     assert done.returncode == 0, done.stderr
 

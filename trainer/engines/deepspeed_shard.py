@@ -33,7 +33,7 @@ from minrl.trainer.engines.passes import Passes
 from minrl.trainer.engines.totals import actor_metrics, all_finite, joined
 from minrl.trainer.policy.attention import compute_dtype
 from minrl.trainer.policy.logprob import logprobs_and_entropies
-from minrl.trainer.policy.lora import policy_weights, trained, unmerged_layers
+from minrl.trainer.policy.lora import adapter_autocast, policy_weights, trained, unmerged_layers
 from minrl.trainer.ranks.world import World
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
@@ -44,12 +44,14 @@ class _Root(torch.nn.Module):
     ZeRO-3 gathers only weights that are used in its forward pass, so the head is here.
     """
 
-    def __init__(self, policy: PreTrainedModel) -> None:
+    def __init__(self, policy: PreTrainedModel, device: torch.device) -> None:
         super().__init__()
         self.policy = policy
+        self._autocast = adapter_autocast(policy, device)
 
     def forward(self, *arguments: Any, **options: Any) -> tuple[Tensor, Tensor]:
-        return logprobs_and_entropies(self.policy, *arguments, **options)
+        with self._autocast:  # here, because DeepSpeed turns off one around its engine
+            return logprobs_and_entropies(self.policy, *arguments, **options)
 
 
 class Shard:
@@ -88,7 +90,7 @@ class Shard:
             world.gather,
             config.rollout.temperature,
         )
-        self._engine = _initialize(_Root(policy), config, bf16)
+        self._engine = _initialize(_Root(policy, device), config, bf16)
         own_adam = config.engine.offload is not Offload.none
         self.state = ShardState(self.policy, self._engine, self._stage, not self._clips_itself, own_adam, device, world)
 

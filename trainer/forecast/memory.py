@@ -185,7 +185,8 @@ def memory_of(
         weights = 0.0
 
     compute = 2 if bf16 else 4
-    kept = shape.activation_bytes(compute, width, rank)
+    residual = 4 if rank else width  # with adapters, all engines have float32 states between the layers
+    kept = shape.activation_bytes(compute, residual, rank)
     if _shares(config):  # attention copies prompts to each response, but also stores its result without copies
         behind = _behind_a_prompt(config, config.rollout.n, prompt_tokens)
         response = config.rollout.max_response_length
@@ -195,7 +196,7 @@ def memory_of(
         kept += compute * shape.attention_width
     recomputed = count_recomputed_layers(engine, shape)
     layers = max(1, shape.num_layers - recomputed)
-    stored = recomputed * shape.hidden_size * width
+    stored = recomputed * shape.hidden_size * residual
     update, scored = _passes(config, shape, prompt_tokens)
     logit = shape.vocab_size * LOGITS_BYTES
     cast = 0 if rank or sharded else parameters
@@ -269,7 +270,7 @@ def _generator(
     if config.rollout.backend is GeneratorBackend.native:
         width = 2 if bf16 else 4
         return tokens * shape.cache_bytes(width) + parameters * width
-    return tokens * shape.cache_bytes(2 if bf16 and has_copy(config) else 4)
+    return tokens * shape.cache_bytes(2 if bf16 and has_copy(config) and not config.model.lora_rank else 4)
 
 
 def has_copy(config: TrialConfig) -> bool:

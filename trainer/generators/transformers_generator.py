@@ -16,7 +16,7 @@ from minrl.trainer.config.sampling import PLAIN, Sampling
 from minrl.trainer.policy.attention import attending_to_padding
 from minrl.trainer.policy.ends import decode_response, ends_of
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
-from minrl.trainer.policy.lora import copy_weights
+from minrl.trainer.policy.lora import adapter_autocast, copy_weights
 from minrl.trainer.policy.packing import pack
 from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
@@ -93,7 +93,8 @@ class TransformersGenerator:
         was_training = self._policy.training
         self._policy.eval()
         rng = torch.random.fork_rng(devices=[device] if device.type == "cuda" else [])
-        with rng, attending_to_padding(self._policy), _generating_by(self._policy, settings):
+        autocast = adapter_autocast(self._policy, device)
+        with rng, autocast, attending_to_padding(self._policy), _generating_by(self._policy, settings):
             torch.manual_seed(seed)
             tokens = self._policy.generate(
                 input_ids=input_ids,

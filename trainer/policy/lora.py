@@ -82,6 +82,11 @@ def _widened(embedding: nn.Module, tokens: object, states: Tensor) -> Tensor:
     return states.float() if torch.is_autocast_enabled(states.device.type) else states
 
 
+def adapter_autocast(model: nn.Module, device: torch.device) -> torch.autocast:
+    """For callers without autocast: gives a model with bfloat16 adapters the float32 states of `_widened`."""
+    return torch.autocast(device.type, torch.bfloat16, enabled=bool(unmerged_layers(model)))
+
+
 def unmerged_layers(model: nn.Module) -> list[Any]:
     """The layers with `adapted_linear`. They read their submodules' parameters without calling them."""
     layers: list[Any] = [module for module in model.modules() if is_adapted(module)]

@@ -181,7 +181,7 @@ def test_deepspeed_in_bfloat16_trains_the_policy_that_it_saves(
         assert_saved_as_sampled(engine, tmp_path)
         scored = torch.cat(list(engine.score(ROLLOUTS).logprobs))
     if ranks == 1:  # two ranks have other micro-batches, which round differently
-        assert torch.equal(scored, scored_by(tmp_path / "now"))
+        assert torch.equal(scored, scored_by(tmp_path / "now", BFLOAT16))
 
 
 def test_in_bfloat16_a_reference_that_moves_to_the_policy_has_its_small_change(base: Path) -> None:
