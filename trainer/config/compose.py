@@ -56,7 +56,8 @@ def compose_seeds(overrides: Sequence[str], seeds: Iterable[int]) -> dict[int, T
 def compose_on(own: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
     """`own` with `overrides` applied in order. A preset replaces its section, and a scale everything except the seed.
 
-    Another sampler keeps lengths and temperature, and another engine the precision. Raises `ConfigError` like `compose`.
+    Another sampler keeps lengths and temperature, and another engine the precision.
+    Raises `ConfigError` like `compose`.
     """
     from omegaconf import OmegaConf
     from omegaconf.errors import OmegaConfBaseException
