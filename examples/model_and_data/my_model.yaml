@@ -5,7 +5,8 @@ overrides:
   - task=math
   - task.params.train=questions.csv
   - task.params.take=last_number  # this model does not write \boxed{}
-  - task.params.instruction=""
+  - task.params.instruction=" Answer in one sentence."
+  - rollout.max_response_length=64
   - trainer.steps=8
   - evaluation.final_k=4
 variants:
