@@ -54,6 +54,9 @@ def _read_machine_memory() -> HostMemory:
     kibibytes = _read_counters(MEMINFO)
     if kibibytes:
         return HostMemory(1024 * kibibytes["MemTotal"], 1024 * kibibytes.get("MemAvailable", kibibytes["MemFree"]))
+    if "SC_AVPHYS_PAGES" in getattr(os, "sysconf_names", {}):  # Linux without /proc, where psutil fails
+        page = os.sysconf("SC_PAGE_SIZE")
+        return HostMemory(page * os.sysconf("SC_PHYS_PAGES"), page * os.sysconf("SC_AVPHYS_PAGES"))
     import psutil  # not Linux
 
     memory = psutil.virtual_memory()
