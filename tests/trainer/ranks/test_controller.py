@@ -6,6 +6,7 @@ from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
+import torch.distributed as dist
 
 from minrl.core.errors import RankDiedError
 from minrl.trainer.config import TrialConfig
@@ -46,7 +47,10 @@ def test_a_slow_collective_is_left_alone(ranks):
 
 def test_a_world_can_be_left_after_its_collectives_were_aborted(tmp_path):
     """With gloo in NCCL's place."""
+    had_group = dist.is_initialized()
     with World(Seat(TrialConfig(), tmp_path, 0, 1, 8)) as world:
         world.beside_others()
         world._on_gpu = True
         world.abort_collectives()
+        assert dist.is_initialized()
+    assert dist.is_initialized() is had_group
