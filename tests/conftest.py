@@ -16,6 +16,7 @@ from pathlib import Path
 import pytest
 from _pytest.mark.expression import Expression
 
+from minrl.core.nonfatal import STRICT_VARIABLE
 from tests.command import Command
 from tests.in_process import run_minrl
 
@@ -66,7 +67,7 @@ Minrl = Callable[..., subprocess.CompletedProcess[str]]
 def environment(tmp_path: Path) -> dict[str, str]:
     """Of a user whose current directory is `tmp_path`, with this checkout's packages."""
     kept = {name: value for name, value in os.environ.items() if not name.startswith(("MINRL_", "MLFLOW_"))}
-    return {**kept, "PYTHONPATH": str(ROOT), "NO_COLOR": "1", "COLUMNS": "100"}
+    return {**kept, "PYTHONPATH": str(ROOT), "NO_COLOR": "1", "COLUMNS": "100", STRICT_VARIABLE: "1"}
 
 
 @pytest.fixture
@@ -127,6 +128,7 @@ def pytest_configure() -> None:
     for number, usual in ((signal.SIGINT, signal.default_int_handler), (signal.SIGHUP, signal.SIG_DFL)):
         if signal.getsignal(number) is signal.SIG_IGN:
             signal.signal(number, usual)
+    os.environ[STRICT_VARIABLE] = "1"  # a bug in an estimate or a display must fail its test
     # Half of what DeepSpeed's operators take to compile is optimization. No user gets those of this folder.
     os.environ["TORCH_EXTENSIONS_DIR"] = str(ROOT / ".pytest_cache" / "operators")
     os.environ["CXX"] = str(ROOT / "tests" / "quick_compiler.py")

@@ -15,6 +15,7 @@ from minrl.core.commands import command
 from minrl.core.errors import ConfigError, SyncError
 from minrl.core.files import local_path
 from minrl.core.keys import SINGLE
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.signals import StopSignals
 from minrl.core.terminal import open_console
 from minrl.trainer.config import TrialConfig
@@ -104,12 +105,14 @@ def _train_rest(
     if otherwise is not None:
         print(f"this trial was started by an earlier version of minrl: {otherwise}. To train it again, add --name")
     if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
-        _warn(trial_warnings(record, status), set())
+        with warn_on_error("the search for warnings"):
+            _warn(trial_warnings(record, status), set())
         print("already ", end="")
         _conclude(status, record, runs_dir)
         return 0
-    space = find_space_problems(Workload([config], runs_dir, folders=[record.path]))
-    _warn([*cautions(config), *(finding.text for finding in space)], set())
+    with warn_on_error("the search for warnings"):
+        space = find_space_problems(Workload([config], runs_dir, folders=[record.path]))
+        _warn([*cautions(config), *(finding.text for finding in space)], set())
     return _train(
         config, identity, record, runs_dir, None if offline else _tracking(tracking_uri, runs_dir), given, base
     )
@@ -131,10 +134,11 @@ def _train(
     from minrl.trainer.bases.ensure import ensure_base
     from minrl.trainer.run import run_owned
 
-    print(f"{identity.run_name}: {record.path}\n{names_before(config)}", flush=True)
-    left = _what_was_left(record)
-    if left:
-        print(left, flush=True)
+    with warn_on_error("the description of the trial"):
+        print(f"{identity.run_name}: {record.path}\n{names_before(config)}", flush=True)
+        left = _what_was_left(record)
+        if left:
+            print(left, flush=True)
     with shown_base_training(open_console()) as on_step:
         ensure_base(config, runs_dir / ".bases", on_step, base)
     stop = StopSignals()
@@ -153,10 +157,12 @@ def _train(
         )
         try:
             for status in run:
-                _warn(code_warnings(record), warned)
+                with warn_on_error("the search for warnings"):
+                    _warn(code_warnings(record), warned)
                 if status.metrics or status.state.final:  # otherwise a trunk is being trained
                     show(status)
-                _warn(trial_warnings(record, status), warned)
+                with warn_on_error("the search for warnings"):
+                    _warn(trial_warnings(record, status), warned)
                 if stop.number and not status.state.final:
                     run.close()
                     break
@@ -189,8 +195,9 @@ def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:
     done = status.state in ("done", "stopped")  # both leave a model
     place = record.path / "policy" if done else record.path
     print(f"{status.state}{f' ({status.reason})' if status.reason else ''}: {place}")
-    for line in reached(all_lines(record)):
-        print(line)
+    with warn_on_error("the summary"):
+        for line in reached(all_lines(record)):
+            print(line)
     if done:
         print("next:", command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
 

@@ -25,6 +25,7 @@ from typing import Any, TextIO
 from minrl.core.errors import ConfigError, MachineError
 from minrl.core.files import path_of
 from minrl.core.moved import OWN
+from minrl.core.nonfatal import NonfatalStream, protect_output
 from minrl.core.signals import repeat_lost_interrupts, signals_blocked
 from minrl.core.terminal import guarded
 from minrl.trainer.custom_code import custom_errors
@@ -118,7 +119,7 @@ def _relay(selector: selectors.BaseSelector, seconds: float) -> bool:
     for key, _ in ready:
         stream, decoder = key.data
         if received := os.read(key.fd, 2**16):
-            print(decoder.decode(received), end="", file=stream, flush=True)
+            print(decoder.decode(received), end="", file=NonfatalStream(stream), flush=True)
         else:
             selector.unregister(key.fileobj)
     return bool(ready)
@@ -134,7 +135,7 @@ def _serve(folder: Path, ended: int) -> None:
     function, arguments, options = pickle.loads((folder / CALL).read_bytes())
     module, _, name = function.partition(":")
     try:
-        with guarded(), custom_errors():
+        with protect_output(), guarded(), custom_errors():
             found = getattr(importlib.import_module(module), name)(*arguments, **options)
     except (ConfigError, MachineError, OSError) as error:
         found = error

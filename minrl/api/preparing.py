@@ -13,11 +13,13 @@ from minrl.api.starter_folders import write_starter_folder
 from minrl.api.training import Numbers, Settings, as_file, as_overrides
 from minrl.core.errors import ConfigError
 from minrl.core.installation import require_full
+from minrl.core.nonfatal import protect_output
 from minrl.core.starter_files import FOLDERS
 from minrl.core.terminal import open_console
 from minrl.sweeps.studies.rehearsal.results import Rehearsal
 
 
+@protect_output()
 def init(
     sweep: str,
     *settings: Settings,

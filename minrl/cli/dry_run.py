@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from rich.console import Console
 
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_all
 from minrl.core.values import plural
 from minrl.sweeps.planning.commands import command_of
@@ -34,28 +35,38 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     trials = submission.trials(missing)
     check_all_data(submission, trials, console)
     rows = submission.rows(trials)
-    title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {count_states(rows)}"
-    console.print(title, style="bold")
     external = submission.spec.program is not None
-    of = "; ".join(filter(None, (of_what(trials), "" if external else f"scale {submission.spec.scale}")))
-    bases = describe_bases(bases_of(trials), submission.bases_dir)
-    for line in filter(None, (of, bases)):
-        console.print(line, soft_wrap=True)
+    with warn_on_error("the description of the sweep"):
+        title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {count_states(rows)}"
+        console.print(title, style="bold")
+        of = "; ".join(filter(None, (of_what(trials), "" if external else f"scale {submission.spec.scale}")))
+        bases = describe_bases(bases_of(trials), submission.bases_dir)
+        for line in filter(None, (of, bases)):
+            console.print(line, soft_wrap=True)
     left = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
     shared = {*finished(left, submission.runs_dir, but=submission.spec.name), *submission.archived(left)}
     to_run = [trial for trial in left if trial.identity.trial_id not in shared]
     done = f"{len(rows) - len(left)} done" + (f", {len(shared)} done in other sweeps" if shared else "")
     console.print(f"{len(to_run)} to run, {done}; nothing was written")
-    needs = _print_needs(trials, to_run, submission, missing, there, console)
+    if there is None:
+        for finding in find_machine_problems(submission, trials):
+            warn(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
+    needs: Mapping[TrialEstimate, Sequence[str]] = {}
+    with warn_on_error("the estimate of memory and disk space"):
+        needs = _print_needs(trials, to_run, submission, missing, there, console)
     if to_run:
-        _print_power(trials, submission, console)
-    console.print(matrix(rows, console.width))
-    print_differences(differences(trials), console)
-    print_estimates(needs, console)
-    if external:
-        _print_command(next(iter(to_run), trials[0]), submission, console)
-    else:
-        _print_prompt(next(iter(to_run), trials[0]), console)
+        with warn_on_error("the power estimate"):
+            _print_power(trials, submission, console)
+    with warn_on_error("the table of trials"):
+        console.print(matrix(rows, console.width))
+        print_differences(differences(trials), console)
+    with warn_on_error("the table of estimates"):
+        print_estimates(needs, console)
+    with warn_on_error("the example of a trial"):
+        if external:
+            _print_command(next(iter(to_run), trials[0]), submission, console)
+        else:
+            _print_prompt(next(iter(to_run), trials[0]), console)
 
 
 def _print_prompt(trial: Trial, console: Console) -> None:
@@ -89,9 +100,6 @@ def _print_needs(
     console: Console,
 ) -> Mapping[TrialEstimate, Sequence[str]]:
     """Prints time, memory and disk in a few lines, with warnings. Returns the estimates of a trial."""
-    if machine is None:
-        for finding in find_machine_problems(submission, trials):
-            warn(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
     if submission.spec.program is not None:
         console.print("the memory and time of a custom trainer are not known")
         return {}
@@ -102,7 +110,8 @@ def _print_needs(
     if to_run:
         together = at_once(to_run[0].config, concurrency)
         print_disk(to_run, needs, min(together, len(to_run)), console)
-        _print_time_here(to_run, needs, submission, console)
+        with warn_on_error("the time estimate"):
+            _print_time_here(to_run, needs, submission, console)
     return needs
 
 

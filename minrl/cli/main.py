@@ -72,6 +72,7 @@ ON_RESULTS = (
     "dashboard",
 )
 _SHORT = ("figures", "compare", "claims", "literature", "report")  # they read runs once, and end
+_TRAINING = ("init", "sweep", "tune", "work", "train", "reevaluate")  # they continue if their output fails
 
 
 class LazyGroup(Group):
@@ -175,10 +176,15 @@ def main() -> None:
         _restart_in_utf8()
     if os.path.expanduser("~") == "~":  # no HOME, and a user without a name
         os.environ["HOME"] = "/"  # as container runtimes set it; MLflow raises without one
-    from minrl.core.terminal import guarded  # as above
+    from minrl.core.nonfatal import protect_output  # as above
+    from minrl.core.terminal import guarded
 
-    is_short = len(sys.argv) > 1 and sys.argv[1] in _SHORT
-    with guarded(), _collecting_rarely() if is_short else nullcontext():
+    command = sys.argv[1] if len(sys.argv) > 1 else None
+    with (
+        protect_output() if command in _TRAINING else nullcontext(),
+        guarded(),
+        _collecting_rarely() if command in _SHORT else nullcontext(),
+    ):
         _run()
 
 

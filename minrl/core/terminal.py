@@ -11,10 +11,12 @@ import re
 import sys
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Sized
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import cache
 from types import TracebackType
 from typing import IO, TYPE_CHECKING, Any, TypeVar
+
+from minrl.core.nonfatal import is_output_protected, warn_on_error
 
 if TYPE_CHECKING:
     from rich.console import Console, ConsoleOptions, RenderableType, RenderHook
@@ -61,6 +63,10 @@ def _console_class() -> type[Console]:
 
     class EscapingConsole(Console):
         """Escapes text before the layout, so that columns are as wide as what they show."""
+
+        def print(self, *objects: Any, **options: Any) -> None:
+            with warn_on_error("a part of the output") if is_output_protected() else nullcontext():
+                super().print(*objects, **options)
 
         def render_str(self, text: str, **options: Any) -> Text:
             return super().render_str(escape_controls(text), **options)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import written
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import expand
@@ -79,8 +80,10 @@ def _choose_less_recomputation(spec: SweepSpec, taken: Collection[str]) -> list[
     if any(key in taken for key in ("engine", *RECOMPUTATION_KEYS)):
         return []
     trials = expand(replace(spec, seeds=spec.seeds[:1]), missing=[])
-    settings = choose_recomputation([trial.config for trial in trials])
-    return [f"{key}={written(value)}" for key, value in settings.items()]
+    with warn_on_error("the estimate of GPU memory"):
+        settings = choose_recomputation([trial.config for trial in trials])
+        return [f"{key}={written(value)}" for key, value in settings.items()]
+    return []
 
 
 def _choose_disk_savings(configs: Sequence[TrialConfig]) -> list[str]:

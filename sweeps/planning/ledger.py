@@ -13,6 +13,7 @@ from typing import Any
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DamagedError, nearest
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import settings
 from minrl.sweeps.planning.trials import PLAN_FILE, read_plan
 from minrl.trainer.display.no_signal import trial_warnings
@@ -199,7 +200,9 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
     standing = TrialState.failed if fault else _standing(record, status, entry["steps"])
     if standing is TrialState.done and entry.get("evaluate") not in (None, _evaluated(record)):
         standing = TrialState.interrupted  # only its evaluation is left
-    signal_warnings = trial_warnings(record, status) if status else ()
+    signal_warnings: Sequence[str] = ()
+    with warn_on_error("the search for warnings"):
+        signal_warnings = trial_warnings(record, status) if status else ()
     return TrialRow(
         variant=entry["variant"],
         seed=entry["seed"],

@@ -12,6 +12,7 @@ from rich.console import Console
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import default_runs_directory
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import plural
 from minrl.sweeps.file.changes import Changes, changed
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec, shipped_specs, sweep_name
@@ -67,10 +68,13 @@ def start_sweep(
     console.print(f"wrote {', '.join(map(str, written))}: {counts}", soft_wrap=True)
     for note in notes:
         warn(note, console)
-    _print_cost(spec, trials, console)
-    _print_power(spec, trials, console)
-    _print_next(spec, trials, file, console)
-    _print_claims(spec.name, name, console)
+    with warn_on_error("the cost estimate"):
+        _print_cost(spec, trials, console)
+    with warn_on_error("the power estimate"):
+        _print_power(spec, trials, console)
+    with warn_on_error("the list of next commands"):
+        _print_next(spec, trials, file, console)
+        _print_claims(spec.name, name, console)
     return file
 
 

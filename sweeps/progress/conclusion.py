@@ -15,6 +15,7 @@ from rich.text import Text
 
 from minrl.core import keys
 from minrl.core.commands import command
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.text_table import Cell, Styled, TextTable
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.planning.trials import Trial, differences
@@ -35,8 +36,10 @@ def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], of: str, tracking
         return
     sweep = trials[0].identity.sweep
     mirror_sweep(tracking, sweep, (TrialRecord(row.path) for row in rows))
-    found = results(rows, sweep, of, differences(trials))
-    finish_parent(tracking.uri, tracking.parent_run_id, {row.path.name: final_state(row) for row in rows}, found)
+    summary = None
+    with warn_on_error("the summary for MLflow"):
+        summary = results(rows, sweep, of, differences(trials))
+    finish_parent(tracking.uri, tracking.parent_run_id, {row.path.name: final_state(row) for row in rows}, summary)
 
 
 def print_end(
@@ -49,16 +52,17 @@ def print_end(
     given: str,
     outcome: Outcome | None,
     test: str | None = None,
-) -> int:
-    """Prints the summary, failed trials with their logs, and how to continue. Returns the exit code.
+) -> None:
+    """Prints the summary, failed trials with their logs, and how to continue.
 
     test: the arguments of minrl that test the claims, if the sweep is a confirmation.
     """
     sweep = rows[0].path.parent.name
     console.print(f"{sweep}: {count_states(rows)}", style="bold")
-    final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
-    console.print(with_final(of, final), style="dim", soft_wrap=True)
-    console.print(summary_table(rows, outcome))
+    with warn_on_error("the table of results"):
+        final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
+        console.print(with_final(of, final), style="dim", soft_wrap=True)
+        console.print(summary_table(rows, outcome))
     print_details(rows, console)
     if outcome is not None:
         print_finding(outcome, console)
@@ -66,8 +70,7 @@ def print_end(
     left = sum(row.standing not in FINISHED for row in rows)
     if stop.exit_code is not None:
         console.print(f"stopped with {left} of {len(rows)} trials left: run the same command again to resume")
-        return stop.exit_code
-    if stop.over_budget and left:
+    elif stop.over_budget and left:
         console.print(
             f"the budget is used up with {left} of {len(rows)} trials left: run the same command again to resume"
         )
@@ -79,7 +82,6 @@ def print_end(
         print_next([(test, "the verdicts")], runs_dir, uri, console)
     elif not TrialRecord(rows[0].path).config().evaluation.tuning:  # `minrl tune` prints its own next step
         print_next(next_steps(rows, given, uri is not None, outcome), runs_dir, uri, console)
-    return 1 if failed else 0
 
 
 def print_finding(outcome: Outcome, console: Console) -> None:

@@ -14,6 +14,7 @@ from http.client import HTTPException
 
 from minrl.core.addresses import public
 from minrl.core.escapes import for_chat
+from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import count_states
 
@@ -39,9 +40,10 @@ def tell(to: str | None, sweep: str, text: str) -> None:
     """
     if to is None:
         return
-    problem = _post(to, text) if to.startswith(WEB) else _run(to, sweep, text)
-    if problem is not None:
-        log.warning("--notify could not report %s: %s", sweep, problem)
+    with warn_on_error("--notify"):
+        problem = _post(to, text) if to.startswith(WEB) else _run(to, sweep, text)
+        if problem is not None:
+            log.warning("--notify could not report %s: %s", sweep, problem)
 
 
 def _post(address: str, text: str) -> str | None:

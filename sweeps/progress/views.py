@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -15,13 +16,14 @@ from rich.text import Text
 from minrl.core.durations import duration
 from minrl.core.errors import DamagedError
 from minrl.core.files import read_sealed, write_sealed
+from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.sweeps.planning.estimate.pace import time_left
 from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState
 from minrl.sweeps.progress.late import SHOWN
 from minrl.sweeps.progress.matrix import matrix, metric, share_done
 from minrl.sweeps.progress.stalls import StallWatch
 from minrl.sweeps.progress.table import details, headline, warning_lines
-from minrl.trainer.display.progress import held_out_accuracy
+from minrl.trainer.display.progress import PROGRESS_DISPLAY, held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0
 DETAILS = 5  # maximum number of details in a live display
@@ -88,7 +90,9 @@ class SweepProgress:
     def headline(self) -> str:
         """How many trials and steps are done, and how much time is left."""
         rows = self.rows()
-        left = self._seconds_left(rows)
+        left = None
+        with warn_on_error("the estimate of the remaining time"):
+            left = self._seconds_left(rows)
         return headline(rows, self._sweep, f"about {duration(left)} left" if left else "")
 
     def _seconds_left(self, rows: Sequence[TrialRow]) -> float | None:
@@ -143,6 +147,11 @@ class LiveView:
         self._console.print(text)
 
     def _draw(self) -> RenderableType:
+        with warn_on_error(PROGRESS_DISPLAY):  # an error would end the thread that redraws
+            return self._build_table()
+        return Text()
+
+    def _build_table(self) -> RenderableType:
         rows = self._following.rows()
         waited = f"{self._doing}, for {duration(time.monotonic() - self._since)}" if self._doing else ""
         detail_lines = details(rows)
@@ -206,6 +215,29 @@ def view(console: Console, following: SweepProgress, doing: str = "") -> LiveVie
     if console.is_terminal:
         return LiveView(console, following, doing)
     return PlainView(console, following, doing)
+
+
+class NonfatalView:
+    """The view of a process that runs trials. Its errors are only warnings."""
+
+    def __init__(self, opened: LiveView | PlainView | None) -> None:
+        self._view = opened
+
+    def tick(self, doing: str = "") -> None:
+        if self._view is not None:
+            with warn_on_error(PROGRESS_DISPLAY):
+                self._view.tick(doing)
+
+    def notice(self, text: str) -> None:
+        if self._view is not None:
+            with warn_on_error(PROGRESS_DISPLAY):
+                self._view.notice(text)
+
+
+@contextmanager
+def open_nonfatal_view(console: Console, following: SweepProgress, doing: str = "") -> Iterator[NonfatalView]:
+    with open_display(PROGRESS_DISPLAY, lambda: view(console, following, doing)) as opened:
+        yield NonfatalView(opened)
 
 
 def watch(console: Console, following: SweepProgress, runs: Callable[[], bool]) -> None:

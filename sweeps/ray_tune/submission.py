@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from rich.console import Console
 
 from minrl.core.addresses import sqlite_file
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.signals import signals_blocked
 from minrl.core.values import plural
 from minrl.sweeps.planning.estimate.gpu_sharing import gpus_to_reserve
@@ -22,7 +23,7 @@ from minrl.sweeps.planning.ledger import CachedLedger
 from minrl.sweeps.planning.trials import Trial, bases_of, entries, first_wanted, of_what
 from minrl.sweeps.progress.conclusion import end_run, with_error
 from minrl.sweeps.progress.notice import tell
-from minrl.sweeps.progress.views import LiveView, PlainView, SweepProgress, view
+from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.ray_tune.clusters.checks import check_cluster
 from minrl.sweeps.running.ending import conclude
 from minrl.sweeps.running.preparation import Submission, announce, check_all_data, check_machine, job_of, settle_changed
@@ -33,6 +34,7 @@ from minrl.sweeps.storage.shared_folder import SharedFolder, StoredFolder
 from minrl.sweeps.storage.sharing import sent_in_background, take_over
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.sync import StorageSync
+from minrl.trainer.display.progress import PROGRESS_DISPLAY
 from minrl.trainer.tracking.store import Tracking, prepare_store
 
 if TYPE_CHECKING:
@@ -108,16 +110,20 @@ def _submit_locked(
         trials = submission.trials()  # includes seeds that were added elsewhere
     rows = without_orphans(lambda: submission.rows(trials), console)
     to_run = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
-    of = of_what(trials)
+    of = ""
+    with warn_on_error("the description of the sweep"):
+        of = of_what(trials)
     counted = f"{plural(len(trials), 'trial')}, {len(trials) - len(to_run)} done before, {len(to_run)} to run"
     console.print(f"{submission.spec.name}: {counted}")
     console.print(of, soft_wrap=True)
     tracking = announce(submission, trials, of)
     if submission.address is None:
-        print_cautions(to_run, console)
+        with warn_on_error("the search for warnings"):
+            print_cautions(to_run, console)
     left = [row for row in rows if submission.has_to_run(row)]
-    for line in what_was_left([row for row in left if not (row.other_code and submission.rerun_changed)]):
-        console.print(line, soft_wrap=True)
+    with warn_on_error("the list of resumed trials"):
+        for line in what_was_left([row for row in left if not (row.other_code and submission.rerun_changed)]):
+            console.print(line, soft_wrap=True)
     settle_changed(left, submission, console)
     taken = _take_finished(submission, to_run, archived, console)
     shared = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in taken]
@@ -169,13 +175,16 @@ def _run(
     of: str,
 ) -> dict[str, str]:
     """Trains the base models and runs the trials, while showing their progress. Returns errors by trial id."""
-    expected = submission.seconds(to_run)
-    if expected is not None:
-        console.print(submission.describe_time(to_run, expected))
+    expected = None
+    with warn_on_error("the time estimate"):
+        expected = submission.seconds(to_run)
+        if expected is not None:
+            console.print(submission.describe_time(to_run, expected))
     at_a_time = submission.concurrency or submission.spec.concurrency
     gpus = gpus_to_reserve(to_run, submission.address is not None, console)
     if submission.address is None:
-        at_a_time = at_once(to_run[0].config, at_a_time, gpus[to_run[0].identity.trial_id])
+        with warn_on_error("the time estimate"):
+            at_a_time = at_once(to_run[0].config, at_a_time, gpus[to_run[0].identity.trial_id])
     following = SweepProgress(
         CachedLedger(submission.sweep_dir, entries(trials)),
         submission.spec.name,
@@ -184,15 +193,16 @@ def _run(
         time.time(),
         expected,
     )
-    following.note(submission.sweep_dir)
+    with warn_on_error(PROGRESS_DISPLAY):
+        following.note(submission.sweep_dir)
     with (
         BaseTraining(bases_of(to_run), submission.bases_dir) as bases,
-        view(console, following, "starting Ray") as shown,
+        open_nonfatal_view(console, following, "starting Ray") as shown,
     ):
         return _run_trials(submission, to_run, gpus, tracking, stop, partial(_tick, shown, following, bases, stop))
 
 
-def _tick(shown: LiveView | PlainView, following: SweepProgress, bases: BaseTraining, stop: StopRequest) -> None:
+def _tick(shown: NonfatalView, following: SweepProgress, bases: BaseTraining, stop: StopRequest) -> None:
     """Runs several times per second: starts waiting base models, and shows what the trials are waiting for."""
     if stop.requested():
         shown.tick("stopping: running trials finish their step and write a checkpoint")
@@ -201,7 +211,8 @@ def _tick(shown: LiveView | PlainView, following: SweepProgress, bases: BaseTrai
     if base is not None:
         shown.tick(f"training base models, each once: {base:.0%}")
     else:
-        shown.tick("" if following.begun() else "starting the trials' processes")
+        with warn_on_error(PROGRESS_DISPLAY):
+            shown.tick("" if following.begun() else "starting the trials' processes")
 
 
 def _run_trials(

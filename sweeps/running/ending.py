@@ -8,7 +8,8 @@ from pathlib import Path
 from rich.console import Console
 
 from minrl.core.errors import ConfigError, MachineError
-from minrl.sweeps.planning.ledger import FINISHED, TrialRow
+from minrl.core.nonfatal import warn_on_error
+from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.planning.trials import Trial, argument
 from minrl.sweeps.progress.conclusion import end_run, print_end
 from minrl.sweeps.progress.notice import news, tell
@@ -29,12 +30,17 @@ def conclude(
 ) -> int:
     """Stores and prints the results. `rows` are the final states of the trials. Returns the exit code."""
     end_run(rows, trials, of, tracking)
-    tell(submission.notify, submission.spec.name, news(submission.spec.name, rows))
+    with warn_on_error("--notify"):
+        tell(submission.notify, submission.spec.name, news(submission.spec.name, rows))
     ended = all(row.standing in FINISHED for row in rows)
-    found = outcome(submission.spec.name, submission.runs_dir, submission.uri) if ended else None
-    given = argument(submission.spec)
-    test = None if submission.confirms is None else submission.confirms.test
-    return print_end(rows, of, stop, submission.runs_dir, submission.uri, console, given, found, test)
+    comparison = None
+    with warn_on_error("the comparison of the variants"):
+        comparison = outcome(submission.spec.name, submission.runs_dir, submission.uri) if ended else None
+    with warn_on_error("the summary"):
+        given = argument(submission.spec)
+        test = None if submission.confirms is None else submission.confirms.test
+        print_end(rows, of, stop, submission.runs_dir, submission.uri, console, given, comparison, test)
+    return stop.exit_code or int(any(row.standing is TrialState.failed for row in rows))
 
 
 def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:

@@ -14,6 +14,7 @@ from minrl.core.durations import duration
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.host import available_cores
 from minrl.core.machine_check import Finding, raise_if_fatal
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_all
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import duration_here, warn
@@ -154,10 +155,18 @@ def find_machine_problems(submission: Submission, trials: Sequence[Trial]) -> It
             yield from find_space_problems(plan_workload(submission, to_train), on_cluster)
 
 
+def count_concurrent_trials(submission: Submission, trials: Sequence[Trial]) -> int:
+    """How many of these trials will run at the same time. If that is unknown, the user's limit, or else one."""
+    concurrency = submission.concurrency or submission.spec.concurrency
+    if not submission.address:
+        with warn_on_error("the estimate of concurrent trials"):
+            concurrency = at_once(trials[0].config, concurrency)
+    return min(len(trials), concurrency or 1)
+
+
 def plan_workload(submission: Submission, trials: Sequence[Trial]) -> Workload:
     """What this machine has to hold. Only a new sweep that will run here to its end must fit on the disk."""
-    concurrency = submission.concurrency or submission.spec.concurrency
-    together = min(len(trials), (concurrency or 1) if submission.address else at_once(trials[0].config, concurrency))
+    together = count_concurrent_trials(submission, trials)
     if submission.storage is not None:  # other machines may train the rest
         trials = trials[:together]
     is_whole_sweep = not (submission.address or submission.storage or submission.spec.budget_s)

@@ -15,6 +15,7 @@ from typing import Self
 
 from minrl.core.errors import ConfigError
 from minrl.core.host import available_cores
+from minrl.core.nonfatal import protect_output
 from minrl.core.signals import REQUESTS
 from minrl.core.values import plural
 from minrl.trainer.config import TrialConfig, is_given
@@ -115,6 +116,7 @@ def _receive(receiver: Connection) -> float | str | None:
     return answer
 
 
+@protect_output()
 def _train_base(name: str, config: TrialConfig, bases_dir: Path, answer: Connection) -> None:
     """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
     for request in REQUESTS:  # the driver receives them too, and then ends this process

@@ -13,6 +13,7 @@ from rich.text import Text
 
 from minrl.core import keys
 from minrl.core.durations import clock
+from minrl.core.nonfatal import open_display, warn_on_error
 from minrl.trainer.record.directory import MetricLine, Status
 
 SHOWN = (  # heading, metric, format
@@ -27,6 +28,7 @@ EVALUATED = (  # shown for step 0
     ("entropy", keys.val(keys.VAL_ALL, "entropy"), ".3f"),
     ("KL (k3)", keys.val(keys.VAL_ALL, "kl_k3"), ".4f"),
 )
+PROGRESS_DISPLAY = "the progress display"
 LINE_EVERY_S = 60.0  # in a log, within a long step
 BASE_LINE_EVERY, BASE_LINE_EVERY_S = 100, 30.0  # in a log, for base models: steps or seconds between lines
 
@@ -41,7 +43,28 @@ class Show(Protocol):
 
 @contextmanager
 def shown_progress(console: Console) -> Iterator[Show]:
-    """The object that shows a trial's progress within the block."""
+    """The object that shows a trial's progress within the block. Its errors are only warnings."""
+    with open_display(PROGRESS_DISPLAY, lambda: _open_progress(console)) as show:
+        yield _NonfatalShow(show)
+
+
+class _NonfatalShow:
+    def __init__(self, show: Show | None) -> None:
+        self._show = show
+
+    def __call__(self, status: Status) -> None:
+        if self._show is not None:
+            with warn_on_error(PROGRESS_DISPLAY):
+                self._show(status)
+
+    def doing(self, step: int, what: str) -> None:
+        if self._show is not None:
+            with warn_on_error(PROGRESS_DISPLAY):
+                self._show.doing(step, what)
+
+
+@contextmanager
+def _open_progress(console: Console) -> Iterator[Show]:
     if not console.is_terminal:
         yield _Lines()
         return
@@ -95,6 +118,18 @@ class _DoingColumn(ProgressColumn):
 @contextmanager
 def shown_base_training(console: Console) -> Iterator[Callable[[int, int, float], None]]:
     """A function to call after each step of a base model's training. Without a call, nothing is shown."""
+    with open_display(PROGRESS_DISPLAY, lambda: _open_base_progress(console)) as show:
+
+        def show_step(step: int, steps: int, loss: float) -> None:
+            if show is not None:
+                with warn_on_error(PROGRESS_DISPLAY):
+                    show(step, steps, loss)
+
+        yield show_step
+
+
+@contextmanager
+def _open_base_progress(console: Console) -> Iterator[Callable[[int, int, float], None]]:
     if not console.is_terminal:
         told_at = time.monotonic()
 

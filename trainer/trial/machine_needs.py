@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from minrl.core.errors import ConfigError, MissingError
+from minrl.core.errors import MissingError
 from minrl.core.host import read_host_memory
 from minrl.core.machine_check import (
     GIB,
@@ -23,6 +23,7 @@ from minrl.core.machine_check import (
     read_free_bytes,
     read_gpu_memory_gib,
 )
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import plural, written
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.accelerators import WITHOUT_BFLOAT16
@@ -88,7 +89,7 @@ def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
                 check(config)
         except MissingError as error:
             advice = None
-            with suppress(ConfigError):  # no estimate, which `find_space_problems` reports
+            with warn_on_error("the estimate of memory and disk space"):
                 advice = suggest(checked) if suggest and _fetch_shapes(checked) else None
             yield Finding(topic, f"{error}, or {advice}" if advice else str(error))
             if topic == "driver":  # no other dtype would help
@@ -123,7 +124,7 @@ def find_space_problems(workload: Workload, on_cluster: bool = False) -> Iterato
         return
     if not on_cluster and any(config.resources.gpus and config.engine.ranks > 1 for config in workload.configs):
         yield from find_small_shared_memory()
-    try:
+    with warn_on_error("the check of memory and disk space"):
         if not _fetch_shapes(workload.configs):
             return
         download = 0.0 if on_cluster else _download_bytes(workload.configs)
@@ -133,8 +134,6 @@ def find_space_problems(workload: Workload, on_cluster: bool = False) -> Iterato
         yield from find_small_disk(workload, download_bytes=download)
         if not on_cluster:
             yield from _find_small_memory(workload)
-    except Exception as error:  # the trials do not depend on the estimate
-        yield Finding("estimate", f"disk and memory are not checked, because their estimate failed: {error}", False)
 
 
 def find_small_disk(
@@ -153,11 +152,9 @@ def find_small_disk(
         f"training needs about {format_bytes(needed)}, and the disk of {workload.runs_dir} has {format_bytes(free)} "
         "left: choose a larger one with --runs-dir"
     )
-    try:
+    with warn_on_error("the estimate of savings"):
         # Files that are already written may stay, so the advice does not count on their space.
         text += _suggest_savings(workload, free, download_bytes + max(0.0, peak - _peak_bytes(workload)))
-    except ConfigError as error:
-        text += f". Savings cannot be estimated: {error}"
     yield Finding("disk", text, is_fatal=workload.must_fit and _certain_bytes(workload) - used > free)
 
 

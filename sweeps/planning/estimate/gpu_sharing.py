@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from minrl.core.machine_check import read_gpu_memory_gib
+from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.needs import gpu_shares
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config.accelerators import ACCELERATORS
@@ -20,17 +21,22 @@ PATIENCE_S = 30.0  # the driver may have to start first
 def gpus_to_reserve(trials: Sequence[Trial], on_cluster: bool, console: Console) -> dict[str, float]:
     """The number of GPUs that each rank reserves, by trial id. Prints a line if fewer trials than planned fit on a GPU.
 
-    If the GPUs' memory is unknown, this is `resources.gpus`.
+    If the GPUs' memory is unknown, or the estimate fails, this is `resources.gpus`.
     """
     reserved = {trial.identity.trial_id: trial.config.resources.gpus for trial in trials}
+    with warn_on_error("the estimate of GPU memory"):
+        reserved |= _estimate_shares(trials, on_cluster, console)
+    return reserved
+
+
+def _estimate_shares(trials: Sequence[Trial], on_cluster: bool, console: Console) -> dict[str, float]:
+    """What the trials that share a GPU have to reserve."""
     sharing = [trial for trial in trials if 0 < trial.config.resources.gpus < 1 and not trial.config.program.command]
     memory = _memory(sharing[0], on_cluster) if sharing else None
     if memory is None:
-        return reserved
+        return {}
     shares = gpu_shares(sharing, memory)
-    reserved |= {
-        trial.identity.trial_id: to_reserve(trial.config, shares[trial.identity.trial_id]) for trial in sharing
-    }
+    reserved = {trial.identity.trial_id: to_reserve(trial.config, shares[trial.identity.trial_id]) for trial in sharing}
     most = max(sharing, key=lambda trial: reserved[trial.identity.trial_id])
     asked = most.config.resources.gpus
     fitting = reserved[most.identity.trial_id]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from minrl.core.durations import duration
-from minrl.core.errors import ConfigError
+from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.pace import at_once, in_turn, measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import ModelConfig, TrialConfig
@@ -33,11 +33,9 @@ def print_needs(
 
     Returns the estimates (`group_by_need`).
     """
-    try:
+    needs = {}
+    with warn_on_error("the estimate of memory and disk space"):
         needs = group_by_need(trials, machine)
-    except ConfigError as error:
-        warn(f"no estimate: {error}", console)
-        needs = {}
     models = [trial.config.model for trial in trials]
     for path in dict.fromkeys(path for model in models for path in (model.path, *_others(model))):
         if path is not None and not has_known_shape(path):

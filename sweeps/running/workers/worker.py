@@ -20,6 +20,7 @@ from rich.console import Console
 
 from minrl.core.addresses import sqlite_file
 from minrl.core.errors import DamagedError, MachineError
+from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.gpu_sharing import gpus_to_reserve
 from minrl.sweeps.planning.ledger import FINISHED, CachedLedger, TrialRow, TrialState
 from minrl.sweeps.planning.trials import (
@@ -33,7 +34,7 @@ from minrl.sweeps.planning.trials import (
     write_plan,
 )
 from minrl.sweeps.progress.notice import tell
-from minrl.sweeps.progress.views import LiveView, PlainView, SweepProgress, view
+from minrl.sweeps.progress.views import NonfatalView, SweepProgress, open_nonfatal_view
 from minrl.sweeps.running.central_mirror import sent_from_here, turn
 from minrl.sweeps.running.ending import conclude
 from minrl.sweeps.running.preparation import (
@@ -55,6 +56,7 @@ from minrl.sweeps.storage.shared_folder import SharedFolder, StoredFolder
 from minrl.sweeps.storage.sharing import take_over
 from minrl.sweeps.storage.stopping import StopRequest, stop_requested
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base, send_base
+from minrl.trainer.display.progress import PROGRESS_DISPLAY
 from minrl.trainer.record.directory import DIED, State, Status, TrialRecord
 from minrl.trainer.tracking.parent import mirror_sweep
 from minrl.trainer.tracking.store import Tracking, prepare_store
@@ -80,7 +82,9 @@ def work(submission: Submission, console: Console) -> int:
         return 0
     check_machine(replace(submission, concurrency=1), trials, console, missing)  # a worker trains one at a time
     check_all_data(submission, trials, console)
-    of = of_what(trials)
+    of = ""
+    with warn_on_error("the description of the sweep"):
+        of = of_what(trials)
     with joined(sweep_dir), shared.followed():
         tracking = _announce(submission, shared, trials, of)
         stop = None
@@ -188,11 +192,12 @@ class Worker:
         ledger = CachedLedger(submission.sweep_dir, entries(trials))
         self._following = SweepProgress(ledger, submission.spec.name, of, since=time.time())
         if workers(shared) == [me.name]:
-            self._following.note(submission.sweep_dir)
+            with warn_on_error(PROGRESS_DISPLAY):
+                self._following.note(submission.sweep_dir)
 
     def run(self) -> None:
         """Trains trials until others train all that are left, or until this worker is to stop."""
-        with TrialProcess() as process, view(self._console, self._following) as shown:
+        with TrialProcess() as process, open_nonfatal_view(self._console, self._following) as shown:
             while not self._leaves():
                 found = self._train_next(process, shown)
                 if found is Claim.over:
@@ -205,7 +210,7 @@ class Worker:
         """Whether this worker is to stop: by a signal, its budget, or `minrl stop`."""
         return self._stop.requested() or stop_requested(self._stop.file)
 
-    def _train_next(self, process: TrialProcess, shown: LiveView | PlainView) -> Claim:
+    def _train_next(self, process: TrialProcess, shown: NonfatalView) -> Claim:
         """Trains the first free trial. Otherwise returns `unclear` if one may become free soon, or else `over`."""
         # Leases come first: if a trial can then be taken, nobody has trained it since, and its row is up to date.
         newest, found = self._leases.newest(), Claim.over
@@ -230,9 +235,7 @@ class Worker:
                 found = Claim.unclear
         return found
 
-    def _train(
-        self, trial: Trial, row: TrialRow, lease: Lease, process: TrialProcess, shown: LiveView | PlainView
-    ) -> None:
+    def _train(self, trial: Trial, row: TrialRow, lease: Lease, process: TrialProcess, shown: NonfatalView) -> None:
         """Trains a trial to its end. If its process dies, the trial stays leased, and the next look counts this."""
         with self._shared.changing(row.path, whole=bool(row.other_code)):
             begins = self._prepare(trial, row, lease, shown)
@@ -250,7 +253,7 @@ class Worker:
             with turn(self._submission.uri):
                 mirror_sweep(self._sent_here, self._submission.spec.name, [TrialRecord(row.path)])
 
-    def _prepare(self, trial: Trial, row: TrialRow, lease: Lease, shown: LiveView | PlainView) -> bool:
+    def _prepare(self, trial: Trial, row: TrialRow, lease: Lease, shown: NonfatalView) -> bool:
         """Handles what earlier processes have left of a trial. Returns False if it is not to be trained."""
         submission = self._submission
         note_death(row.path)
@@ -273,7 +276,7 @@ class Worker:
             tell(self._submission.notify, sweep, f"{sweep}: {trial.identity.run_name} has failed: {error}")
         self.failed = True
 
-    def _run(self, trial: Trial, process: TrialProcess, shown: LiveView | PlainView) -> ProcessEnd:
+    def _run(self, trial: Trial, process: TrialProcess, shown: NonfatalView) -> ProcessEnd:
         """Trains the trial's base model if it is missing, and then the trial in its process."""
         train_base = self._train_base if self._submission.storage is None else self._train_stored_base
         if not train_base(trial, shown):
@@ -294,7 +297,7 @@ class Worker:
         finally:
             self._stop.trials_run = False
 
-    def _train_base(self, trial: Trial, shown: LiveView | PlainView) -> bool:
+    def _train_base(self, trial: Trial, shown: NonfatalView) -> bool:
         """Trains the trial's base model if this runs folder lacks it. Returns False if this worker is to stop first."""
         with BaseTraining(bases_of([trial]), self._submission.bases_dir) as bases:
             while (share := bases.progress()) is not None:
@@ -304,7 +307,7 @@ class Worker:
                 time.sleep(POLL_S)
         return True
 
-    def _train_stored_base(self, trial: Trial, shown: LiveView | PlainView) -> bool:
+    def _train_stored_base(self, trial: Trial, shown: NonfatalView) -> bool:
         """The same for object storage. One worker trains the model, because another machine's would differ."""
         storage = self._submission.storage
         bases_dir = self._submission.bases_dir

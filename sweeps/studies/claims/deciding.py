@@ -31,6 +31,7 @@ from minrl.analysis.runs.source import open_sources
 from minrl.analysis.runs.untrained import UNTRAINED
 from minrl.core.commands import with_commands
 from minrl.core.errors import ConfigError
+from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import FINISHED, read_ledger
 from minrl.sweeps.planning.trials import all_seeds, read_plan
@@ -80,12 +81,13 @@ def submit_until_decided(
         if evaluation is not None and (code := _evaluate(submission, evaluation, console)):
             return code
         source, asked = _judged(submission, claims, catalogue)
-        for verdict in with_outlooks(asked, Advice([source], catalogue)):
-            said = sentence(verdict if size == most else replace(verdict, more_seeds=None))  # this command continues
-            text = with_commands(
-                f"with {size} seeds, claim {verdict.claim.id}: {said}", submission.runs_dir, submission.uri
-            )
-            console.print(text, soft_wrap=True)
+        with warn_on_error("the display of the verdicts"):
+            for verdict in with_outlooks(asked, Advice([source], catalogue)):
+                said = sentence(verdict if size == most else replace(verdict, more_seeds=None))  # this loop adds them
+                text = with_commands(
+                    f"with {size} seeds, claim {verdict.claim.id}: {said}", submission.runs_dir, submission.uri
+                )
+                console.print(text, soft_wrap=True)
         if not any(verdict.status is ClaimStatus.undecided for verdict in asked):
             break
     return 0
@@ -115,7 +117,9 @@ def _chosen(submission: Submission) -> tuple[Size | None, bool]:
 
 def _choose(source: Runs, asked: Sequence[ClaimVerdict], console: Console) -> Size | None:
     """The evaluation that saves time compared with more seeds; None if that of the trials is precise enough."""
-    responses = responses_before_test(asked, source)
+    responses = None
+    with warn_on_error("the estimate of the evaluation's size"):
+        responses = responses_before_test(asked, source)
     if not responses:
         return None
     text = f"{responses} responses to each problem take less time than more seeds: evaluating all trials"

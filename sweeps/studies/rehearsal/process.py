@@ -19,6 +19,7 @@ from rich.console import Console
 
 from minrl.core.durations import duration
 from minrl.core.host import read_host_memory
+from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.studies.rehearsal.display import print_first_step
 from minrl.sweeps.studies.rehearsal.results import Failure, RehearsedTrial
 from minrl.trainer.rehearsal.job import FullMemory, RehearsalJob, find_full_memory, resident_bytes
@@ -38,7 +39,8 @@ def rehearse_trial(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
         _Stage(stage, result, console).run(job, log)
         if result.failure is None:
             if stage == "start":
-                print_first_step(result, console)
+                with warn_on_error("the display of the measurements"):
+                    print_first_step(result, console)
             continue
         if stage == "reload" and result.failure.out_of_memory:  # no trial loads the plain model
             result.not_checked.append(f"for lack of memory, the checks from this one on: {result.failure.check}")

@@ -15,12 +15,18 @@ from rich.console import Console
 from minrl.core.errors import ConfigError
 from minrl.core.host import read_host_memory
 from minrl.core.locks import locked
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import plural, written
 from minrl.sweeps.planning.estimate.needs import print_cautions
-from minrl.sweeps.planning.estimate.pace import at_once
 from minrl.sweeps.planning.estimate.totals import Totals, forecast_totals
 from minrl.sweeps.planning.trials import Trial
-from minrl.sweeps.running.preparation import Submission, check_all_data, check_machine, plan_workload
+from minrl.sweeps.running.preparation import (
+    Submission,
+    check_all_data,
+    check_machine,
+    count_concurrent_trials,
+    plan_workload,
+)
 from minrl.sweeps.studies.rehearsal.display import print_conclusion, print_measured, print_totals
 from minrl.sweeps.studies.rehearsal.less_memory import DIVISORS, smaller_settings
 from minrl.sweeps.studies.rehearsal.plan import Shortener, by_path, lacks_gpus, pause_of
@@ -64,7 +70,8 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
         console.print(
             "this machine lacks the GPUs, so it uses a small stand-in for the model, and small batches", soft_wrap=True
         )
-    print_cautions(trials, console)
+    with warn_on_error("the search for warnings"):
+        print_cautions(trials, console)
     log = submission.runs_dir / "reports" / f"{spec.name}-rehearsal.log"
     with _scratch_folder(submission) as folder:
         shortener = Shortener(folder)
@@ -81,7 +88,8 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
     with log.open("a", errors="backslashreplace") as file:
         file.writelines(f"warning: {line}\n" for line in rehearsal.warnings)
         file.writelines(f"failed: {line}\n" for line in rehearsal.failures)
-    print_conclusion(rehearsal, log, time.monotonic() - begun, console)
+    with warn_on_error("the summary"):
+        print_conclusion(rehearsal, log, time.monotonic() - begun, console)
     return rehearsal
 
 
@@ -124,7 +132,8 @@ def _rehearse_path(job: RehearsalJob, log: Path, console: Console) -> RehearsedT
     console.print(f"\n{', '.join(job.variants)}", style="bold", soft_wrap=True)
     result = _attempt(job, log, console)
     if job.is_shrunk:  # the forecast is all that is known about the real model's memory
-        result.warnings += estimate(next(iter(job.variants.values()))).warnings
+        with warn_on_error("the memory estimate"):
+            result.warnings += estimate(next(iter(job.variants.values()))).warnings
         return result
     attempt = result
     settings: dict[str, object] = {}
@@ -157,7 +166,8 @@ def _attempt(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
         shutil.rmtree(job.folder, ignore_errors=True)
     result.warnings += [warning for warning in warnings if warning is not None]
     if result.failure is None:
-        print_measured(result, console)
+        with warn_on_error("the display of the measurements"):
+            print_measured(result, console)
     else:
         console.print(f"  FAILED  {result.failure}", style="red", soft_wrap=True)
     return result
@@ -185,17 +195,20 @@ def _concluded(
     is_measured = not any(each.is_shrunk for each in rehearsed)
     totals = None
     if to_run and not failures:
-        if is_measured:
-            together = min(
-                len(to_run), at_once(to_run[0].config, submission.concurrency or submission.spec.concurrency)
-            )
-            totals = measured_totals(to_run, rehearsed, together)
-            failures += _lack_of_disk(totals, submission, to_run)
-            failures += _lack_of_memory(rehearsed, together)
+        together = count_concurrent_trials(submission, to_run) if is_measured else 1
+        disk_problems = None
+        with warn_on_error("the estimate of time and disk space"):
+            totals = measured_totals(to_run, rehearsed, together) if is_measured else forecast_totals(to_run)
+            disk_problems = _lack_of_disk(totals, submission, to_run)
+            print_totals(totals, len(to_run), is_measured, submission.spec.price, console)
+        if disk_problems is None:
+            unchecked.append("the disk space, because its estimate failed")
+        elif is_measured:
+            failures += disk_problems
         else:
-            totals = forecast_totals(to_run)
-            warnings += _lack_of_disk(totals, submission, to_run)
-        print_totals(totals, len(to_run), is_measured, submission.spec.price, console)
+            warnings += disk_problems
+        if is_measured:
+            failures += _lack_of_memory(rehearsed, together)
     return Rehearsal(
         trials=rehearsed,
         failures=failures,

@@ -26,6 +26,7 @@ from minrl.core import keys
 from minrl.core.commands import command
 from minrl.core.durations import duration
 from minrl.core.errors import ConfigError
+from minrl.core.nonfatal import warn_on_error
 from minrl.core.text_table import TextTable
 from minrl.core.values import plural, written
 from minrl.sweeps.file.command import setting
@@ -115,10 +116,15 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
     settings = {variant: dict(zip(grid, point, strict=True)) for variant, point in chosen.items()}
     written_as = as_override if spec.program is None else setting
     overrides = {label: [written_as(key, value) for key, value in of.items()] for label, of in settings.items()}
-    tuned = Tuned({key: values.tried for key, values in grid.items()}, tuple(seeds), cost(runs))
+    spent = {"trials": len(runs.runs)}
+    with warn_on_error("the sum of the costs"):
+        spent = cost(runs)
+    tuned = Tuned({key: values.tried for key, values in grid.items()}, tuple(seeds), spent)
     write_tuned(spec, file, overrides, tuned)
-    _print_chosen(grid, chosen, means, console)
-    _print_cost(tuned, command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console)
+    with warn_on_error("the table of best settings"):
+        _print_chosen(grid, chosen, means, console)
+    with warn_on_error("the summary of the tuning"):
+        _print_cost(tuned, command(f"sweep {shlex.quote(str(file))}", submission.runs_dir, submission.uri), console)
     return 0
 
 

@@ -9,6 +9,7 @@ import torch
 from minrl.core import machine_check
 from minrl.core.host import HostMemory
 from minrl.core.machine_check import GIB
+from minrl.core.nonfatal import STRICT_VARIABLE, protect_output
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.running import preparation
 from minrl.sweeps.running.preparation import Submission, find_machine_problems
@@ -115,9 +116,12 @@ def test_a_download_is_compared_with_the_disk_of_the_cache(machine, monkeypatch,
     assert "cache" not in {finding.topic for finding in find_space_problems(workload)}
 
 
-def test_a_failing_estimate_is_a_warning(sweep, monkeypatch):
+def test_a_failing_estimate_is_a_warning(sweep, monkeypatch, capsys):
+    monkeypatch.delenv(STRICT_VARIABLE)
     monkeypatch.setattr(machine_needs, "disk_of", lambda *_: 1 / 0)
-    assert fatal_by_topic(sweep()) == {"estimate": False}
+    with protect_output():
+        assert fatal_by_topic(sweep()) == {}
+    assert "ZeroDivisionError" in capsys.readouterr().err
 
 
 def test_little_memory_is_a_warning_with_a_concurrency_that_fits(machine, tmp_path):

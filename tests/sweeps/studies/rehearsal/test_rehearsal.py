@@ -20,6 +20,7 @@ from minrl.sweeps.studies.rehearsal.totals import trial_seconds
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rehearsal.job import FullMemory, find_full_memory
 from tests.small_model import small_settings, sums, write_model, write_rows
+from tests.sweeps.broken_displays import break_estimates_and_displays
 
 STEP = """
 def step(step):
@@ -275,6 +276,12 @@ class TestChecks:
         assert measured["host_step_growth_bytes"] == pytest.approx(5e6, rel=0.3)
         assert measured["uncalled_tools"] == 1
         assert "unused_tool" in printed
+
+    def test_it_passes_without_estimates_and_displays(self, rehearse, monkeypatch):
+        break_estimates_and_displays(monkeypatch)
+        code, printed, report = rehearse()
+        assert (code, printed.count("ZeroDivisionError")) == (0, 1), printed
+        assert any("disk" in line for line in report["not_checked"])
 
     def test_the_disk_space_counts_a_state_that_grows(self, rehearse):
         line = "step.state[step.number] = __import__('torch').zeros(250_000)"
