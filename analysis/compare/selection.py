@@ -18,7 +18,7 @@ import pandas as pd
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.measures.statuses import Status, planned_point
 from minrl.analysis.runs import MARK, Runs, is_imported, without_seed
-from minrl.analysis.runs.comparability import check_comparable, may_mismatch
+from minrl.analysis.runs.comparability import check_comparable, may_mismatch, warn_of_cleaning
 from minrl.analysis.runs.frames import means
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.slices import would_be_at
@@ -211,6 +211,7 @@ def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str]
     """
     if selection.absent:
         return
+    pool.cached(warn_of_cleaning, lambda: warn_of_cleaning(pool))
     trained = [run for run in selection.runs if run.has_ended and not run.run_id.endswith(MARK)]
     variants = sorted({run.variant for run in trained})
     groups = [([variant], pool.axes) for variant in variants]

@@ -10,6 +10,7 @@ import logging
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import chain
+from pathlib import PurePath
 from typing import Any
 
 import numpy as np
@@ -23,6 +24,7 @@ from minrl.analysis.runs.stores.points import matches
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.names import model_name
+from minrl.trainer.config.schema import LOOSE_CLEANING
 from minrl.trainer.record.results import current_labels
 
 log = logging.getLogger(__name__)
@@ -37,9 +39,10 @@ IGNORED = (
     "trainer.checkpoint_every",
     "evaluation.record_problems",
     "model.lora_merge",
-    # Runs of earlier releases lack the next two, and mostly have the same data.
+    # Runs of earlier releases lack the next three, and mostly have the same data (`warn_of_cleaning`).
     "task.data.*",
     "task.clean",
+    "task.clean_version",
     "trainer.trunks",  # it follows from trainer.start_from and model.others
     "evaluation.average_power",  # runs that differ in it are compared by their last policies (`analysis.measures.ends`)
 )
@@ -177,6 +180,24 @@ def has_mixed_code(runs: Runs) -> bool:
     table = runs.runs.dropna(subset="code_hash")
     deciding = table.filter(regex=r"^(?:model\.path$|task\.params\.)").astype(str)
     return len(deciding.assign(code=table["code_hash"]).drop_duplicates()) > max(1, len(deciding.drop_duplicates()))
+
+
+def warn_of_cleaning(runs: Runs) -> None:
+    """Warns if sweeps cleaned their data files in different ways. Runs do not record whether that changed a row."""
+    table = runs.runs
+    if "task.clean" not in table or table["sweep"].nunique() < 2:
+        return
+    paths = table.filter(regex=r"^task\.params\.(?:train$|eval)").to_numpy().ravel()
+    if not any(PurePath(str(path)).suffix for path in paths):
+        return
+    settings = settings_as_written(table.reindex(columns=["sweep", "task.clean", "task.clean_version"]))
+    sweeps = {}
+    for sweep, clean, version in settings.drop_duplicates().itertuples(index=False):
+        number = LOOSE_CLEANING if version == as_written(None) else version
+        sweeps[f"task.clean_version={number}" if clean == as_written(True) else "task.clean=false"] = sweep
+    if len(sweeps) > 1:
+        ways = ", ".join(f"{sweep} has {setting}" for setting, sweep in sweeps.items())
+        log.warning("the runs may have used different rows of their data files: %s", ways)
 
 
 def _warn_of_code(runs: Runs) -> None:

@@ -181,6 +181,8 @@ def _compare_options(request: Request) -> str | None:
     for key, value in (("max_prompt_tokens", request.max_prompt_tokens), ("tokenizer", request.tokenizer)):
         if value not in (None, manifest.get(key)):
             return f"was prepared without --{key.replace('_', '-')} {value}"
+    if request.clean_version < manifest.get("clean_version", request.clean_version):
+        return f"was prepared without task.clean_version={request.clean_version}"
     if request.test_all and not request.keep_all and manifest.get("counts", {}).get("untested"):
         return "was prepared without --test-all"
     return None
@@ -210,6 +212,7 @@ def _request(needed: NeededSet, options: DataOptions) -> Request:
         processes=options.processes,
         allow_loss=needed.allow_loss if options.allow_loss is None else options.allow_loss,
         test_all=options.test_all,
+        clean_version=needed.clean_version,
     )
     if needed.is_training:
         return replace(request, tokenizer=options.tokenizer, max_prompt_tokens=options.max_prompt_tokens)

@@ -20,7 +20,7 @@ from minrl.trainer.config.backslashes import refuse_lost_backslash
 from minrl.trainer.config.model import LORA_LR
 from minrl.trainer.config.preset_files import GROUPS, composed, note_former, presets
 from minrl.trainer.config.pretrained import ON_THE_HUB
-from minrl.trainer.config.schema import TRUNKS, ModelConfig, TrialConfig, defaults, is_trained_first
+from minrl.trainer.config.schema import EXACT_CLEANING, TRUNKS, ModelConfig, TrialConfig, defaults, is_trained_first
 from minrl.trainer.config.validate import validate
 
 if TYPE_CHECKING:
@@ -177,6 +177,8 @@ def _composed(overrides: Sequence[str]) -> DictConfig:
         content.optim.lr = float(f"{content.optim.lr * LORA_LR:.12g}")  # removes the rounding error of the product
     if content.task.reward is not None and "algorithm.reward" not in keys:
         content.algorithm.reward = "score"
+    if content.task.clean and "task.clean_version" not in keys:
+        content.task.clean_version = EXACT_CLEANING
     _name_on_hub(content.model)
     return content
 

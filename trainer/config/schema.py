@@ -165,6 +165,9 @@ class AlgorithmConfig:
     """Its parameters: `algorithm.step_params.NAME=VALUE`."""
 
 
+LOOSE_CLEANING, EXACT_CLEANING = 1, 2  # values of `task.clean_version`
+
+
 @dataclass
 class TaskConfig:
     """Where problems come from."""
@@ -205,6 +208,9 @@ class TaskConfig:
     `task.timeout_s` ends the trial."""
     clean: bool = False
     """Clean data files as `minrl data prepare` does, unless there is a reward function. `task=math` sets it."""
+    clean_version: int = LOOSE_CLEANING
+    """How cleaning compares questions. 2 compares their exact text; `task=math` and `task.clean=true` set it. 1 ignores
+    spacing and case, as trials of minrl 0.5 do."""
     data: dict[str, Any] = field(default_factory=dict, metadata=OPERATIONAL)
     """Where each prepared set comes from, by the name of its folder: `task.data.NAME.source`, `.split`, `.exclude`,
     `.set` and `.allow_loss`."""

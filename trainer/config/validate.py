@@ -32,7 +32,15 @@ from minrl.trainer.config.choices import (
 from minrl.trainer.config.method import method_errors
 from minrl.trainer.config.metrics import unlogged
 from minrl.trainer.config.pretrained import hub_name
-from minrl.trainer.config.schema import AlgorithmConfig, EvaluationConfig, ModelConfig, TrialConfig, is_given
+from minrl.trainer.config.schema import (
+    EXACT_CLEANING,
+    LOOSE_CLEANING,
+    AlgorithmConfig,
+    EvaluationConfig,
+    ModelConfig,
+    TrialConfig,
+    is_given,
+)
 
 LARGEST = 2**31 - 1  # of counts; some parts of torch accept no more
 LARGEST_OF = {  # by the last part of a key
@@ -48,6 +56,7 @@ def validate(config: TrialConfig) -> None:
         *algorithm_errors(config),
         *_size_errors(config),
         *_stop_errors(config),
+        *_cleaning_errors(config),
         *_rollout_errors(config),
         *_model_errors(config.model),
         *_machine_errors(config),
@@ -68,6 +77,11 @@ def _beyond_all(section: Any, prefix: str = "") -> Iterator[str]:
             yield f"{name}={value} is not a finite number"
         elif isinstance(value, int | float) and value > (most := LARGEST_OF.get(item.name, LARGEST)):
             yield f"{name}={value} is too large: it must be at most {most:,}"
+
+
+def _cleaning_errors(config: TrialConfig) -> Iterator[str]:
+    if config.task.clean_version not in (LOOSE_CLEANING, EXACT_CLEANING):
+        yield f"task.clean_version={config.task.clean_version} must be 1 or 2. To turn cleaning off, set task.clean=false"
 
 
 def _rollout_errors(config: TrialConfig) -> Iterator[str]:

@@ -14,6 +14,7 @@ from typing import Any
 
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.prepare.sets import DATA_SETS, OWN
 from minrl.trainer.tasks import data_parameters, data_paths
 from minrl.trainer.tasks.cleaning.counts import MOST_LOST
@@ -39,6 +40,7 @@ class NeededSet:
     allow_loss: float
     exclude: tuple[Path, ...] = ()
     is_training: bool = False
+    clean_version: int = EXACT_CLEANING
 
     @property
     def has_usual_source(self) -> bool:
@@ -75,7 +77,8 @@ def needed_sets(task: TaskConfig) -> list[NeededSet]:
             if name not in _paths(task, "eval") and name not in [each.name for each in held_out]:
                 held_out.append(folder.with_name(name))
         training.append(replace(found, exclude=tuple(held_out), is_training=True))
-    return [found for folder in held_out if (found := _needed(task, folder, "test"))] + training
+    sets = [found for folder in held_out if (found := _needed(task, folder, "test"))] + training
+    return [replace(needed, clean_version=task.clean_version) for needed in sets] if task.clean else sets
 
 
 def published_heldout(task: TaskConfig) -> int | None:

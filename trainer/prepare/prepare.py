@@ -16,14 +16,22 @@ from minrl.core.former import hint
 from minrl.core.values import plural
 from minrl.trainer.answers.pool import CheckerPool, require_math_verify
 from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
+from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.policy.prompts import encode_prompt
 from minrl.trainer.prepare.rows import Reading, Unusable, choose_columns, problem_of
 from minrl.trainer.prepare.sets import DATA_SETS, NOT_OWN, OWN, DataSet, OwnColumns, data_set
 from minrl.trainer.prepare.sources import Row, Source, open_source
 from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks.cleaning.counts import MOST_LOST, Counts, Ledger
-from minrl.trainer.tasks.cleaning.filters import cleaned, frequent_words, not_too_long, whole_text, without_overlap
+from minrl.trainer.tasks.cleaning.filters import (
+    cleaned,
+    describe_kept_repeats,
+    frequent_words,
+    not_too_long,
+    without_overlap,
+)
 from minrl.trainer.tasks.cleaning.judge import MOST_SHAPES, Judge, OnProgress, versions
+from minrl.trainer.tasks.cleaning.matching import describe_lookalikes, whole_text
 from minrl.trainer.tasks.data_files import is_raw, read_data_file
 from minrl.trainer.tasks.layouts import mostly_decimal_commas, report_total
 from minrl.trainer.tasks.math import INSTRUCTION
@@ -47,7 +55,7 @@ class Request:
 
     `allow_loss` is the share of rows that may be lost for reasons other than duplicates, length and `exclude`.
     `test_all` also tests rare references. With `split_if_any`, files that name no split are taken as they are.
-    `keep_all` keeps answers that cannot be read, as a benchmark always does.
+    `keep_all` keeps repeats and answers that cannot be read, as a benchmark always does.
     """
 
     name: str
@@ -63,6 +71,7 @@ class Request:
     test_all: bool = False
     split_if_any: bool = False
     keep_all: bool = False
+    clean_version: int = EXACT_CLEANING
 
 
 def prepare(
@@ -87,14 +96,17 @@ def prepare(
     with CheckerPool(request.processes) as pool:
         most_shapes = None if request.test_all else MOST_SHAPES
         judge = Judge(pool, described.expects, on_progress=on_progress, most_shapes=most_shapes)
-        problems = without_overlap(_problems(request, described, source, reading, ledger, on_row), evaluation, ledger)
+        problems = _problems(request, described, source, reading, ledger, on_row)
+        problems = without_overlap(problems, evaluation, ledger, request.clean_version, not described.is_own)
         if request.tokenizer is not None and request.max_prompt_tokens is not None:
             problems = not_too_long(problems, _token_counter(request.tokenizer), request.max_prompt_tokens, ledger)
         if described.is_sorted:
             problems = iter(sorted(problems, key=lambda row: (_hash_question(row), row.answer, row.source)))
-        kept = cleaned(problems, judge, ledger, described.keep_all or request.keep_all)
+        kept = cleaned(problems, judge, ledger, described.keep_all or request.keep_all, request.clean_version)
     if described.is_sorted or len({problem.id for problem in kept}) < len(kept):
-        kept = [replace(problem, id=_hash_question(problem)) for problem in kept]
+        kept = list(_with_hashed_ids(kept))
+    for warning in describe_kept_repeats(kept) + describe_lookalikes(kept, evaluation if described.is_own else {}):
+        hint(f"{source.name}: {warning}")
     if kept and described.is_own:
         report_total(Path(source.name), kept[-1].prompt)
         if described.expects != NUMBER and mostly_decimal_commas([each.answer for each in kept]):
@@ -194,6 +206,15 @@ def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
     )
 
 
+def _with_hashed_ids(problems: Sequence[PreparedProblem]) -> Iterator[PreparedProblem]:
+    """Names each problem by its question. The repeats in a benchmark also get a number."""
+    copies = Counter[str]()
+    for problem in problems:
+        id = _hash_question(problem)
+        copies[id] += 1
+        yield replace(problem, id=id if copies[id] == 1 else f"{id}-{copies[id]}")
+
+
 def _hash_question(problem: PreparedProblem) -> str:
     return hashlib.sha256(whole_text(problem).encode()).hexdigest()[:16]
 
@@ -211,6 +232,7 @@ def _origin(request: Request, described: DataSet, source: Source, reading: Readi
         "max_prompt_tokens": request.max_prompt_tokens,
         "excluded": {folder.name: sha256_of(folder) for folder in request.exclude},
         "judge": versions(),
+        "clean_version": request.clean_version,
     }
 
 

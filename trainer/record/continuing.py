@@ -97,6 +97,8 @@ def with_changes(
     combination.
     """
     content = to_dict(recorded)
+    if "task.clean" in named and now.task.clean and not recorded.task.clean:
+        named = (*named, "task.clean_version")
     leaves, old, new = (dict(_leaves(each)) for each in (content, to_dict(before), to_dict(now)))
     for path in {**leaves, **old, **new}:
         if old.get(path, ...) != new.get(path, ...) or _is_in(path, (*named, *OF_EACH_TRIAL)):
@@ -169,7 +171,7 @@ def _resumed(record: TrialRecord, config: TrialConfig, given: Sequence[str]) -> 
     presets = next((each.presets for each in VERSIONS if each.label == environment.get("code_hash")), {})
     named, now = {key_of(override) for override in given}, flatten(config)
     for key, (then, _) in changed(recorded, config).items():
-        by_release = key not in named and (then in presets.get(key, ()) or key == "task.clean")
+        by_release = key not in named and (then in presets.get(key, ()) or key in ("task.clean", "task.clean_version"))
         if not by_release and not _is_in(tuple(key.split(".")), operational_settings()):
             return None
     return with_values(recorded, {key: now[key] for key in operational_settings() & named & now.keys()})

@@ -38,7 +38,6 @@ from minrl.trainer.record.task_sources import (
 from minrl.trainer.tasks import (
     CleaningTask,
     base_parameters,
-    cleans_files,
     data_parameters,
     data_paths,
     foreign_modules,
@@ -304,6 +303,7 @@ def _content(config: TrialConfig) -> dict[str, Any]:
     _drop(content, "task.data", None)
     task = content["task"]
     task.pop("clean", None)
+    task.pop("clean_version", None)
     task["name"] = one_name(config.task.name)
     if config.task.tools:
         task["tools"] = _by_hashes(config.task.tools, task_function_code(config.task))
@@ -318,12 +318,16 @@ def _content(config: TrialConfig) -> dict[str, Any]:
 _cleaning_hashes: dict[str, str | None] = {}  # by the task's parameters, with the hashes of its data
 
 
+def names_data_file(config: TaskConfig) -> bool:
+    """Whether the task reads a file directly, and not only prepared folders."""
+    return any(path.is_file() for name in data_parameters(config.name) for path in data_paths(config, name).values())
+
+
 def _cleaning_hash(config: TaskConfig, hashed_params: Mapping[str, Any]) -> str | None:
     """The hash of what cleaning leaves out of a task's files. None if nothing, so that sound files keep their ids."""
-    paths = [path for name in data_parameters(config.name) for path in data_paths(config, name).values()]
-    if not cleans_files(config) or not any(path.is_file() for path in paths):
+    if not config.clean or not names_data_file(config):
         return None
-    key = repr((config.name, hashed_params))
+    key = repr((config.name, config.clean_version, config.reward is None, hashed_params))
     if key not in _cleaning_hashes:
         try:
             task = load_task(config)

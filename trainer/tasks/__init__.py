@@ -124,6 +124,7 @@ class CleaningTask(Protocol):
     """A task that can leave out rows of its data files, as `MathTask` does. It does so on first use."""
 
     cleans_files: bool
+    clean_version: int | None
 
     def data_notes(self) -> list[str]: ...
 
@@ -172,6 +173,7 @@ def load_task(config: TaskConfig) -> Task:
             raise ConfigError(f"task.params of {config.name}: {error}") from error
     if isinstance(task, CleaningTask):
         task.cleans_files = cleans_files(config)
+        task.clean_version = config.clean_version if config.clean else None
     assert isinstance(task, Task)
     return task
 

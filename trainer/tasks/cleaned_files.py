@@ -14,15 +14,17 @@ from pathlib import Path
 from minrl.core.files import cache_folder, write_json
 from minrl.core.values import plural
 from minrl.trainer.answers.pool import CheckerPool
+from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
 from minrl.trainer.tasks.cleaning.counts import DOUBTFUL, LOSSES, UNTESTED, Ledger, shown
-from minrl.trainer.tasks.cleaning.filters import cleaned, frequent_words
+from minrl.trainer.tasks.cleaning.filters import cleaned, describe_kept_repeats, frequent_words
 from minrl.trainer.tasks.cleaning.judge import Judge, versions
-from minrl.trainer.tasks.data_files import DataFile
+from minrl.trainer.tasks.cleaning.matching import group_repeats, whole_text
+from minrl.trainer.tasks.data_files import DataFile, first_copies
 from minrl.trainer.tasks.prepared import PreparedProblem
 
 # References that are tested with the slow, general parser. Another number would change the ids of existing trials.
 MOST_SLOW = 100
-RULES = 1  # part of the cache's key: raise it when other rows would be left out
+RULES = 2  # part of the cache's key: raise it when the notes change. Other rows need a new `task.clean_version`
 
 
 @dataclass(frozen=True)
@@ -33,20 +35,22 @@ class CleanedFile:
     notes: list[str]
 
 
-def clean_file(file: DataFile, expects: str, is_benchmark: bool, processes: int) -> CleanedFile:
+def clean_file(
+    file: DataFile, expects: str, is_benchmark: bool, processes: int, version: int = EXACT_CLEANING
+) -> CleanedFile:
     """The usable problems of the file.
 
-    A benchmark must stay complete. It keeps answers that cannot be read, and a bad row raises `ConfigError`.
+    A benchmark must stay complete. It keeps repeats and unreadable answers, and a bad row raises `ConfigError`.
     """
     if is_benchmark:
         file.uncleaned()
-    cache = _cache_file(file.path, expects, is_benchmark)
+    cache = _cache_file(file, expects, is_benchmark, version)
     if cache is not None:
         with suppress(OSError, ValueError, KeyError, TypeError):  # not there yet, or damaged
             stored = json.loads(cache.read_text())
             left_out = set(stored["left_out"])
             return CleanedFile([each for each in file.problems if each.id not in left_out], list(stored["notes"]))
-    result = _clean(file, expects, is_benchmark, processes)
+    result = _clean(file, expects, is_benchmark, processes, version)
     if cache is not None:
         left_out = {each.id for each in file.problems} - {each.id for each in result.problems}
         with suppress(OSError):  # without a cache, it only takes longer
@@ -54,14 +58,37 @@ def clean_file(file: DataFile, expects: str, is_benchmark: bool, processes: int)
     return result
 
 
-def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int) -> CleanedFile:
+def read_uncleaned(file: DataFile, is_benchmark: bool, keeps_repeats: bool) -> CleanedFile:
+    """The problems of a file whose answers are not tested. Raises `ConfigError` for a bad row.
+
+    With `keeps_repeats`, a benchmark keeps all rows, and a training set each answer to a question. A reward function
+    may read them as tests. Otherwise only the first row of each question is used.
+    """
+    kept = file.uncleaned()
+    if keeps_repeats and is_benchmark:
+        return CleanedFile(file.problems, describe_kept_repeats(file.problems))
+    distinct: dict[object, PreparedProblem] = {}
+    for problem in file.problems:
+        distinct.setdefault((whole_text(problem), problem.answer), problem)
+    if keeps_repeats:
+        kept = list(distinct.values())
+    if len(kept) == len(file.problems):
+        return CleanedFile(kept, [])
+    note = f"left out, repeated question: {plural(len(file.problems) - len(kept), 'row')}"
+    if len(distinct) > len(kept):
+        note += f", {len(distinct) - len(kept):,} with another answer"
+    return CleanedFile(kept, [f"{note}. With a reward function, task=data keeps all rows"])
+
+
+def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int, version: int) -> CleanedFile:
     ledger = Ledger()
-    for row in file.bad_rows:
+    bad_rows = [] if is_benchmark and version != LOOSE_CLEANING else file.bad_rows
+    for row in bad_rows:
         ledger.name(row.why, row.id, row.answer)
-    bad = {row.id for row in file.bad_rows}
+    bad = {row.id for row in bad_rows}
     with CheckerPool(processes) as pool:
         usable = [problem for problem in file.problems if problem.id not in bad]
-        kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), ledger, is_benchmark)
+        kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), ledger, is_benchmark, version)
     notes = []
     for why, rows in ledger.told()["rows"].items():
         reason = {"doubtful": DOUBTFUL, "untested": UNTESTED}.get(why) or f"left out, {LOSSES[why]}"
@@ -69,20 +96,34 @@ def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int) -> 
         notes.append(f"{reason}: {plural(getattr(ledger.counts, why), 'row')}, such as {example}")
     if ledger.counts.untested:
         notes.append("to leave out all unreadable answers, prepare the file with `minrl data prepare own`")
-    if any(row.why == "unparsable_gold" for row in file.bad_rows):
+    if any(row.why == "unparsable_gold" for row in bad_rows):
         notes.append("nearly all answers are numbers. To keep the others, add task.params.expects=expression")
     if ledger.counts.duplicates:
         notes.append(f"left out, repeated question: {plural(ledger.counts.duplicates, 'row')}")
     if note := frequent_words(kept):
         notes.append(note)
+    if is_benchmark:
+        notes += describe_kept_repeats(kept)
+    distinct = len(first_copies(usable))
+    if version == LOOSE_CLEANING and len(group_repeats(usable, version)) < distinct:
+        notes.append(
+            "task.clean_version=1 takes questions that differ in spacing or case for repeats, as minrl 0.5 did. "
+            "For new trials that keep them, set task.clean_version=2"
+        )
+    elif ledger.counts.contradictory:
+        notes.append("if another column tells the repeated questions apart, add it to the prompt")
+    if len(kept) < distinct:
+        notes.append("to turn cleaning off, set task.clean=false")
     return CleanedFile(kept, notes)
 
 
-def _cache_file(path: Path, expects: str, is_benchmark: bool) -> Path | None:
+def _cache_file(file: DataFile, expects: str, is_benchmark: bool, version: int) -> Path | None:
+    """Its name is a hash of the rows as they were read, because settings can read one file in several ways."""
     folder = cache_folder()
     if folder is None:
         return None
-    with open(path, "rb") as content:
-        key = hashlib.file_digest(content, "sha256")
-    key.update(json.dumps([RULES, path.suffixes, expects, is_benchmark, versions()]).encode())
+    bad_rows = [(row.why, row.id, row.answer) for row in file.bad_rows]
+    key = hashlib.sha256(json.dumps([RULES, version, expects, is_benchmark, versions(), bad_rows]).encode())
+    for problem in file.problems:
+        key.update(json.dumps([problem.id, whole_text(problem), problem.answer, problem.tolerance]).encode())
     return folder / "cleaned" / f"{key.hexdigest()[:32]}.json"

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from enum import StrEnum
 from functools import cache
@@ -28,15 +28,17 @@ from minrl.trainer.answers import Checker, Expects, Reference, Take
 from minrl.trainer.answers.canonical import canonical
 from minrl.trainer.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require_math_verify
 from minrl.trainer.answers.take import taken
+from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks.cleaned_files import clean_file
-from minrl.trainer.tasks.cleaning.filters import normalized
+from minrl.trainer.tasks.cleaned_files import clean_file, read_uncleaned
+from minrl.trainer.tasks.cleaning.counts import Ledger
+from minrl.trainer.tasks.cleaning.filters import without_overlap
+from minrl.trainer.tasks.cleaning.matching import QuestionIndex, describe_lookalikes
 from minrl.trainer.tasks.data_files import first_copies, is_raw, read_data_file
 from minrl.trainer.tasks.prepared import (
     PreparedProblem,
     check_prepared,
     is_tolerance,
-    leak_keys,
     read_expects,
     read_prepared,
     was_excluded,
@@ -57,6 +59,7 @@ class MathTask:
     DATA = ("train", "eval")
     heldout_is_mixed = True
     cleans_files = True  # `load_task` sets it from `task.clean`
+    clean_version: int | None = EXACT_CLEANING  # None with ``task.clean=false``
 
     def __init__(
         self,
@@ -135,7 +138,7 @@ class MathTask:
         changed = []
         for path, file in self._raw.items():
             kept = {row.id for row in self._rows(path)}
-            if path == self._train and self._eval:
+            if path == self._train and self._eval and self.cleans_files:
                 kept = {problem.id for problem in self._without_held_out()}
             changed.append(sorted(kept ^ {row.id for row in first_copies(file.problems)}))
         return changed
@@ -203,7 +206,9 @@ class MathTask:
     def _held_back(self) -> Sequence[Problem]:
         """A tenth of the training set, at most 500 problems, for evaluation if there is no held-out set."""
         if self._held is None:
-            self._held = held_back(self._problems(self._train, None))
+            problems = self._problems(self._train, None)
+            asked = {problem.asked for problem in held_back(problems)}
+            self._held = [problem for problem in problems if problem.asked in asked]
         return self._held
 
     def _rows(self, path: Path) -> list[PreparedProblem]:
@@ -217,9 +222,12 @@ class MathTask:
 
     def _file_rows(self, path: Path) -> list[PreparedProblem]:
         file = self._raw[path]
-        if not self.cleans_files:
-            return file.uncleaned()
-        cleaned = clean_file(file, self._expects or file.expects, path in self._eval.values(), self._processes)
+        is_benchmark = path in self._eval.values()
+        if self.cleans_files:
+            version = self.clean_version or EXACT_CLEANING
+            cleaned = clean_file(file, self._expects or file.expects, is_benchmark, self._processes, version)
+        else:
+            cleaned = read_uncleaned(file, is_benchmark, keeps_repeats=self.clean_version == EXACT_CLEANING)
         self._notes += [f"{path}: {note}" for note in cleaned.notes]
         return cleaned.problems
 
@@ -229,40 +237,39 @@ class MathTask:
         problems = self._problems(self._train, None)
         if not self._eval:
             held = {problem.id for problem in self._held_back()}
-            if self._train in self._raw and not self.cleans_files:
-                trained = [row for row in rows if row.id not in held]
-                self._name_leak(HELD_BACK, [row for row in rows if row.id in held], trained)
+            trained = [row for row in rows if row.id not in held]
+            self._note_lookalikes(trained, {HELD_BACK: [row for row in rows if row.id in held]})
             return [problem for problem in problems if problem.id not in held]
         if self._train not in self._raw or not self.cleans_files:
             self._check_leaks(rows)
             return problems
-        leaked: set[str] = set()
-        for name, path in self._eval.items():
-            if shared := _also_in(self._rows(path), rows, normalized):
-                self._notes.append(f"{self._train}: left out, question of {name}: {plural(len(shared), 'row')}")
-                leaked.update(row.id for row in shared)
-        return [problem for problem in problems if problem.id not in leaked]
+        sets = {name: self._rows(path) for name, path in self._eval.items()}
+        ledger = Ledger()
+        trained = list(without_overlap(rows, sets, ledger, self.clean_version or EXACT_CLEANING))
+        for name, count in ledger.counts.overlap.items():
+            if count:
+                self._notes.append(f"{self._train}: left out, question of {name}: {plural(count, 'row')}")
+        self._note_lookalikes(trained, sets)
+        kept = {row.id for row in trained}
+        return [problem for problem in problems if problem.id in kept]
 
     def _check_leaks(self, rows: Sequence[PreparedProblem]) -> None:
         """Raises `ConfigError` for held-out questions among the rows. Those with other spacing only get a note."""
-        for name, path in self._eval.items():
-            if was_excluded(path, self._train):  # comparing a million questions again would take a minute
-                continue
-            twins = _also_in(self._rows(path), rows, normalized)
-            if shared := _also_in(twins, self._rows(path), str):
+        # Comparing a million questions again with an excluded set would take a minute.
+        sets = {name: self._rows(path) for name, path in self._eval.items() if not was_excluded(path, self._train)}
+        for name, held in sets.items():
+            index = QuestionIndex({name: held}, EXACT_CLEANING)
+            if shared := sum(index.find_copy(row) is not None for row in rows):
                 raise ConfigError(
-                    f"{len(shared)} questions of {name} are in the training set {self._train}: "
-                    f"prepare it again with --exclude {path}"
+                    f"{shared} questions of {name} are in the training set {self._train}: "
+                    f"prepare it again with --exclude {self._eval[name]}"
                 )
-            self._name_leak(name, self._rows(path), twins)
+        self._note_lookalikes(rows, sets)
 
-    def _name_leak(self, name: str, held: Sequence[PreparedProblem], trained: Sequence[PreparedProblem]) -> None:
-        if shared := _also_in(trained, held, normalized):
-            remedy = "use `minrl data prepare`" if self._train in self._raw else "prepare it again with --exclude"
-            self._notes.append(
-                f"{len(shared)} of the {len(held)} problems of {name} leak into the training set {self._train}, which "
-                f"has them with other spacing or case, such as {shared[0].id}. For new trials without them, {remedy}"
-            )
+    def _note_lookalikes(
+        self, trained: Sequence[PreparedProblem], sets: Mapping[str, Sequence[PreparedProblem]]
+    ) -> None:
+        self._notes += [f"{self._train}: {note}" for note in describe_lookalikes(trained, sets)]
 
     def _read(self, path: Path, split_set: str | None) -> list[Problem]:
         rows = self._rows(path)
@@ -282,14 +289,6 @@ class MathTask:
             )
             for row in rows
         ]
-
-
-def _also_in(
-    others: Sequence[PreparedProblem], rows: Sequence[PreparedProblem], spelling: Callable[[str], str]
-) -> list[PreparedProblem]:
-    """Those of the `rows` whose question is among the `others`."""
-    asked = {key for row in others for key in leak_keys(row, spelling)}
-    return [row for row in rows if not asked.isdisjoint(leak_keys(row, spelling))]
 
 
 def _with_system(rows: Sequence[PreparedProblem], system: str, path: Path) -> list[PreparedProblem]:

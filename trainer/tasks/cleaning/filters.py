@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import re
-import unicodedata
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
+from minrl.core.values import plural
+from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
 from minrl.trainer.tasks.cleaning.counts import Ledger
 from minrl.trainer.tasks.cleaning.judge import Judge
-from minrl.trainer.tasks.prepared import PreparedProblem, leak_keys
+from minrl.trainer.tasks.cleaning.matching import QuestionIndex, group_repeats
+from minrl.trainer.tasks.cleaning.matching import normalized as normalized
+from minrl.trainer.tasks.cleaning.matching import whole_text as whole_text
+from minrl.trainer.tasks.prepared import PreparedProblem
 
 # What data sets write if a row has no final answer, in lower case and without spaces or punctuation.
 _PLACEHOLDERS = """proof prove proved proven qed blacksquare notfound n/a noanswer notavailable notprovided missing tbd
@@ -20,40 +24,39 @@ _WORDS = re.compile(r"[^\W\d]{3,}(?:[ -][^\W\d]+)*\.?")
 DECISIONS = ("yes", "true", "false")  # frequent words that are answers
 FREQUENT_SHARE, FREQUENT_ROWS = 0.02, 5  # from which the same words in many rows may be another placeholder
 
-_MARKUP = re.compile(r"\\(?:(?:left|right|displaystyle|quad|qquad)(?![a-zA-Z])|[,;:! ()\[\]])|[\s$]")
-
 _GROUPED = re.compile(r"[-+]?\d{1,3}(?:[.,]\d{3})+")
 
 
 def cleaned(
-    problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger, is_benchmark: bool
+    problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger, is_benchmark: bool, version: int = EXACT_CLEANING
 ) -> list[PreparedProblem]:
-    """The problems without repeats and without answers that cannot be checked. A benchmark keeps such answers."""
-    if not is_benchmark:
-        problems = with_readable_answer(problems, judge, ledger)
-    kept = without_unclear_separators(without_repeats(problems, judge, ledger), ledger)
+    """The problems without repeats and without answers that cannot be checked. A benchmark keeps both."""
+    kept = list(problems) if is_benchmark else with_readable_answer(problems, judge, ledger)
+    if not is_benchmark or version == LOOSE_CLEANING:
+        kept = without_unclear_separators(without_repeats(kept, judge, ledger, version), ledger)
     if is_benchmark:
         name_doubtful(kept, judge, ledger)
     ledger.counts.kept = len(kept)
     return kept
 
 
-def normalized(text: str) -> str:
-    """The text for comparing questions: lower case, without spaces, dollar signs, and commands for spacing and size."""
-    return _MARKUP.sub("", unicodedata.normalize("NFKC", text)).casefold()
-
-
 def without_overlap(
-    problems: Iterable[PreparedProblem], evaluation: Mapping[str, Sequence[PreparedProblem]], ledger: Ledger
+    problems: Iterable[PreparedProblem],
+    evaluation: Mapping[str, Sequence[PreparedProblem]],
+    ledger: Ledger,
+    version: int = EXACT_CLEANING,
+    is_published: bool = False,
 ) -> Iterator[PreparedProblem]:
-    """Leaves out questions of the held-out sets (name -> their problems), by `leak_keys`.
+    """Leaves out the problems of the held-out sets (name -> their problems). A reworded question is not found.
 
-    Questions are the same if their `normalized` texts are; a reworded question is not found.
+    The published sets take questions from each other, and typeset them again. So they also lose lookalikes.
     """
     overlap = ledger.counts.overlap = dict.fromkeys(evaluation, 0)
-    asked = {key: name for name, held in evaluation.items() for each in held for key in leak_keys(each, normalized)}
+    held_out = QuestionIndex(evaluation, version)
     for problem in problems:
-        name = next((asked[key] for key in leak_keys(problem, normalized) if key in asked), None)
+        name = held_out.find_copy(problem)
+        if name is None and is_published and version != LOOSE_CLEANING:
+            name = held_out.find_lookalike(problem)
         if name is None:
             yield problem
         else:
@@ -133,18 +136,18 @@ def name_doubtful(problems: Sequence[PreparedProblem], judge: Judge, ledger: Led
             ledger.name("untested", problem.id, problem.answer)
 
 
-def without_repeats(problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger) -> list[PreparedProblem]:
+def without_repeats(
+    problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger, version: int = EXACT_CLEANING
+) -> list[PreparedProblem]:
     """Keeps the first copy of each question. If the copies have different answers, all are left out: one must be wrong.
 
     Two answers are the same if the answer checker accepts the second for the first.
     """
-    prints: dict[str, list[PreparedProblem]] = {}
-    for problem in problems:
-        prints.setdefault(normalized(whole_text(problem)), []).append(problem)
-    pairs = [(first, other) for first, *others in prints.values() for other in others if other.answer != first.answer]
+    groups = group_repeats(problems, version)
+    pairs = [(first, other) for first, *others in groups for other in others if other.answer != first.answer]
     doubted = {id(first) for (first, _), same in zip(pairs, judge.same(pairs), strict=True) if not same}
     kept = []
-    for first, *others in prints.values():
+    for first, *others in groups:
         if id(first) in doubted:
             for problem in (first, *others):
                 ledger.name("contradictory", problem.id, problem.answer)
@@ -154,7 +157,11 @@ def without_repeats(problems: Iterable[PreparedProblem], judge: Judge, ledger: L
     return kept
 
 
-def whole_text(problem: PreparedProblem) -> str:
-    """The question after all earlier messages, as one text."""
-    system = [] if problem.system is None else [("system", problem.system)]
-    return "".join(f"{role}\0{content}\0" for role, content in (*system, *problem.turns)) + problem.prompt
+def describe_kept_repeats(benchmark: Sequence[PreparedProblem]) -> list[str]:
+    """A warning if a held-out set has a question several times."""
+    repeats = [problem for _, *others in group_repeats(benchmark, EXACT_CLEANING) for problem in others]
+    if not repeats:
+        return []
+    return [
+        f"kept, repeated question: {plural(len(repeats), 'row')}, such as {repeats[0].id}. Each counts as a problem"
+    ]
