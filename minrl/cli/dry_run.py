@@ -48,6 +48,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     to_run = [trial for trial in left if trial.identity.trial_id not in shared]
     done = f"{len(rows) - len(left)} done" + (f", {len(shared)} done in other sweeps" if shared else "")
     console.print(f"{len(to_run)} to run, {done}; nothing was written")
+    submission.report_not_reused(to_run, console)
     if there is None:
         for finding in find_machine_problems(submission, trials):
             warn(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)

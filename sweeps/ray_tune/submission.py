@@ -156,10 +156,7 @@ def _take_finished(
         from minrl.sweeps.storage.archives import restore  # only here, because pandas takes a second to import
 
         taken |= restore(archived, to_run, submission.sweep_dir)
-    elif submission.reuse:
-        console.print(
-            f"no finished trial in {' or '.join(submission.reuse)} has the settings of this sweep", soft_wrap=True
-        )
+    submission.report_not_reused([trial for trial in to_run if trial.identity.trial_id not in taken], console)
     for source, number in Counter(taken.values()).items():
         console.print(f"{number} of them are done in {source}, and are taken over from there", soft_wrap=True)
     return taken.keys()

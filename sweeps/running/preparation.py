@@ -27,6 +27,7 @@ from minrl.sweeps.running.job import Job
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED, can_continue, set_aside
 from minrl.sweeps.storage.bases import missing_bases
 from minrl.sweeps.storage.objects import Storage
+from minrl.sweeps.storage.other_cleaning import describe_unshared, sets_cleaning
 from minrl.sweeps.storage.sharing import finished
 from minrl.trainer.custom_code import looked_beside
 from minrl.trainer.record.continuing import why_outdated
@@ -92,6 +93,10 @@ class Submission:
         if self.confirms is not None and read_plan(began) is None:  # it starts with the settings of the first sweep
             began = self.runs_dir / self.confirms.sweep
         trials = with_recorded(self.spec, trials, began)
+        if self.reuse and read_plan(began) is None and not sets_cleaning(self.spec):
+            from minrl.sweeps.storage.archives import with_archived_cleaning  # as in `archived`
+
+            trials = with_archived_cleaning(self.reuse, trials)
         return with_kept_bases(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
 
     def rows(self, trials: Sequence[Trial]) -> list[TrialRow]:
@@ -105,6 +110,17 @@ class Submission:
         from minrl.sweeps.storage.archives import archived_trials  # only here, because pandas takes a second to import
 
         return archived_trials(self.reuse, trials)
+
+    def report_not_reused(self, trials: Sequence[Trial], console: Console) -> None:
+        """Prints why archives and other sweeps cannot replace these trials, which have to be trained."""
+        with warn_on_error("the explanation of what is not reused"):
+            lines = list(describe_unshared(trials, self.sweep_dir))
+            if self.reuse:
+                from minrl.sweeps.storage.archives import describe_unused  # as in `archived`
+
+                lines += describe_unused(self.reuse, trials)
+            for line in lines:
+                console.out(escape_all(line), highlight=False)
 
     def seconds(self, trials: Sequence[Trial]) -> float | None:
         """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""

@@ -7,7 +7,7 @@ or trained further.
 from __future__ import annotations
 
 import shutil
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,12 +22,17 @@ from minrl.analysis.runs.archive import read_archive, read_extra_table
 from minrl.analysis.runs.frames import SYSTEM_TEXT, as_written
 from minrl.analysis.runs.samples import AVERAGED, FINAL, SAMPLES, SOLVED
 from minrl.analysis.runs.source import split_archive
+from minrl.analysis.runs.stores.points import matches
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.files import FORMAT
+from minrl.core.former import hint
+from minrl.core.values import few, plural
 from minrl.sweeps.planning.trials import Trial
+from minrl.sweeps.storage.other_cleaning import advise_cleaning, name_cleaning, with_other_cleanings
 from minrl.sweeps.storage.sharing import HALF_COPIED
 from minrl.trainer.config.compose import flatten, to_dict
+from minrl.trainer.config.schema import defaults
 from minrl.trainer.evaluation.size import Size
 from minrl.trainer.record.directory import (
     BASE_WEIGHTS,
@@ -40,13 +45,15 @@ from minrl.trainer.record.directory import (
     Status,
     TrialRecord,
 )
-from minrl.trainer.record.identity import program_code
+from minrl.trainer.record.identity import names_data_file, program_code
 from minrl.trainer.record.reevaluation import write_metrics
 from minrl.trainer.record.results import computed_otherwise
 from minrl.trainer.record.sums import write_sums
 
 # A trial's id does not depend on these, but its results do.
 LENGTH_AND_EVALUATION = ("trainer.steps", "evaluation.every", "evaluation.final_k", "evaluation.final_problems")
+# Settings whose values do not show why two trials differ.
+_NO_REASON = ("scale", "resources.cpus", "task.clean*", "task.data.*", "tracking.*", "trainer.trunks", "program.folder")
 # Entries of environment.json. An archive has them once for each combination of `_CODE_AND_HARDWARE`.
 _MACHINE = ("python", "versions", "platform", "cpu", "cores", "gpus")
 _CODE_AND_HARDWARE = ("git_commit", "code_hash", "hardware")
@@ -54,7 +61,7 @@ _CODE_AND_HARDWARE = ("git_commit", "code_hash", "hardware")
 
 @dataclass(frozen=True)
 class Archived:
-    """A finished trial in an archive. `row` is its row of the run table."""
+    """A trial in an archive. `row` is its row of the run table."""
 
     runs: Runs
     row: Mapping[Any, Any]
@@ -65,29 +72,109 @@ def archived_trials(archives: Sequence[str], trials: Sequence[Trial]) -> dict[st
 
     Raises `ConfigError` if an archive cannot be read.
     """
-    wanted = {trial.identity.trial_id: trial for trial in trials}
-    found: dict[str, Archived] = {}
+    return _match_trials(_read_trials(archives), trials)
+
+
+def with_archived_cleaning(archives: Sequence[str], trials: list[Trial]) -> list[Trial]:
+    """Gives all trials of a new sweep the cleaning with which the archives have most of them, and reports a change."""
+    stored = _read_trials(archives)
+    choices = [("", trials), *with_other_cleanings(trials, _list_cleanings(stored))]
+    cleaning, chosen = max(choices, key=lambda choice: len(_match_trials(stored, choice[1])))
+    if cleaning:
+        hint(
+            f"this sweep uses {cleaning}, so that all its trials have the same rows of the data files as those in "
+            f"{', '.join(archives)}"
+        )
+    return chosen
+
+
+def describe_unused(archives: Sequence[str], trials: Sequence[Trial]) -> list[str]:
+    """Why the archives do not have some of `trials`, in a line for each reason."""
+    stored = _read_trials(archives)
+    matched = _match_trials(stored, trials)
+    lacking = [trial for trial in trials if trial.identity.trial_id not in matched]
+    reasons: dict[str, str] = {}
+    for cleaning, others in with_other_cleanings(lacking, _list_cleanings(stored)):
+        matched = _match_trials(stored, others)
+        for trial, other in zip(lacking, others, strict=True):
+            if other.identity.trial_id in matched:
+                reasons.setdefault(trial.identity.trial_id, advise_cleaning(cleaning))
+    names: dict[str, list[str]] = {}
+    for trial in lacking:
+        reason = reasons.get(trial.identity.trial_id) or _explain_absence(stored, trial)
+        names.setdefault(reason, []).append(trial.identity.run_name)
+    return [
+        f"{plural(len(run_names), 'trial')} not reused from {', '.join(archives)} ({few(run_names, 2)}): {reason}"
+        for reason, run_names in names.items()
+    ]
+
+
+def _read_trials(archives: Sequence[str]) -> list[Archived]:
+    stored = []
     for given in archives:
         path, sweep = split_archive(given)
         if path is None:
             raise ConfigError(f"--reuse {given!r} must be an archive that `minrl export` wrote, such as {given}.zip")
-        for runs in read_archive(path, sweep):
-            for row in runs.runs[runs.runs["trial_id"].isin(wanted)].to_dict("records"):
-                if _has_results_of(row, wanted[row["trial_id"]]):
-                    found.setdefault(row["trial_id"], Archived(runs, row))
-    return found
+        stored += [Archived(runs, row) for runs in read_archive(path, sweep) for row in runs.runs.to_dict("records")]
+    return stored
 
 
-def _has_results_of(row: Mapping[Any, Any], trial: Trial) -> bool:
+def _list_cleanings(stored: Sequence[Archived]) -> set[str]:
+    return {name_cleaning(trial.row.get("task.clean"), trial.row.get("task.clean_version")) for trial in stored}
+
+
+def _match_trials(stored: Sequence[Archived], trials: Sequence[Trial]) -> dict[str, Archived]:
+    wanted = {trial.identity.trial_id: trial for trial in trials}
+    matched: dict[str, Archived] = {}
+    for archived in stored:
+        id = archived.row["trial_id"]
+        if id in wanted and _explain_other_results(archived.row, wanted[id]) is None:
+            matched.setdefault(id, archived)
+    return matched
+
+
+def _explain_other_results(row: Mapping[Any, Any], trial: Trial) -> str | None:
+    """Why an archived trial with the id of `trial` cannot replace it; None if it can."""
     if row["state"] not in keys.ENDED:
-        return False
+        return f"the state in the archive is {row['state']}"
     if trial.config.program.command is not None:  # minrl's version and settings do not affect a custom trainer
-        return True
+        return None
+    power = "evaluation.average_power"  # a trial without an average is compared by its last policy
+    names = LENGTH_AND_EVALUATION if pd.isna(row.get(power)) else (*LENGTH_AND_EVALUATION, power)
+    if differences := _compare_settings(row, flatten(trial.config), names):
+        return f"the archive has {few(differences, 3)}"
+    change = computed_otherwise(row, to_dict(trial.config))
+    return change and f"the archive is from another version of the trainer ({change})"
+
+
+def _explain_absence(stored: Sequence[Archived], trial: Trial) -> str:
+    """Compares the trial with the archive's most similar one."""
+    rows = [archived.row for archived in stored if archived.row["seed"] == trial.identity.seed]
+    if not rows:
+        return "the archive has only other seeds"
+    for row in rows:
+        if row["trial_id"] == trial.identity.trial_id and (reason := _explain_other_results(row, trial)):
+            return reason
     settings = flatten(trial.config)
-    same = all(as_written(row.get(key)) == as_written(settings[key]) for key in LENGTH_AND_EVALUATION)
-    power = row.get("evaluation.average_power")  # a trial without an average is compared by its last policy
-    same = same and (pd.isna(power) or power == trial.config.evaluation.average_power)
-    return same and computed_otherwise(row, to_dict(trial.config)) is None
+    names = [name for name in settings if not matches(name, _NO_REASON)]
+    candidates = [row for row in rows if row["variant"] == trial.identity.variant] or rows
+    differences = min((_compare_settings({**defaults(), **row}, settings, names) for row in candidates), key=len)
+    if differences:
+        return f"the most similar trial in the archive has {few(differences, 3)}"
+    if trial.config.program.command is None and (reason := _explain_other_results(candidates[0], trial)):
+        return reason
+    reason = "the settings are equal, so the data, the model's files or the custom code differ"
+    task = trial.config.task
+    is_older = candidates[0].get("task.clean_version") != task.clean_version
+    if task.clean and is_older and not names_data_file(task):
+        reason += ". To prepare datasets as minrl 0.5 did, set task.clean_version=1 in the sweep file"
+    return reason
+
+
+def _compare_settings(row: Mapping[Any, Any], settings: Mapping[str, Any], names: Iterable[str]) -> list[str]:
+    """``optim.lr=0.1 instead of 0.2`` for each of these settings in which the archived trial differs."""
+    values = ((name, as_written(row.get(name)), as_written(settings[name])) for name in names)
+    return [f"{name}={archived} instead of {planned}" for name, archived, planned in values if archived != planned]
 
 
 def restore(found: Mapping[str, Archived], trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:

@@ -81,7 +81,7 @@ def _beyond_all(section: Any, prefix: str = "") -> Iterator[str]:
 
 def _cleaning_errors(config: TrialConfig) -> Iterator[str]:
     if config.task.clean_version not in (LOOSE_CLEANING, EXACT_CLEANING):
-        yield f"task.clean_version={config.task.clean_version} must be 1 or 2. To turn cleaning off, set task.clean=false"
+        yield f"task.clean_version={config.task.clean_version} must be 1 or 2. For no cleaning, set task.clean=false"
 
 
 def _rollout_errors(config: TrialConfig) -> Iterator[str]:

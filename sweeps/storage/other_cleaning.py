@@ -1,0 +1,77 @@
+"""Finds finished trials that differ from planned ones only in how their data files were cleaned.
+
+Releases have cleaned files in three ways. If these keep the same rows of a file, its trials have the same ids.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+from minrl.core.errors import DamagedError
+from minrl.core.values import plural
+from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.ledger import sweep_names
+from minrl.sweeps.planning.trials import Trial, read_plan
+from minrl.sweeps.storage.sharing import finished
+from minrl.trainer.config.compose import key_of
+from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
+from minrl.trainer.record.identity import ids_of, names_data_file
+
+CLEANINGS = {  # the override, and its values of `task.clean` and `task.clean_version`
+    "task.clean=true task.clean_version=2": (True, EXACT_CLEANING),
+    "task.clean=false": (False, LOOSE_CLEANING),
+    "task.clean=true task.clean_version=1": (True, LOOSE_CLEANING),
+}
+
+
+def name_cleaning(clean: object, version: object) -> str:
+    """The key of `CLEANINGS` for recorded settings, which may be missing."""
+    if clean is not True:
+        return "task.clean=false"
+    return f"task.clean=true task.clean_version={EXACT_CLEANING if version == EXACT_CLEANING else LOOSE_CLEANING}"
+
+
+def sets_cleaning(spec: SweepSpec) -> bool:
+    """Whether the sweep file itself chooses how data files are cleaned."""
+    overrides = [*spec.overrides, *spec.axes, *(override for own in spec.variants.values() for override in own)]
+    return any(key_of(override) in ("task.clean", "task.clean_version") for override in overrides)
+
+
+def with_other_cleanings(trials: Sequence[Trial], cleanings: Collection[str]) -> Iterator[tuple[str, list[Trial]]]:
+    """All trials with each of the `cleanings` that gives them other data."""
+    for cleaning, values in CLEANINGS.items():
+        if cleaning in cleanings:
+            others = [_with_cleaning(trial, *values) for trial in trials]
+            if any(one.identity != other.identity for one, other in zip(trials, others, strict=True)):
+                yield cleaning, others
+
+
+def _with_cleaning(trial: Trial, clean: bool, version: int) -> Trial:
+    task = replace(trial.config.task, clean=clean, clean_version=version)
+    if trial.config.program.command is not None or task == trial.config.task or not names_data_file(task):
+        return trial
+    config = replace(trial.config, task=task)
+    ids = ids_of(config)
+    return replace(trial, identity=replace(trial.identity, trial_id=ids.trial), config=config, base=ids.base)
+
+
+def describe_unshared(trials: Sequence[Trial], sweep_dir: Path) -> Iterator[str]:
+    """A line for each cleaning with which other sweeps of the runs folder have finished some of `trials`."""
+    runs_dir, cleanings = sweep_dir.parent, set()
+    for name in set(sweep_names(runs_dir)) - {sweep_dir.name}:
+        with suppress(DamagedError):  # `minrl doctor` reports this
+            task = (read_plan(runs_dir / name) or {}).get("settings", {}).get("common", {}).get("task", {})
+            cleanings.add(name_cleaning(task.get("clean"), task.get("clean_version")))
+    planned = {trial.identity.trial_id for trial in trials}
+    for cleaning, others in with_other_cleanings(trials, cleanings):
+        changed = [trial for trial in others if trial.identity.trial_id not in planned]
+        if rows := finished(changed, runs_dir, but=sweep_dir.name):
+            sweeps = ", ".join(sorted({row.path.parent.name for row in rows.values()}))
+            yield f"{plural(len(rows), 'trial')} not reused from {sweeps}: {advise_cleaning(cleaning)}"
+
+
+def advise_cleaning(cleaning: str) -> str:
+    return f"cleaning kept other rows of the data files there. To use those rows, set {cleaning.replace(' ', ' and ')}"
