@@ -22,6 +22,7 @@ from textwrap import shorten
 from types import ModuleType
 from typing import TYPE_CHECKING, Any
 
+from minrl.core.checkout import search_checkout_last
 from minrl.core.errors import ConfigError, DivergedError, MachineError, RankDiedError, nearest
 from minrl.core.files import is_module_name, local_path
 from minrl.core.moved import OWN, PACKAGES, own_module, users_spec
@@ -79,6 +80,7 @@ def make_importable() -> None:
     because a module there is the one that the file means. `python -m` looks in the current directory by itself, but a
     console script does not.
     """
+    search_checkout_last()
     here, beside = os.getcwd(), looked_beside()
     if here not in sys.path:
         sys.path.append(here)

@@ -1,15 +1,13 @@
 """The follow-up to the comparison with TRL repeats the settings of the study, so they must not drift apart."""
 
-from pathlib import Path
-
-import benchmarks
 from minrl.sweeps.file.spec import find_spec, load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.record.continuing import changed
+from tests.conftest import ROOT
 
 
 def test_it_differs_from_the_study_only_in_shuffling():
     study = [each for each in expand(load_spec(find_spec("word_problems"))) if each.identity.variant == "grpo"]
-    shuffled = expand(load_spec(Path(benchmarks.__file__).with_name("trl_parity_shuffled.yaml")))
+    shuffled = expand(load_spec(ROOT / "benchmarks" / "trl_parity_shuffled.yaml"))
     differences = [changed(one.config, other.config) for one, other in zip(study, shuffled, strict=True)]
     assert differences == [{"trainer.shuffle_responses": (False, True)}] * 10
