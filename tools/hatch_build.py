@@ -1,4 +1,4 @@
-"""Adds the notebooks, without their outputs, and the examples to the wheel."""
+"""Adds the notebooks, without their outputs, the examples and the manual to the wheel."""
 
 from __future__ import annotations
 

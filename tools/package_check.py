@@ -149,12 +149,14 @@ def check_commands(folder: Path) -> None:
 
 
 def check_starter_files(folder: Path) -> None:
-    """`minrl init` writes all notebooks and examples, and a notebook answers its question."""
+    """`minrl init` writes all notebooks, the examples and the manual, and a notebook answers its question."""
     for name, source in (("notebooks", LEFT_OUT), ("examples", "examples")):
         minrl(folder, "init", name, shows=f"wrote {name}")
         wanted = set(run(["git", "-C", ROOT / source, "ls-files"]).splitlines())
         written = {str(file.relative_to(folder / name)) for file in (folder / name).rglob("*") if file.is_file()}
         expect(written == wanted, f"minrl init {name} differs from the checkout in {sorted(written ^ wanted)}")
+    minrl(folder, "init", "docs", shows="wrote docs")
+    expect((folder / "docs" / "reference" / "settings.md").is_file(), "minrl init docs does not write the settings")
     cells = json.loads((folder / "notebooks" / "02_filtering.ipynb").read_text(encoding="utf-8"))["cells"]
     first_cell = next("".join(cell["source"]) for cell in cells if cell["cell_type"] == "code")
     opening, _, answer = first_cell.rpartition("\n")

@@ -31,7 +31,7 @@ def init(
 ) -> Path:
     """Writes a sweep file from a built-in sweep, like `minrl init`, and returns its path.
 
-    sweep: with "notebooks" or "examples", it writes these to a new folder instead.
+    sweep: with "notebooks", "examples" or "docs", it writes these to a new folder instead.
     settings: for all trials, as in `train`. gpu_hours: chooses the number of seeds for this budget.
 
     Raises `ConfigError` for a mistake, and if the file exists.

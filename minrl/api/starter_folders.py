@@ -1,4 +1,4 @@
-"""Writes the notebooks or the examples to a new folder, for `minrl init` and `minrl.init`."""
+"""Writes the notebooks, the examples or the manual to a new folder, for `minrl init` and `minrl.init`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from minrl.core.values import plural
 
 
 def write_starter_folder(name: str, out: Path | None, sweep_options: Iterable[object] = ()) -> Path:
-    """Writes "notebooks" or "examples" to `out`, by default a folder of that name. Returns the folder.
+    """Writes "notebooks", "examples" or "docs" to `out`, by default a folder of that name. Returns the folder.
 
     sweep_options: the values of the options that only a sweep takes. All must be None.
 
@@ -47,7 +47,7 @@ def write_starter_folder(name: str, out: Path | None, sweep_options: Iterable[ob
 
 
 def _describe_next_step(name: str, folder: Path) -> str:
-    if name == "examples":
+    if name != "notebooks":
         return f"Next: read {folder / 'README.md'}"
     commands = [f"jupyter lab {shlex.quote(str(folder))}"]
     if find_spec("jupyterlab") is None:

@@ -16,7 +16,8 @@ from minrl.core.starter_files import FOLDERS
 from minrl.core.terminal import open_console
 
 Sweep = Annotated[
-    str | None, typer.Argument(help="A built-in sweep, `notebooks` or `examples`; without it, lists sweeps and scales.")
+    str | None,
+    typer.Argument(help="A built-in sweep, `notebooks`, `examples` or `docs`; without it, lists sweeps and scales."),
 ]
 Out = Annotated[
     Path | None, out_option("The file or folder to write. A sweep gets the name of its file; default: SWEEP.yaml.")
@@ -39,6 +40,7 @@ def init_command(
     [bold]minrl init paper[/]          all of the paper's variants, on toy models
     [bold]minrl init notebooks[/]      a folder with the notebooks
     [bold]minrl init examples[/]       a folder with the files of the guides
+    [bold]minrl init docs[/]           a folder with the manual
     [bold]minrl init paper --scale paper_qwen_1_5b[/]    or paper_qwen_7b, paper_llama_3b
     [bold]minrl init clipping --scale one_gpu --seeds 0-4 task.params.train=mine.json[/]
 

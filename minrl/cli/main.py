@@ -11,6 +11,7 @@ import gc
 import importlib
 import locale
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -210,6 +211,12 @@ def _restart_in_utf8() -> NoReturn:
     sys.exit(child.wait())
 
 
+def _add_manual_hint(message: str) -> str:
+    """An installation without a clone has no folder docs/."""
+    page = re.search(r"docs/(reference/\w+|guides/\w+|troubleshooting)\.md", message)
+    return f"{message}. `minrl init docs` writes the manual" if page and not os.path.isfile(page[0]) else message
+
+
 def _run() -> None:
     from minrl.trainer.custom_code import custom_errors  # needs only the standard library
 
@@ -223,14 +230,14 @@ def _run() -> None:
         if not isinstance(error, ConfigError):
             raise
         text = str(error) if isinstance(error, UnsuitableMachineError) else brief(str(error))
-        print(f"error: {text}", file=sys.stderr)
+        print(f"error: {_add_manual_hint(text)}", file=sys.stderr)
         sys.exit(2)
     except RuntimeError as error:
         from minrl.core.errors import MachineError  # as above
 
         if not isinstance(error, MachineError):
             raise
-        print(f"error: {error}", file=sys.stderr)
+        print(f"error: {_add_manual_hint(str(error))}", file=sys.stderr)
         sys.exit(1)
     except OSError as error:
         if not isinstance(error, OF_A_PATH) and error.errno not in OF_A_DISK:

@@ -1,4 +1,4 @@
-"""The notebooks and examples that `minrl init` writes.
+"""The notebooks, examples and manual that `minrl init` writes.
 
 A checkout has them in their folders, and a wheel in one JSON file. The build runs this module, so it may import only
 the standard library.
@@ -7,26 +7,31 @@ the standard library.
 from __future__ import annotations
 
 import json
+import os
 import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 BUNDLE = "minrl/core/starter_files.json"
-FOLDERS = {"notebooks": "analysis/notebooks", "examples": "examples"}
+FOLDERS = {"notebooks": "analysis/notebooks", "examples": "examples", "docs": "docs"}
 # These leave out the runs that an example has written next to its files.
 PATTERNS = {
     "notebooks": ("[0-9][0-9]_*.ipynb",),
     "examples": ("README.md", "*/*.py", "*/*.yaml", "*/*.csv", "*/*.slurm", "*/Dockerfile", "logs/outputs/*.jsonl"),
+    "docs": ("*.md", "guides/*.md", "reference/*.md", "studies/*.md"),
 }
 LINK_TO_REPOSITORY = re.compile(r"\[([^\]]+)\]\((?:\.\./)+([^)]+)\)")
+RELATIVE_LINK = re.compile(r"!?\[([^\]]+)\]\(([\w./-]+)(?:#[^)]*)?\)")
 
 
 def read_starter_files(name: str) -> dict[str, str]:
-    """The text of each file of "notebooks" or "examples", by its path in that folder."""
+    """The text of each file of one of `FOLDERS`, by its path in that folder."""
     if (ROOT / BUNDLE).is_file():
         return dict(json.loads((ROOT / BUNDLE).read_text(encoding="utf-8"))[name])
     folder = ROOT / FOLDERS[name]
     files = sorted(file for pattern in PATTERNS[name] for file in folder.glob(pattern))
+    if name == "docs":
+        return {file.relative_to(folder).as_posix(): _read_manual_page(file, files) for file in files}
     return {file.relative_to(folder).as_posix(): _read_for_copy(file) for file in files}
 
 
@@ -35,6 +40,18 @@ def write_bundle(folder: str) -> dict[str, str]:
     file = Path(folder, "starter_files.json")
     file.write_text(json.dumps({name: read_starter_files(name) for name in FOLDERS}), encoding="utf-8")
     return {str(file): BUNDLE}
+
+
+def _read_manual_page(page: Path, pages: list[Path]) -> str:
+    """Keeps the links between `pages`. Other links, and images, become paths in the repository."""
+
+    def replace_link(link: re.Match[str]) -> str:
+        target = Path(os.path.normpath(page.parent / link[2]))
+        if target in pages or not re.search("[./]", link[2]):  # the second is code, such as `tools[name](argument)`
+            return link[0]
+        return f"{link[1]} (`{Path(os.path.relpath(target, ROOT)).as_posix()}` in minrl's repository)"
+
+    return RELATIVE_LINK.sub(replace_link, page.read_text(encoding="utf-8"))
 
 
 def _read_for_copy(file: Path) -> str:

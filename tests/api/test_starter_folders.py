@@ -1,11 +1,14 @@
-"""`minrl init notebooks` and `minrl init examples` in a checkout. tools/package_check.py tries them from the wheel."""
+"""`minrl init notebooks`, `examples` and `docs` in a checkout. tools/package_check.py tries them from the wheel."""
 
 from __future__ import annotations
+
+import re
 
 import nbformat
 import pytest
 
 from minrl import ConfigError, init
+from minrl.cli.main import _add_manual_hint
 from tests.conftest import ROOT
 
 
@@ -26,6 +29,18 @@ def test_examples_work_in_their_new_folder(minrl, tmp_path):
     assert "raftpp" in minrl("compare", "new/mine/logs/outputs").stdout
     with pytest.raises(ConfigError, match="takes only --out"):
         init("examples", seeds=[0], out=tmp_path / "other")
+
+
+def test_the_manual_has_all_pages_and_no_broken_link(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    message = "see docs/reference/rewards.md"
+    assert "minrl init docs" in _add_manual_hint(message)
+    pages = set(init("docs").rglob("*.md"))
+    assert _add_manual_hint(message) == message
+    assert pages == {page.relative_to(ROOT) for page in (ROOT / "docs").rglob("*.md")}
+    targets = [page.parent / link for page in pages for link in re.findall(r"\]\(([\w./-]+)[#)]", page.read_text())]
+    assert targets
+    assert [target for target in targets if not target.exists()] == []
 
 
 @pytest.mark.parametrize(
