@@ -37,6 +37,7 @@ _USUAL_NUMBER = re.compile(r"[-+]?((0|[1-9]\d*)(\.0*)?|0?\.\d+|[1-9]\d*\.\d*[1-9
 _SPACE = "[\u00a0\u2000-\u200a\u202f\u3000]"
 # Indentation, the dash of a list, a plain key, and a list or mapping in brackets without quotes.
 _STRUCTURE = re.compile(r"^(?:[^\S\n]|-(?=\s))*(?:[\w./@+-]+:[^\S\n]+)?(?:[\[{][^'\"\n]*$)?", re.MULTILINE)
+_FENCE = re.compile(r"(?:\A *|^)(?:```|~~~)[`~\w]*", re.MULTILINE)  # a later, indented one may be part of a prompt
 _WHOLE = 1e21  # smaller floats without a fraction are written as integers
 
 
@@ -63,6 +64,11 @@ def parse_yaml(text: str, as_text: bool = False) -> Any:
     try:
         return yaml.load(_with_plain_spaces(text), Loader=_TextLoader if as_text else _Loader)
     except yaml.MarkedYAMLError as error:
+        if fence := _FENCE.search(text):
+            number = text.count("\n", 0, fence.start()) + 1
+            raise ConfigError(
+                f"not YAML: line {number}: {fence[0].strip()!r} is a Markdown fence: keep only the text inside"
+            ) from error
         line = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         problem = str(error.problem or error.context)
         hint = next((f" ({advice})" for said, advice in _ADVICE.items() if said in problem), "")

@@ -126,3 +126,16 @@ def test_an_escaped_character_is_one_and_half_of_one_is_replaced() -> None:
 
 def test_one_trial_is_singular() -> None:
     assert [plural(number, "trial") for number in (0, 1, 2)] == ["0 trials", "1 trial", "2 trials"]
+
+
+@pytest.mark.parametrize("text", ["```yaml\na: 1\n```", "~~~\na: 1\n~~~", "Try this\n\n```\na: 1\n```", "a: 1\n```\n"])
+def test_a_markdown_fence_is_named(text: str) -> None:
+    with pytest.raises(ConfigError, match="Markdown"):
+        parse_yaml(text)
+
+
+def test_a_fence_in_a_value_is_not_blamed() -> None:
+    text = "prompt: |\n  ```python\n"
+    assert parse_yaml(text) == {"prompt": "```python\n"}
+    with pytest.raises(ConfigError, match="bracket"):
+        parse_yaml(f"{text}seeds: [0")
