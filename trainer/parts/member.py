@@ -9,6 +9,7 @@ from dataclasses import dataclass
 
 import torch
 
+from minrl.core.nonfatal import protect_output
 from minrl.trainer.config import every_rank_samples
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.engines.deepspeed_frozen import FrozenShare
@@ -62,4 +63,5 @@ def follow(seat: Seat) -> None:
 
 
 if __name__ == "__main__":
-    follow(read_seat())
+    with protect_output():
+        follow(read_seat())
