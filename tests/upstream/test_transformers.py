@@ -30,3 +30,14 @@ def test_deepspeed_import(tmp_path: Path) -> None:
     pytest.importorskip("deepspeed")
     output = subprocess.check_output([sys.executable, "-c", SAVE], cwd=tmp_path, text=True)
     assert output.splitlines()[-1] == "False True"
+
+
+def test_dequantized_models_are_saved_with_scales(tmp_path: Path) -> None:
+    """It is quantized again, and config.json does not say so. Workaround: trainer/policy/loading.py."""
+    from safetensors.torch import load_file
+
+    from tests.model_families import FAMILIES, load_as_user, write_family
+
+    family = FAMILIES["ministral3"]
+    load_as_user(family, write_family(family, tmp_path / "base")).save_pretrained(tmp_path / "saved")
+    assert any("scale_inv" in name for name in load_file(tmp_path / "saved" / "model.safetensors"))

@@ -34,6 +34,7 @@ from minrl.trainer.engines import WriteParts
 from minrl.trainer.engines.deepspeed_frozen import RankedFrozenModels
 from minrl.trainer.engines.deepspeed_shard import Shard
 from minrl.trainer.engines.deepspeed_state import part_file
+from minrl.trainer.engines.earlier_states import drop_frozen_parts
 from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.policy.lora import has_adapters, trained
 from minrl.trainer.policy.lora_files import save_adapted
@@ -148,6 +149,7 @@ class DeepSpeedEngine:
             self._shard.state.write(folder)
 
     def load_state(self, state: dict[str, Any]) -> None:
+        state = drop_frozen_parts(state, self._shard.policy)
         moments = state["optimizer"]["state"]
         self._controller.call("shard.state.set_updates", int(moments[0]["step"]) if moments else 0)
         for index, name in enumerate(trained(self._shard.policy)):

@@ -19,7 +19,7 @@ from minrl.trainer.custom_code import reported_at_line
 
 Named = Sequence[tuple[str, Parameter]]
 _IN_A_LAYER = re.compile(r"\.\d+\.")
-_MORE = "more_optimizers"  # in a checkpoint, after the first one
+MORE_OPTIMIZERS = "more_optimizers"  # in a checkpoint, after the first one
 
 
 def adamw(parameters: Named, lr: float, weight_decay: float, beta1: float, beta2: float) -> Optimizer:
@@ -91,11 +91,11 @@ class Optimizers:
 
     def state(self) -> dict[str, Any]:
         first, *more = (each.state_dict() for each in self._all)
-        return {"optimizer": first, **({_MORE: more} if more else {})}
+        return {"optimizer": first, **({MORE_OPTIMIZERS: more} if more else {})}
 
     def load_state(self, state: Mapping[str, Any]) -> None:
         """Built-in optimizers keep their settings, which may differ from those of a trunk."""
-        for optimizer, saved in zip(self._all, [state["optimizer"], *state.get(_MORE, ())], strict=True):
+        for optimizer, saved in zip(self._all, [state["optimizer"], *state.get(MORE_OPTIMIZERS, ())], strict=True):
             own = {"param_groups": optimizer.state_dict()["param_groups"]} if self._is_built_in else {}
             optimizer.load_state_dict({**saved, **own})
 

@@ -25,6 +25,7 @@ from minrl.trainer.algorithm.critic import value_terms
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, OptimConfig
 from minrl.trainer.config.device import same_bits_backward
 from minrl.trainer.engines.average import add_to
+from minrl.trainer.engines.earlier_states import drop_frozen_parts
 from minrl.trainer.engines.optimizers import Optimizers
 from minrl.trainer.engines.passes import Passes, autocast, num_tokens
 from minrl.trainer.engines.totals import actor_metrics, all_finite
@@ -127,6 +128,7 @@ class TorchEngine:
         return self.state(), None
 
     def load_state(self, state: dict[str, Any]) -> None:
+        state = drop_frozen_parts(state, self.policy)
         load_own_state(self.policy, state["policy"])
         self._optimizers.load_state(state)
         self.policy.zero_grad(set_to_none=True)  # of an update that has diverged
@@ -233,6 +235,7 @@ class CriticUpdates:
         return {"critic": own_state(self.critic), "critic_optimizer": self._optimizer.state_dict()}
 
     def load_state(self, state: dict[str, Any]) -> None:
+        state = drop_frozen_parts(state, self.critic, is_critic=True)
         load_own_state(self.critic, state["critic"])
         own = self._optimizer.state_dict()["param_groups"]  # a trunk may have other settings
         self._optimizer.load_state_dict({**state["critic_optimizer"], "param_groups": own})

@@ -1,7 +1,8 @@
 """A decoder's sizes, and what follows from them: parameters, operations and bytes per token.
 
-The formulas are for Qwen2 and Llama in Hugging Face's implementation, and the number of parameters is exact. For other
-families, `parameters_on_meta` builds the model on torch's meta device, which needs no memory.
+The formulas are for Qwen2 and Llama in Hugging Face's implementation, and the number of parameters is exact. Other
+families are built on torch's meta device, which needs no memory. Their parameters are counted there. Their activations
+and their cache are those of a Llama with as many operations for each token, and so only approximate.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import atexit
 import json
 import tempfile
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -34,6 +35,7 @@ class Shape:
     - attention_width: query heads * head size
     - kv_width: key (or value) heads * head size
     - tied: the head shares the weights of the embedding
+    - counted_parameters, counted_adapter: of another family, all parameters and those of an adapter of rank 1
     """
 
     hidden_size: int
@@ -45,6 +47,8 @@ class Shape:
     max_positions: int
     tied: bool
     qkv_bias: bool
+    counted_parameters: int | None = None
+    counted_adapter: int | None = None
 
     @property
     def head_parameters(self) -> int:
@@ -59,12 +63,16 @@ class Shape:
 
     @property
     def parameters(self) -> int:
+        if self.counted_parameters is not None:
+            return self.counted_parameters
         bias = self.num_layers * (self.attention_width + 2 * self.kv_width) if self.qkv_bias else 0
         norms = (2 * self.num_layers + 1) * self.hidden_size
         return self.body_parameters + bias + norms + self.head_parameters * (1 if self.tied else 2)
 
     def adapter_parameters(self, rank: int) -> int:
         """Parameters of LoRA's two matrices next to each linear layer except the head; 0 for rank 0."""
+        if self.counted_adapter is not None:
+            return rank * self.counted_adapter
         attention = 2 * (2 * self.hidden_size + self.attention_width + self.kv_width)
         return self.num_layers * rank * (attention + 3 * (self.hidden_size + self.intermediate_size))
 
@@ -107,8 +115,13 @@ def shape_of(model: ModelConfig) -> Shape:
     if file is None:
         return _from_preset(model)
     try:
-        return _from_json(json.loads(file.read_text()))
-    except (KeyError, ValueError) as error:
+        content = json.loads(file.read_text())
+        if content.get("model_type") in (*Architecture, None):
+            return _from_json(content)
+        return _from_meta_model(file, file.stat().st_mtime_ns)
+    except ConfigError:
+        raise
+    except (KeyError, ValueError, AttributeError) as error:
         raise ConfigError(f"{file} does not give the shape of a decoder: {error} is missing or no number") from error
 
 
@@ -162,20 +175,41 @@ def _in_presets() -> dict[str, Mapping[str, Any]]:
 
 def parameters_on_meta(model: ModelConfig) -> int:
     """The number of parameters, from building the model without weights. Imports torch and transformers."""
-    import torch
-    from transformers import AutoConfig, AutoModelForCausalLM
-
+    from minrl.trainer.policy.loading import build_meta_model, load_shape
     from minrl.trainer.policy.model import architecture
 
     file = config_file(model.path)
-    shape = (
-        architecture(model, model.vocab_size or TOY_VOCABULARY)
-        if file is None
-        else AutoConfig.from_pretrained(file, trust_remote_code=False)
+    shape = architecture(model, model.vocab_size or TOY_VOCABULARY) if file is None else load_shape(file)
+    return sum(parameter.numel() for parameter in build_meta_model(shape).parameters())
+
+
+@cache
+def _from_meta_model(file: Path, modified_ns: int) -> Shape:
+    """transformers knows where each family keeps its sizes, and the defaults of those that config.json leaves out."""
+    from minrl.trainer.policy.lengths import positions_of
+    from minrl.trainer.policy.loading import build_meta_model, language_model, load_shape
+    from minrl.trainer.policy.lora import list_linear_layers
+
+    model = build_meta_model(load_shape(file))
+    decoder = language_model(model)
+    text = decoder.config
+    # Not by attributes, because transformers rejects those that differ between layers.
+    sizes = text.to_dict()
+    sizes |= {usual: sizes.get(own) for usual, own in text.attribute_map.items() if sizes.get(usual) is None}
+    sizes |= {"intermediate_size": 0, "max_position_embeddings": positions_of(model.config) or 2**20}
+    without_mlp = _from_json(sizes)
+    matrices = [layer.get_parameter("weight") for layer in list_linear_layers(decoder).values()]
+    experts = [weight for name, weight in decoder.named_parameters() if ".experts." in name and weight.dim() == 3]
+    experts_per_token = sizes.get("num_experts_per_tok") or sizes.get("top_k_experts") or 1
+    active = sum(matrix.numel() for matrix in matrices) + experts_per_token * sum(stack[0].numel() for stack in experts)
+    mlp_width = (active - without_mlp.body_parameters) / (3 * without_mlp.hidden_size * without_mlp.num_layers)
+    return replace(
+        without_mlp,
+        intermediate_size=max(0, round(mlp_width)),
+        tied=model.get_output_embeddings().weight is model.get_input_embeddings().weight,
+        counted_parameters=sum(parameter.numel() for parameter in model.parameters()),
+        counted_adapter=sum(sum(matrix.shape) for matrix in matrices),
     )
-    with torch.device("meta"):
-        built = AutoModelForCausalLM.from_config(shape, trust_remote_code=False)
-    return sum(parameter.numel() for parameter in built.parameters())
 
 
 def _from_preset(model: ModelConfig) -> Shape:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError
+from minrl.trainer.policy.folder import has_recurrent_layers
 
 if TYPE_CHECKING:
     import torch
@@ -76,8 +77,10 @@ def check_layout(configuration: Mapping[str, Any], on_cpu: bool) -> None:
     remedy = "set rollout=transformers and rollout.sleep=false"
     if isinstance(configuration.get("text_config"), dict):
         raise ConfigError(f"rollout=vllm does not support models that also read images, such as this one: {remedy}")
-    if on_cpu and "linear_attention" in (configuration.get("layer_types") or ()):
-        raise ConfigError(f"rollout=vllm does not support linear attention on a CPU: {remedy}")
+    if configuration.get("quantization_config"):
+        raise ConfigError(f"rollout=vllm does not support quantized models: use the unquantized one, or {remedy}")
+    if on_cpu and has_recurrent_layers(configuration):
+        raise ConfigError(f"rollout=vllm does not support linear attention or convolutions on a CPU: {remedy}")
 
 
 def check_architecture(names: Sequence[str]) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 import torch
 
 from minrl.core.seeds import derive
-from minrl.trainer.config import TrialConfig, every_rank_samples
+from minrl.trainer.config import TrialConfig, every_rank_samples, is_given
 from minrl.trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import ask_for_same_bits, pick_device
 from minrl.trainer.config.machine import check_installed, other_model
@@ -28,7 +28,9 @@ from minrl.trainer.policy.attention import compute_dtype
 from minrl.trainer.policy.lora import add_adapters, load_models
 from minrl.trainer.policy.lora_files import saved_adapter_rank
 from minrl.trainer.policy.model import load_policy
+from minrl.trainer.policy.model_check import check_pretrained_model
 from minrl.trainer.policy.recompute import enable_recompute
+from minrl.trainer.policy.saving import home_of
 from minrl.trainer.policy.value_model import Critic
 from minrl.trainer.ranks.controller import Controller
 from minrl.trainer.ranks.launch import Launcher, Seat
@@ -95,6 +97,9 @@ def _of_policy(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
     data = check_data(config, task, base)  # before anything large is loaded
     for note in data.notes:
         log.info("%s", note)
+    if is_given(config.model):
+        for note in check_pretrained_model(home_of(base), config, is_download=not base.is_dir()):
+            log.info("%s", note)
     order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
     assert data.prompts is not None  # the base model has a tokenizer
     parts = _with_models(config, base, launcher, task, order, device, data.prompts.longest)

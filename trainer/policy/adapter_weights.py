@@ -7,12 +7,14 @@ vLLM do. `adapted_linear` adds it to the float32 sum of that product instead, be
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import torch
-from torch import Tensor
+from torch import Tensor, nn
 from torch.nn import functional
+
+from minrl.core.values import few
 
 Weights = Iterable[tuple[str, Tensor]]
 
@@ -52,6 +54,26 @@ def stack_adapters(adapters: Sequence[Adapter]) -> Adapter:
     """The adapter of weights whose rows are concatenated, such as those of queries, keys and values."""
     down = torch.cat([adapter.down for adapter in adapters])
     return Adapter(down, torch.block_diag(*(adapter.up for adapter in adapters)))
+
+
+def base_tensors(model: nn.Module) -> dict[str, Tensor]:
+    """The parameters and stored buffers of the model without its adapters, under the base model's names."""
+    return {
+        name.replace(".base_layer.", "."): tensor
+        for name, tensor in model.state_dict(keep_vars=True).items()
+        if ".lora_A." not in name and ".lora_B." not in name
+    }
+
+
+def check_all_tensors(model: nn.Module, names: Collection[str]) -> None:
+    """Raises `RuntimeError` unless `names` are exactly the `base_tensors`. A tied weight needs one of its names."""
+    tensors = base_tensors(model)
+    given = {tensors[name] for name in names if name in tensors}
+    missing = [name for name, tensor in tensors.items() if tensor not in given]
+    unknown = [name for name in names if name not in tensors]
+    if missing or unknown:
+        problem = f"lacks {few(missing, 3)}" if missing else f"has the unknown tensors {few(unknown, 3)}"
+        raise RuntimeError(f"a copy of {type(model).__name__} {problem}: please report this as a bug of minrl")
 
 
 def named_tensors(name: str, weight: Tensor, adapter: Adapter | None) -> Iterator[tuple[str, Tensor]]:

@@ -2,7 +2,7 @@
 
 - flash: flash-attn's variable-length kernel, on a CUDA device in bfloat16. Sequences are concatenated in one row [1, N]
   without padding, and the kernel gets their boundaries. Not run on a GPU yet: packing is tested on a CPU, with an
-  attention that takes the same arguments.
+  attention that takes the same arguments. Only models that pass `policy.packing_check` get it.
 - sdpa: torch's own fused attention, on any device. Qwen2 and Llama models get a prefix tree, in which common beginnings
   appear once, and attention copies its tokens to rows (`policy.rows`). For other models, sequences are sorted by length
   and padded on the right to [B, L].
@@ -10,6 +10,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
@@ -21,9 +22,13 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import EngineConfig
 from minrl.trainer.config.choices import Attention, Dtype
 from minrl.trainer.config.device import hide_broken_flash_attn
+from minrl.trainer.policy.loading import padded_attention
+from minrl.trainer.policy.packing_check import FLASH, find_packing_obstacle
 from minrl.trainer.policy.rows import ROWS
 
-SDPA, FLASH = "sdpa", "flash_attention_2"  # Hugging Face's names
+log = logging.getLogger(__name__)
+
+SDPA = "sdpa"  # Hugging Face's name
 PADDED = (SDPA, "eager", ROWS)  # ROWS pads too if it gets no rows
 SHARING = ("llama", "qwen2")  # model types that use the given positions, and pass extra arguments on to attention
 
@@ -57,11 +62,27 @@ def takes_packed(model: PreTrainedModel) -> bool:
 def attend_by(model: PreTrainedModel, config: EngineConfig, device: torch.device) -> None:
     """Sets the attention of `model` to `implementation`, or to `policy.rows` if that is sdpa and the model supports it.
 
-    Models with sliding-window attention keep plain sdpa, because rows would ignore the window.
+    Models with sliding-window attention keep plain sdpa, because rows would ignore the window. Those that cannot
+    train on packed sequences get no flash-attn.
     """
-    chosen = implementation(config, device)
-    in_rows = chosen == SDPA and model.config.model_type in SHARING and not slides(model.config)
-    model.set_attn_implementation(ROWS if in_rows else chosen)
+    if implementation(config, device) == FLASH and check_flash_support(model, config):
+        model.set_attn_implementation(FLASH)
+    elif model.config.model_type in SHARING and not slides(model.config):
+        model.set_attn_implementation(ROWS)
+    else:
+        model.set_attn_implementation(padded_attention(type(model)))
+
+
+def check_flash_support(model: PreTrainedModel, config: EngineConfig) -> bool:
+    """Whether the model can train with flash-attn. If not, raises `ConfigError` for engine.attention=flash."""
+    obstacle = find_packing_obstacle(model)
+    if obstacle is None:
+        return True
+    name = type(model).__name__
+    if config.attention is Attention.flash:
+        raise ConfigError(f"engine.attention=flash does not support {name}, because {obstacle}: set it to auto")
+    log.info("%s trains on padded sequences, because %s", name, obstacle)
+    return False
 
 
 def takes_shared(model: PreTrainedModel) -> bool:

@@ -12,16 +12,23 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from safetensors import safe_open
-from safetensors.torch import load_file, save_file
-
 from minrl.core.files import disk_errors, read_json
+from minrl.trainer.policy.loading import inspect_model
+from minrl.trainer.policy.weight_files import add_tensors, read_meta_tensors, read_tensors
 
 CONFIG = "config.json"
-WEIGHTS = "model.safetensors"
-INDEX = "model.safetensors.index.json"
-UNTRAINED = "model-untrained.safetensors"  # next to the shards of a large model
 _DTYPES, _QUANTIZED = ("dtype", "torch_dtype"), "quantization_config"
+
+
+def complete_from_base(base: Path, policy: Path) -> None:
+    """Gives the model in `policy` the config.json and the unused tensors of `base`.
+
+    Raises `ConfigError` if the result would not load with all its tensors.
+    """
+    keep_config(base, policy)
+    if _read_shapes(policy) != _read_shapes(base):
+        _add_unused_tensors(base, policy)
+        inspect_model(policy)
 
 
 def keep_config(base: Path, policy: Path) -> None:
@@ -30,8 +37,6 @@ def keep_config(base: Path, policy: Path) -> None:
     It gets the type of the saved weights: users would otherwise load float32 weights in bfloat16, and lose the updates.
     """
     original, saved = (read_json(folder / CONFIG) for folder in (base, policy))
-    if original.get("model_type") != saved.get("model_type") and not _add_untrained(base, policy):
-        original, base = saved, policy  # only the language model
     kept = _with_dtype({key: it for key, it in original.items() if key != _QUANTIZED or key in saved}, saved["dtype"])
     if not kept.keys() & _DTYPES:
         kept["dtype"] = saved["dtype"]
@@ -69,31 +74,12 @@ def _with_former_rope(config: dict[str, Any]) -> dict[str, Any]:
     return config | {"rope_theta": rope["rope_theta"]} | ({"rope_scaling": scaling} if is_scaled else {})
 
 
-def _add_untrained(base: Path, policy: Path) -> bool:
-    """Adds the tensors that only `base` has. Returns False, and adds none, if the policy has other names."""
-    theirs, ours = _files_by_tensor(base), _files_by_tensor(policy)
-    if not ours.keys() - {"lm_head.weight"} <= theirs.keys():
-        return False
-    added = {}
-    for name in sorted(theirs.keys() - ours.keys()):
-        with safe_open(theirs[name], "pt") as file:
-            added[name] = file.get_tensor(name)
-    with disk_errors(policy):
-        if (policy / INDEX).is_file():
-            index = read_json(policy / INDEX)
-            save_file(added, policy / UNTRAINED, {"format": "pt"})
-            index["weight_map"] |= dict.fromkeys(added, UNTRAINED)
-            (policy / INDEX).write_text(json.dumps(index, indent=2) + "\n")
-        else:
-            save_file(load_file(policy / WEIGHTS) | added, policy / UNTRAINED, {"format": "pt"})
-            (policy / UNTRAINED).replace(policy / WEIGHTS)
-    return True
+def _add_unused_tensors(base: Path, policy: Path) -> None:
+    """Copies the tensors of `base` that its model does not load."""
+    unused = set(inspect_model(base).unused) - read_meta_tensors(policy).keys()
+    if unused:
+        add_tensors(policy, read_tensors(base, unused))
 
 
-def _files_by_tensor(folder: Path) -> dict[str, Path]:
-    if (folder / INDEX).is_file():
-        return {name: folder / file for name, file in read_json(folder / INDEX)["weight_map"].items()}
-    if not (folder / WEIGHTS).is_file():
-        return {}
-    with safe_open(folder / WEIGHTS, "pt") as file:
-        return dict.fromkeys(file.keys(), folder / WEIGHTS)
+def _read_shapes(folder: Path) -> dict[str, tuple[int, ...]]:
+    return {name: tuple(tensor.shape) for name, tensor in read_meta_tensors(folder).items()}

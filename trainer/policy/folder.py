@@ -109,6 +109,16 @@ def changes_logits(folder: Path) -> bool:
     return any(each.get(name) not in (None, 1) for each in (configuration, *_nested(configuration)) for name in names)
 
 
+def has_recurrent_layers(configuration: Mapping[str, Any]) -> bool:
+    """Whether a config.json has layers that keep a state instead of keys and values, such as convolutions."""
+    for content in (configuration, *_nested(configuration)):
+        if {"linear_attention", "conv", "mamba"}.intersection(content.get("layer_types") or ()):
+            return True
+        if any("conv" in key.split("_") for key in content):
+            return True
+    return False
+
+
 def head_size(folder: Path) -> int | None:
     """The size of one attention head; None if config.json does not give it in the usual settings."""
     configuration = settings(folder, "config.json")

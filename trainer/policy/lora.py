@@ -11,7 +11,7 @@ peft is imported in functions, because full training does not need it.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
 from pathlib import Path
@@ -20,18 +20,23 @@ from typing import Any, cast
 import torch
 from torch import Tensor, nn
 from transformers import PreTrainedModel
+from transformers.pytorch_utils import Conv1D
 
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
+from minrl.core.values import few
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.policy.adapter_weights import (
     Adapter,
     Weights,
     adapted_linear,
+    base_tensors,
+    check_all_tensors,
     merge_adapters,
     named_tensors,
     pair_with_adapters,
 )
+from minrl.trainer.policy.loading import language_model
 from minrl.trainer.policy.model import load_pair, load_policy, load_trained
 
 ADAPTER = "default"  # peft's name for a single adapter
@@ -51,18 +56,26 @@ def load_models(
 
 
 def add_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) -> None:
-    """Freezes `model`, and adds a float32 adapter to each linear layer except the head.
+    """Freezes `model`, and adds a float32 adapter to each linear layer of its language model, except the head.
 
-    Equal seeds give equal adapters. Raises `ConfigError` for a model whose adapters could not be merged.
+    Equal seeds give equal adapters. Raises `ConfigError` for a model that peft cannot adapt.
     """
     from peft import LoraConfig, inject_adapter_in_model
 
+    linear_layers, text_modules = list_linear_layers(model), set(language_model(model).modules())
+    targets = name_targets(model, linear_layers)
     settings = LoraConfig(
-        r=config.lora_rank, lora_alpha=config.lora_alpha, target_modules="all-linear", task_type="CAUSAL_LM"
+        r=config.lora_rank, lora_alpha=config.lora_alpha, target_modules=targets, task_type="CAUSAL_LM"
     )
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(seed)
-        inject_adapter_in_model(settings, model, ADAPTER)
+        try:
+            inject_adapter_in_model(settings, model, ADAPTER)
+        except ValueError as error:
+            raise ConfigError(f"peft cannot adapt {type(model).__name__} ({error}): set model.lora_rank=0") from error
+    for name, linear in linear_layers.items():  # only now, so that a seed keeps giving the adapters of stored trials
+        if linear not in text_modules:
+            model.set_submodule(name, linear)
     if model.peft_config[ADAPTER].target_parameters:  # peft has also adapted experts, which are no linear layers
         raise ConfigError(
             f"model.lora_rank={config.lora_rank} does not support the experts of {type(model).__name__}: "
@@ -73,8 +86,23 @@ def add_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) -> None
     for layer in (layers := unmerged_layers(model)):
         layer.__class__ = _rounding_once(layer.__class__)
     # On a CPU, LayerNorm does not accept float32 states with bfloat16 weights.
-    if layers and not any(isinstance(module, nn.LayerNorm) for module in model.modules()):
+    if layers and not any(isinstance(module, nn.LayerNorm) for module in text_modules):
         model.get_input_embeddings().register_forward_hook(_widened)
+
+
+def list_linear_layers(model: PreTrainedModel) -> dict[str, nn.Module]:
+    """The linear layers by name, without the head. The experts of a mixture are stacked tensors, and no such layers."""
+    head = model.get_output_embeddings()
+    modules = model.named_modules()
+    return {name: module for name, module in modules if isinstance(module, nn.Linear | Conv1D) and module is not head}
+
+
+def name_targets(model: nn.Module, layers: Collection[str]) -> list[str]:
+    """peft's `target_modules` for exactly these layers: short names such as q_proj, unless others have them, too."""
+    short_names = {name.rpartition(".")[2] for name in layers}
+    others = {name for name, _ in (*model.named_modules(), *model.named_parameters())}.difference(layers)
+    is_ambiguous = any(name.rpartition(".")[2] in short_names for name in others)
+    return sorted(layers if is_ambiguous else short_names)
 
 
 def _widened(embedding: nn.Module, tokens: object, states: Tensor) -> Tensor:
@@ -147,7 +175,7 @@ def _linear_adapter(layer: Any, dtype: torch.dtype, whole: Whole) -> Adapter:
 
 
 def trained(model: nn.Module) -> dict[str, nn.Parameter]:
-    """The parameters that training changes: all of them, or only the adapters."""
+    """The parameters that training changes: those of the language model, or only the adapters."""
     return {name: parameter for name, parameter in model.named_parameters() if parameter.requires_grad}
 
 
@@ -169,8 +197,17 @@ def own_state(model: nn.Module) -> dict[str, Tensor]:
 
 
 def load_own_state(model: nn.Module, state: Mapping[str, Tensor]) -> None:
-    """Loads what `own_state` returned."""
-    model.load_state_dict(state, strict=not has_adapters(model))
+    """Loads what `own_state` returned. Frozen weights and buffers may be absent, because training never changes them.
+
+    Raises `ConfigError` if it lacks a trained weight, or has a tensor for which `model` has no place.
+    """
+    shapes = {name: tensor.shape for name, tensor in model.state_dict().items()}
+    missing = [name for name in trained(model) if name not in state]
+    misfits = [name for name, tensor in state.items() if shapes.get(name) != tensor.shape]
+    if missing or misfits:
+        problem = f"lack {few(missing, 3)}" if missing else f"have {few(misfits, 3)}, for which the model has no place"
+        raise ConfigError(f"the trained weights {problem}: use the base model that they were trained from")
+    model.load_state_dict(state, strict=False)
 
 
 @contextmanager
@@ -208,17 +245,22 @@ def weight_and_adapter(layer: Any, whole: Whole = detached) -> tuple[Tensor, Ada
     return weight + (change.T if layer.fan_in_fan_out else change), None
 
 
-def policy_weights(model: nn.Module, whole: Whole = detached) -> Iterator[tuple[str, Tensor]]:
-    """All weights under the base model's names, in layer order, with the adapters that must stay separate.
+def adapted_weights(model: nn.Module) -> dict[str, Any]:
+    """The layers with adapters, by the name of their weight in the base model."""
+    return {f"{name}.weight": module for name, module in model.named_modules() if is_adapted(module)}
 
-    Tied weights appear under each of their names.
+
+def policy_weights(model: nn.Module, whole: Whole = detached) -> Iterator[tuple[str, Tensor]]:
+    """All weights and stored buffers under the base model's names, with the adapters that must stay separate.
+
+    They come in layer order. Tied weights appear under each of their names.
     """
-    layers = {f"{name}.base_layer.weight": module for name, module in model.named_modules() if is_adapted(module)}
-    adapters = trained(model) if layers else {}
-    for name, parameter in model.named_parameters(remove_duplicate=False):
-        if name not in adapters:
-            weight, adapter = weight_and_adapter(layers[name], whole) if name in layers else (whole(parameter), None)
-            yield from named_tensors(name.replace(".base_layer.", "."), weight, adapter)
+    layers = adapted_weights(model)
+    for name, tensor in base_tensors(model).items():
+        if name in layers:
+            yield from named_tensors(name, *weight_and_adapter(layers[name], whole))
+        else:
+            yield name, whole(tensor) if isinstance(tensor, nn.Parameter) else tensor
 
 
 def merged_weights(model: nn.Module) -> Iterator[tuple[str, Tensor]]:
@@ -237,11 +279,14 @@ def load_policy_copy(base: Path | str, dtype: torch.dtype, adapter_rank: int) ->
 @torch.no_grad()
 def copy_weights(model: nn.Module, weights: Weights) -> None:
     """Copies `policy_weights` into a model from `load_policy_copy`."""
+    tensors, layers = base_tensors(model), adapted_weights(model)
+    copied = []
     for name, weight, adapter in pair_with_adapters(weights):
-        path, _, kind = name.rpartition(".")
-        layer: Any = model.get_submodule(path)
-        (layer.base_layer if is_adapted(layer) else layer).get_parameter(kind).copy_(weight)
+        tensors[name].copy_(weight)
+        copied.append(name)
         if adapter is not None:
+            layer = layers[name]
             down, up = adapter.transposed() if layer.fan_in_fan_out else adapter
             layer.lora_A[ADAPTER].weight.copy_(down)
             layer.lora_B[ADAPTER].weight.copy_(up)
+    check_all_tensors(model, copied)

@@ -11,15 +11,26 @@ from pathlib import Path
 from typing import Any
 
 import torch
-from safetensors.torch import save_file
+from safetensors.torch import load_file, save_file
 from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.core.files import as_made_here, disk_errors, read_json, write_json
+from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.machine import ADAPTER as FOLDER
-from minrl.trainer.policy.adapter_weights import Weights, merge_adapters, named_tensors
-from minrl.trainer.policy.base_files import CONFIG, keep_config, set_saved_dtype
-from minrl.trainer.policy.lora import ADAPTER, adapter_of, is_adapted, merged_weights, trained, unmerged_layers
+from minrl.trainer.policy.adapter_weights import Weights, base_tensors, merge_adapters, named_tensors
+from minrl.trainer.policy.base_files import CONFIG, complete_from_base, set_saved_dtype
+from minrl.trainer.policy.lora import (
+    ADAPTER,
+    adapted_weights,
+    adapter_of,
+    add_adapters,
+    is_adapted,
+    load_own_state,
+    merged_weights,
+    name_targets,
+    unmerged_layers,
+)
 from minrl.trainer.policy.model import load_policy, load_shape
 from minrl.trainer.policy.saving import GENERATION, home_of, save_model
 
@@ -49,14 +60,14 @@ def _merged_on_disk(model: PreTrainedModel, weights: Weights, dtype: torch.dtype
     transformers takes all weights at once. In memory, they would be another copy of the model, which a machine that
     has just enough for training could not hold.
     """
-    adapted = {f"{name}.weight" for name, module in model.named_modules() if is_adapted(module)}
+    adapted = adapted_weights(model)
     first_names = dict(model.named_parameters())
     tied_names = dict(model.named_parameters(remove_duplicate=False)).keys() - first_names.keys()
     on_host = {}
     for name, weight in weights:
         if name in tied_names:
             continue
-        on_host[name] = weight.to("cpu", dtype)
+        on_host[name] = weight.to("cpu", dtype if weight.is_floating_point() else weight.dtype)
         if name in adapted and weight.numel() >= LARGE_WEIGHT:
             with disk_errors(scratch):
                 torch.save(on_host[name].contiguous(), scratch / name)
@@ -78,7 +89,7 @@ def merge_saved(folder: Path, base: str | None = None) -> None:
     merged_dtype = torch.bfloat16 if "dtype" in rounding else torch.float32
     with tempfile.TemporaryDirectory(dir=folder, prefix=".merged") as temporary:
         _save_merged(model, Path(temporary), merged_weights(model), merged_dtype)
-        keep_config(home_of(base), Path(temporary))
+        complete_from_base(home_of(base), Path(temporary))
         as_made_here(Path(temporary))
         written = {file.name: file for file in Path(temporary).iterdir() if file.name != GENERATION}
         last = written.pop(CONFIG)  # written last, because it marks a folder as a model
@@ -98,21 +109,27 @@ def unmerge_saved(folder: Path | str, dtype: torch.dtype) -> Iterator[tuple[str,
     """The `policy_weights` in `dtype` of a saved policy. It subtracts the adapter, and so needs no base model."""
     model = load_policy(folder, torch.float32)
     _load_adapter(model, Path(folder))
-    layers = {f"{name}.base_layer.weight": module for name, module in model.named_modules() if is_adapted(module)}
-    adapter_names = trained(model).keys()
-    for name, parameter in model.named_parameters(remove_duplicate=False):
-        if name not in adapter_names:
-            adapter = adapter_of(layers[name], dtype) if name in layers else None
-            weight = parameter.detach() if adapter is None else parameter.detach() - adapter.weight_change()
-            yield from named_tensors(name.replace(".base_layer.", "."), weight.to(dtype), adapter)
+    layers = adapted_weights(model)
+    for name, tensor in base_tensors(model).items():
+        adapter = adapter_of(layers[name], dtype) if name in layers else None
+        weight = tensor.detach() if adapter is None else tensor.detach() - adapter.weight_change()
+        yield from named_tensors(name, weight.to(dtype) if weight.is_floating_point() else weight, adapter)
 
 
 def _load_adapter(model: PreTrainedModel, folder: Path) -> None:
-    """Adds the adapter of the policy in `folder` to `model` itself."""
-    from peft import PeftModel
+    """Adds the adapter of the policy in `folder` to `model` itself. Raises `ConfigError` if it is for another model.
 
-    with torch.random.fork_rng(devices=[]):
-        PeftModel.from_pretrained(model, folder / FOLDER, is_trainable=True, torch_device="cpu")
+    Release 0.5 also saved untrained adapters for the frozen parts that read images. They change no output.
+    """
+    settings = read_json(folder / FOLDER / "adapter_config.json")
+    frozen = {name for name, parameter in model.named_parameters() if not parameter.requires_grad}
+    add_adapters(model, ModelConfig(lora_rank=settings["r"], lora_alpha=settings["lora_alpha"]), seed=0)
+    state = {}
+    for name, tensor in load_file(folder / FOLDER / WEIGHTS).items():
+        layer, matrix, _ = name.removeprefix(_PREFIX).rsplit(".", 2)
+        if f"{layer}.weight" not in frozen:
+            state[f"{layer}.{matrix}.{ADAPTER}.weight"] = tensor
+    load_own_state(model, state)
 
 
 def _save_adapter(model: PreTrainedModel, adapter: Mapping[str, Tensor], folder: Path) -> None:
@@ -130,7 +147,7 @@ def _save_adapter(model: PreTrainedModel, adapter: Mapping[str, Tensor], folder:
         inference_mode=True,
     )
     # Set afterwards, because peft makes a set of them, and equal trials must write equal files.
-    settings.target_modules = sorted({name.rpartition(".")[2] for name in layers})
+    settings.target_modules = name_targets(model, layers)
     tensors = {_PREFIX + name.replace(f".{ADAPTER}.", "."): value.cpu().contiguous() for name, value in adapter.items()}
     with disk_errors(folder):
         settings.save_pretrained(folder)

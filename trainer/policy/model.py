@@ -6,15 +6,13 @@ So all tools that load these can load ours.
 from __future__ import annotations
 
 import string
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import torch
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import (
-    AutoConfig,
     AutoModelForCausalLM,
     AutoTokenizer,
     LlamaConfig,
@@ -26,11 +24,12 @@ from transformers import (
 )
 from transformers.utils import logging as transformers_logging
 
-from minrl.core.errors import ConfigError
 from minrl.trainer.policy.attention import attend_by, compute_dtype
 from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
 from minrl.trainer.policy.fused import fuse
 from minrl.trainer.policy.head import note_after_head
+from minrl.trainer.policy.loading import load_checked_model, loading_errors
+from minrl.trainer.policy.loading import load_shape as load_shape
 from minrl.trainer.policy.prompts import set_template_kwargs
 from minrl.trainer.policy.recompute import enable_recompute
 
@@ -98,10 +97,7 @@ def architecture(config: ModelConfig, vocab_size: int) -> PreTrainedConfig:
 
 def load_policy(path: Path | str, dtype: torch.dtype) -> PreTrainedModel:
     """The model in a Hugging Face folder or of a hub name, ready to train. Raises `ConfigError` if there is none."""
-    with _readable(path):
-        model = AutoModelForCausalLM.from_pretrained(
-            path, dtype=dtype, attn_implementation="sdpa", trust_remote_code=False
-        )
+    model = load_checked_model(path, dtype)
     note_after_head(model)
     return model
 
@@ -133,18 +129,12 @@ def load_pair(
     return policy, reference
 
 
-def load_shape(path: Path | str) -> PreTrainedConfig:
-    """Only the configuration of a model. Raises `ConfigError` if there is none."""
-    with _readable(path):
-        return AutoConfig.from_pretrained(path, trust_remote_code=False)
-
-
 def load_tokenizer(path: Path | str, template_kwargs: Mapping[str, Any] | None = None) -> PreTrainedTokenizerBase:
     """The model's tokenizer, padding on the left. Without a padding token, it pads with its end of sequence.
 
     `template_kwargs` are for its chat template. Raises `ConfigError` if there is no tokenizer.
     """
-    with _readable(path):
+    with loading_errors(path):
         tokenizer = AutoTokenizer.from_pretrained(path, padding_side="left", trust_remote_code=False)
     if not _keeps_text(tokenizer):
         tokenizer = _as_in_its_file(path) or tokenizer
@@ -175,13 +165,3 @@ def _as_in_its_file(path: Path | str) -> PreTrainedTokenizerBase | None:
     except (OSError, ValueError, ImportError):
         return None
     return tokenizer if _keeps_text(tokenizer) else None
-
-
-@contextmanager
-def _readable(path: Path | str) -> Iterator[None]:
-    """Turns errors of transformers for a missing, damaged or unknown model into a one-line `ConfigError`."""
-    try:
-        yield
-    except (OSError, ValueError, KeyError) as error:
-        said = str(error).strip().splitlines() or [type(error).__name__]
-        raise ConfigError(f"no model at {path}: {said[0]}") from error

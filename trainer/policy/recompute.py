@@ -15,6 +15,7 @@ from transformers import PreTrainedModel
 from transformers.modeling_layers import GradientCheckpointingLayer
 
 from minrl.core.errors import ConfigError
+from minrl.trainer.policy.loading import language_model
 
 
 def enable_recompute(model: PreTrainedModel, stored_layers: int = 0) -> None:
@@ -24,7 +25,7 @@ def enable_recompute(model: PreTrainedModel, stored_layers: int = 0) -> None:
     """
     dropouts = {
         name: value
-        for name, value in model.config.to_dict().items()
+        for name, value in model.config.get_text_config(decoder=True).to_dict().items()
         if ("dropout" in name or "pdrop" in name) and isinstance(value, int | float) and value > 0
     }
     problem = None
@@ -58,4 +59,4 @@ def recomputed(model: PreTrainedModel) -> Iterator[None]:
 
 
 def _layers(model: PreTrainedModel) -> list[GradientCheckpointingLayer]:
-    return [module for module in model.modules() if isinstance(module, GradientCheckpointingLayer)]
+    return [module for module in language_model(model).modules() if isinstance(module, GradientCheckpointingLayer)]

@@ -13,7 +13,8 @@ from transformers import AutoTokenizer, GenerationConfig, PreTrainedModel, PreTr
 from transformers.utils import cached_file
 
 from minrl.core.files import disk_errors
-from minrl.trainer.policy.base_files import CONFIG, keep_config
+from minrl.trainer.policy.adapter_weights import check_all_tensors
+from minrl.trainer.policy.base_files import CONFIG, complete_from_base
 
 GENERATION = "generation_config.json"
 TEMPLATES = "additional_chat_templates"  # named templates, in addition to the default
@@ -33,6 +34,8 @@ def save_model(model: PreTrainedModel, folder: Path, weights: Mapping[str, Tenso
     transformers asks accelerate to unwrap the model. For that, accelerate imports DeepSpeed, which takes as long as the
     rest of a small trial. If DeepSpeed is not loaded yet, it cannot be the wrapper, so the import is prevented.
     """
+    if weights is not None:
+        check_all_tensors(model, weights)
     # Needed until tests/upstream/test_transformers.py::test_deepspeed_import fails.
     with _as_if_absent("deepspeed"), disk_errors(folder), valid_generation_settings(model):
         model.save_pretrained(folder, state_dict=None if weights is None else dict(weights))
@@ -65,7 +68,7 @@ def copy_settings(base: Path | str, policy: Path) -> None:
     (policy / GENERATION).unlink(missing_ok=True)
     home = home_of(base)
     if (policy / CONFIG).is_file():  # an adapter alone has none
-        keep_config(home, policy)
+        complete_from_base(home, policy)
     others = [file.name for pattern in OTHER_FILES for file in home.glob(pattern)]
     tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(base, trust_remote_code=False)
     vocabulary = [name for name in tokenizer.vocab_files_names.values() if (home / name).is_file()]

@@ -20,7 +20,7 @@ class Critic(nn.Module):
     def __init__(self, model: PreTrainedModel) -> None:
         super().__init__()
         self.backbone = model.base_model
-        self.head = nn.Linear(self.backbone.config.hidden_size, 1)
+        self.head = nn.Linear(self.backbone.config.get_text_config(decoder=True).hidden_size, 1)
         nn.init.zeros_(self.head.weight)
         nn.init.zeros_(self.head.bias)
 

@@ -7,6 +7,7 @@ correct the change, or add an entry here with a reason that users understand.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
@@ -17,7 +18,9 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.answers.thinking import has_thinking_tag
 from minrl.trainer.config.hub import cached_folder
 from minrl.trainer.config.machine import model_folder
-from minrl.trainer.policy.folder import changes_logits, has_tags, has_unlisted_turn_end
+from minrl.trainer.policy.folder import changes_logits, has_recurrent_layers, has_tags, has_unlisted_turn_end
+from minrl.trainer.policy.folder import settings as read_model_file
+from minrl.trainer.tasks.finished_prompts import BOS_MARK
 
 Settings = Mapping[str, Any]  # a trial's configuration, as nested dictionaries
 
@@ -86,6 +89,40 @@ def _is_lora_in_bfloat16(settings: Settings) -> bool:
     return bool(settings.get("model", {}).get("lora_rank") and (dtype == "bfloat16" or (dtype == "auto" and gpus)))
 
 
+def _has_finished_prompts(settings: Settings) -> bool:
+    """Whether earlier releases added something to prompts of the trial, as far as its data are here."""
+    task = settings.get("task", {})
+    if task.get("name") not in ("math", "data"):
+        return False
+    from minrl.trainer.tasks.data_files import find_finished_prompt  # only here, because it brings pyarrow
+
+    params = task.get("params") or {}
+    held_out = params.get("eval") or []
+    held_out = list(held_out.values()) if isinstance(held_out, Mapping) else held_out
+    was_plain = task["name"] == "data" and params.get("chat") is False
+    for name in [params.get("train"), *(held_out if isinstance(held_out, list) else [held_out])]:
+        if isinstance(name, str) and os.path.exists(path := os.path.expanduser(name)):
+            prompt = find_finished_prompt(Path(path).resolve(), str(params.get("question") or ""))
+            if prompt and (not was_plain or BOS_MARK.match(prompt)):
+                return True
+    return False
+
+
+def _may_have_mixed_sequences(settings: Settings) -> bool:
+    if not settings.get("resources", {}).get("gpus") or settings.get("engine", {}).get("attention") == "sdpa":
+        return False
+    return has_recurrent_layers(_read_model_config(settings))
+
+
+def _read_model_config(settings: Settings) -> Mapping[str, Any]:
+    """The config.json of a pretrained model; empty if it is not here."""
+    try:
+        folder = _files(settings)
+        return {} if folder is None else read_model_file(folder, "config.json")
+    except (ConfigError, OSError):
+        return {}
+
+
 VERSIONS = (
     Version(
         "bed64552b76a8447",
@@ -129,6 +166,16 @@ VERSIONS = (
         "f7b3049c5d1e82a6",
         "LoRA in bfloat16 keeps small updates, which rounding removed",
         applies=_is_lora_in_bfloat16,
+    ),
+    Version(
+        "92c5e7a1b04d6f38",
+        "a prompt that already has a chat template gets no second template, instruction or BOS token",
+        applies=_has_finished_prompts,
+    ),
+    Version(
+        "5b92e7a1c4d8f036",
+        "with flash-attn, models with convolutions or recurrent layers mixed packed sequences",
+        applies=_may_have_mixed_sequences,
     ),
 )
 

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import torch
 from torch import Tensor, nn
-from transformers import AutoModelForCausalLM
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Denominator, LossAggMode, Ratio
 from minrl.trainer.config.device import on_gpu
+from minrl.trainer.policy.loading import load_checked_model
 from minrl.trainer.rehearsal.gradients import Gradient, sketch_gradient
 from minrl.trainer.rehearsal.probe_batch import CLIP_HIGH, CLIP_LOW, ProbeBatch
 from minrl.trainer.rollout import Rollout
@@ -23,9 +23,7 @@ from minrl.trainer.rollout import Rollout
 
 def load_plain_model(folder: Path, adapter: Path | None = None) -> nn.Module:
     """The model in the host's memory. Its parameters have the same names as in the engine."""
-    model = AutoModelForCausalLM.from_pretrained(
-        folder, dtype=torch.float32, attn_implementation="eager", trust_remote_code=False
-    )
+    model = load_checked_model(folder, torch.float32, attention="eager")
     if adapter is not None:
         from peft import PeftModel  # only here, because only LoRA needs it
 

@@ -46,8 +46,7 @@ def check_saved_weights(expected: WeightChecksums, policy: Path, base: Path) -> 
 
 
 def _compare_checksums(expected: Mapping[str, int], model: nn.Module, folder: str) -> None:
-    parameters = model.named_parameters(remove_duplicate=False)
-    loaded = _checksum((name, weight) for name, weight in parameters if name in expected)
+    loaded = _checksum((name, weight) for name, weight in model.state_dict().items() if name in expected)
     wrong = [name for name in expected if loaded.get(name) != expected[name]]
     if wrong:
         raise RehearsalError(

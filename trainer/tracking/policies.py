@@ -74,14 +74,15 @@ def _write(record: TrialRecord, model_id: str, folder: str) -> None:
     """Writes the policy from loaded objects: given only the folder, MLflow 3.17 fails with transformers 5.23."""
     import mlflow.transformers
     from mlflow.models import Model
-    from transformers import AutoModelForCausalLM, AutoTokenizer
+    from transformers import AutoTokenizer
     from transformers.utils.logging import disable_progress_bar
 
+    from minrl.trainer.policy.loading import load_checked_model, load_shape
     from minrl.trainer.policy.saving import valid_generation_settings
 
     disable_progress_bar()
     policy = record.path / "policy"
-    model = AutoModelForCausalLM.from_pretrained(policy, dtype="auto", trust_remote_code=False)
+    model = load_checked_model(policy, load_shape(policy).dtype)
     # MLflow records this as the model's origin and looks for a licence there, so it must not be a name on a hub.
     model.name_or_path = f"minrl/{record.path.parent.name}/{record.path.name}"
     with valid_generation_settings(model):

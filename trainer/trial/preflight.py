@@ -30,6 +30,7 @@ from minrl.trainer.config.names import Names, names_of
 from minrl.trainer.config.schema import custom_functions
 from minrl.trainer.custom_code import custom_errors
 from minrl.trainer.data_check import TOY, check_data, model_files
+from minrl.trainer.forecast.shapes import config_file, fetch_config, has_known_shape
 from minrl.trainer.generators.vllm_limits import check_architecture, check_heads, check_layout, check_sleep
 from minrl.trainer.policy.folder import architectures, check_ends, check_head, head_size, positions, settings
 from minrl.trainer.policy.lengths import PromptRoom, prompt_room
@@ -54,13 +55,37 @@ def check_response(config: TrialConfig) -> None:
         _room(config, folder)
 
 
+def check_weights(config: TrialConfig, passed: set[str]) -> None:
+    """Raises `ConfigError` for a pretrained model that cannot be trained, and prints which tensors stay untrained.
+
+    passed: remembers what has passed, so that the variants of a sweep share one check.
+    """
+    checked = repr((config.model.path, config.model.lora_rank, config.engine))
+    if checked in passed:
+        return
+    if (folder := _find_config_folder(config.model.path)) is not None:
+        from minrl.trainer.policy.model_check import check_pretrained_model  # only here, because it brings torch
+
+        for note in check_pretrained_model(folder, config, is_download=model_folder(config.model.path) is None):
+            hint(note)
+    passed.add(checked)
+
+
+def _find_config_folder(path: str | None) -> Path | None:
+    """The folder with the config.json of a pretrained model. That file is downloaded, unless a preset has the model."""
+    if path is not None and not has_known_shape(path):
+        fetch_config(path)
+    file = config_file(path)
+    return None if file is None else file.parent
+
+
 def check_generator(config: TrialConfig) -> None:
     """Raises `ConfigError` for a model or a setting that vLLM does not support, before a base is trained for it."""
     if config.rollout.backend is not GeneratorBackend.vllm:
         return
     on_cpu = config.resources.gpus <= 0
     check_sleep(config.rollout.sleep, on_cpu)
-    folder = _files(config.model)
+    folder = _find_config_folder(config.model.path)
     if folder is not None:
         check_layout(settings(folder, "config.json"), on_cpu)
         size = head_size(folder)
@@ -238,7 +263,8 @@ def checks(runs_dir: Path | None) -> Checks:
     """
     models = partial(check_model, runs_dir=runs_dir)
     task = partial(check_task, passed=set())
-    return check_vllm, check_peft, check_wandb, check_custom, models, check_response, check_generator, task
+    weights = partial(check_weights, passed=set())
+    return check_vllm, check_peft, check_wandb, check_custom, models, check_response, check_generator, task, weights
 
 
 def checks_here(runs_dir: Path) -> Checks:

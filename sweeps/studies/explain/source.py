@@ -19,6 +19,7 @@ from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.schema import AlgorithmConfig, is_trained_first
+from minrl.trainer.engines.earlier_states import drop_frozen_parts
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.subject import find_subject
 from minrl.trainer.forecast.estimate import estimate
@@ -140,17 +141,17 @@ def load(source: Source, runs_dir: Path) -> tuple[Parts, Path]:
     parts = build_parts(config, base, LocalLauncher())
     assert isinstance(parts.engine, TorchEngine)
     if not source.is_own_reference:
-        load_own_state(parts.engine.policy, _weights(source.place))
+        load_own_state(parts.engine.policy, _weights(source.place, parts.engine.policy))
     parts.generator.load_weights(parts.engine.weights())
     return parts, base
 
 
-def _weights(place: Path) -> Mapping[str, torch.Tensor]:
+def _weights(place: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
     if place.name == "policy":
         return dict(load_policy(place, torch.float32).state_dict())
     if isinstance(found := read_checkpoint(place, mmap=True), str):
         raise ConfigError(f"{found}. If the trial is running, try again; otherwise run `minrl doctor`")
-    return dict(found[1]["policy"])
+    return dict(drop_frozen_parts(found[1], policy)["policy"])
 
 
 def _in_one_process(config: TrialConfig) -> TrialConfig:

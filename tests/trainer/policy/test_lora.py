@@ -9,7 +9,6 @@ import torch
 from torch import Tensor
 from transformers import AutoConfig, AutoModelForCausalLM, PreTrainedModel
 
-from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.policy.adapter_weights import Adapter, adapted_linear
 from minrl.trainer.policy.lora import (
@@ -196,7 +195,9 @@ def test_in_bfloat16_gradients_are_those_of_peft_in_float32(kind: str) -> None:
         assert (ours.grad - theirs.grad).norm() < 0.03 * theirs.grad.norm()
 
 
-def test_experts_are_rejected_because_their_adapters_are_not_merged() -> None:
-    model = of_kind("qwen3_moe", torch.float32, num_experts=2, num_experts_per_tok=1, moe_intermediate_size=8)
-    with pytest.raises(ConfigError, match=r"Qwen3MoeForCausalLM: set model\.lora_rank=0"):
-        add_adapters(model, SHAPE, seed=2)
+def test_experts_get_no_adapters_even_if_a_dense_layer_has_the_same_names() -> None:
+    experts = {"num_experts": 2, "num_experts_per_tok": 1, "moe_intermediate_size": 8, "mlp_only_layers": [0]}
+    model = of_kind("qwen3_moe", torch.float32, **experts)
+    add_adapters(model, SHAPE, seed=2)
+    assert {name.split(".")[2] for name in trained(model) if ".mlp." in name} == {"0"}
+    assert any("experts" in name for name, _ in model.named_parameters())
