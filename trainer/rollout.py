@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import random
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from enum import Flag, StrEnum, auto
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 from minrl.core.errors import ConfigError, nearest
+from minrl.core.positional import PickledByPosition
 
 if TYPE_CHECKING:
     from torch import Tensor
@@ -32,7 +33,7 @@ class Verdict(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Graded:
+class Graded(PickledByPosition):
     """The result of a task that grades. `score` is finite, and higher for a better response.
 
     Such a task declares a `threshold` (`trainer.tasks.GradingTask`). If it is a number, exactly the responses with at
@@ -65,14 +66,8 @@ class Turn(NamedTuple):
     content: str
 
 
-def _unpickle(record: Any, values: Sequence[Any]) -> None:
-    """Checkpoints of earlier releases lack the newer fields, which get their defaults."""
-    for place, each in enumerate(fields(record)):
-        object.__setattr__(record, each.name, values[place] if place < len(values) else each.default)
-
-
 @dataclass(frozen=True, slots=True)
-class Problem:
+class Problem(PickledByPosition):
     """One question with its reference answer.
 
     - `split_set`: the held-out set that the problem belongs to ("within_reach", "math500")
@@ -102,8 +97,6 @@ class Problem:
     prefix: str | tuple[int, ...] = ""
     hidden: str = ""
     draw: str = field(default="", compare=False, repr=False)
-
-    __setstate__ = _unpickle
 
     @property
     def asked(self) -> tuple[object, ...]:
@@ -140,7 +133,7 @@ class CallError(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class ToolCall:
+class ToolCall(PickledByPosition):
     """One call of a tool by the model.
 
     - `name`: empty if the call cannot be read, or if no tool has that name
@@ -155,7 +148,7 @@ class ToolCall:
 
 
 @dataclass(frozen=True, slots=True)
-class PlayedTurn:
+class PlayedTurn(PickledByPosition):
     """One message of the model, and what it got back.
 
     - `text`: what the model wrote, including its `forced` beginning if the problem has a `prefix`
@@ -203,7 +196,7 @@ class Inserted(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Rollout:
+class Rollout(PickledByPosition):
     """One sampled response, as the generator returns it.
 
     - prompt_ids, response_ids: token ids without padding. If finish_reason is "stop", response_ids ends with one of the
@@ -228,8 +221,6 @@ class Rollout:
     entropies: tuple[float, ...] | None = None
     inserted: tuple[Inserted, ...] = ()
     episode: Episode | None = field(default=None, compare=False)
-
-    __setstate__ = _unpickle
 
     @property
     def num_tokens(self) -> int:
@@ -262,7 +253,7 @@ class Rollout:
 
 
 @dataclass(frozen=True, slots=True)
-class Group:
+class Group(PickledByPosition):
     """The n responses to one problem with their verdicts, in sample order, and `scores` if the task grades.
 
     `parts` are the named parts of each score, if the task returns any. `greedy` is a group with only the greedy
@@ -315,7 +306,7 @@ def is_scored(row: Tensor) -> bool:
 
 
 @dataclass(frozen=True, slots=True)
-class Scores:
+class Scores(PickledByPosition):
     """Scores of sampled responses by the policy and the reference (the base model): float32, one value per token.
 
     All fields have one tensor of shape [T] per response, on the CPU. `logprobs` and `entropies` are under the policy at

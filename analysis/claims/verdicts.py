@@ -20,6 +20,7 @@ from minrl.analysis.compare.values import Values
 from minrl.analysis.compare.width import Width
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Estimate, Heterogeneity, as_float
+from minrl.core.positional import accept_positional
 from minrl.trainer.config.names import Names, description_of
 
 
@@ -203,6 +204,10 @@ class _NextRuns:
 
 
 # A dataclass takes the fields of its last base class first.
+@accept_positional(
+    "claim status findings beside p needed diverged stopped sweeps kinds to_run more_seeds without_carrying p_opposite "
+    "family level needed_if_reevaluated outlook confirms at_budgets by_value tuned unfinished doubt"
+)
 @dataclass(frozen=True, kw_only=True)
 class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
     """A claim with its result. The base classes describe the fields."""

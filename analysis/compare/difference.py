@@ -22,6 +22,7 @@ from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.looks import Looks
 from minrl.analysis.statistics.means import ALPHA, LEAST, Estimate, as_float, estimate, subject
+from minrl.core.positional import accept_positional
 
 RUN_COLUMNS = ["run_id", "variant", "point", "base", "seed", "condition", "step", "used", "unused", "collapsed"]
 PLUS_MINUS = "\N{PLUS-MINUS SIGN}"
@@ -58,7 +59,7 @@ class _Subject:
     metric: str = ""
     unit: str
     direction: int = 0
-    budget: XAxis
+    budget: XAxis = XAxis.step
     until: int | None = None
     definition: Endpoint = field(default=ENDPOINTS["score"], compare=False)
     scale: float = 1.0
@@ -138,6 +139,11 @@ class _ComparedRuns:
 
 
 # A dataclass takes the fields of its last base class first.
+@accept_positional(
+    "of against endpoint unit effect low high p n units left_out budget notes untested doubt worst accounts estimate "
+    "scale method counts repeat_range repeated over_problems without_collapsed is_checked conditions metric direction "
+    "ratio by_run sides unchecked has_pairs until"
+)
 @dataclass(frozen=True, kw_only=True, repr=False)
 class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
     """The mean difference of `of` minus `against` over units. A unit is a seed on a base model.

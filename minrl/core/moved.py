@@ -55,7 +55,7 @@ def users_spec(package: str) -> ModuleSpec | None:
 
 
 def keep_former_names(name: str) -> None:
-    """Each of the four packages calls this with the name under which it is being imported."""
+    """Each package with former names calls this with the name under which it is being imported."""
     if _FormerNames not in sys.meta_path:
         sys.meta_path.insert(0, _FormerNames)  # first, or Python would load a second copy of a package's modules
     package = name.removeprefix("minrl.")
@@ -101,7 +101,7 @@ class _FormerNames:
     @classmethod
     def find_spec(cls, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         former = name.removeprefix("minrl.")
-        if path is None or former.partition(".")[0] not in PACKAGES:
+        if path is None or name.partition(".")[0] not in ("minrl", *PACKAGES):
             return None
         parent = sys.modules.get(name.rpartition(".")[0])
         if name != former:  # ``from sweeps.progress import ledger`` asks by the package's current name
@@ -133,6 +133,12 @@ class _FormerNames:
         for former, now in _table()["names"].get(module.__name__.removeprefix("minrl."), {}).items():
             vars(module).setdefault(former, getattr(module, now))
         sys.modules[empty.__name__] = module
+        if not hasattr(module, "__path__"):  # one release may have had a package of this name, and another a module
+            for former in _table()["modules"]:
+                package, _, child = former.rpartition(".")
+                if package == empty.__name__.removeprefix("minrl."):
+                    module.__path__ = []
+                    vars(module).setdefault(child, importlib.import_module(current_name(former)))
 
 
 def _former_attribute(package: str, name: str) -> Any:

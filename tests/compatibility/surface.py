@@ -61,6 +61,7 @@ def surface() -> Names:
         "endpoints of claims": [*endpoints, *pairs],
         "figures": [*figures.FIGURES, *figures.SUMMARIES],
         "functions": list(_functions()),
+        "positional fields": list(positional_fields()),
         "keys of study files": _study_keys(),
         "keys of a trial's files": _trial_keys(),
     }
@@ -169,6 +170,18 @@ def _functions() -> Iterator[str]:
             found = _of(name, module)
             if found is not None:
                 yield from _members(f"{module}.{name}", found)
+
+
+def positional_fields() -> Iterator[str]:
+    """``Problem(prompt) at 2``, for the constructors of public dataclasses."""
+    modules = {"minrl": _of("__all__", "minrl") or (), **FORMERLY_DOCUMENTED}
+    modules["analysis.claims.verdicts"] = ("ClaimVerdict",)
+    modules["trainer.rollout"] += ("Rollout", "Group")  # checkpoints store them by position
+    for module, names in modules.items():
+        for name in names:
+            if is_dataclass(kind := _of(name, module)):
+                arguments = _arguments(name, list(inspect.signature(kind).parameters.values()))
+                yield from (argument for argument in arguments if " at " in argument and "(_" not in argument)
 
 
 def _members(name: str, found: Any) -> Iterator[str]:

@@ -14,7 +14,13 @@ from minrl.trainer.record.identity import trial_id
 
 pytestmark = pytest.mark.long  # each needs a new interpreter
 
-EARLIER = Path(__file__).with_name("modules.json")
+EARLIER = Path(__file__).with_name("modules.json")  # all modules of all releases, by the names that they had there
+REMOVED = {  # internal modules that were removed before 0.4.0, and that no single module replaces
+    *("analysis.cli.tables", "analysis.imports.charts", "analysis.imports.lines", "minrl.analysis.compare.grid"),
+    *("sweeps.running.idle_agent", "sweeps.running.preloaded"),
+    *("trainer.pretrained", "trainer.pretrained.convert", "trainer.pretrained.fetch", "trainer.pretrained.package"),
+    *("minrl.trainer.step.dynamic_sampling", "minrl.trainer.step.greedy"),
+}
 LOSS = "def loss(x):\n    return -x.advantages * x.logprobs\n"
 
 
@@ -43,10 +49,27 @@ import analysis, minrl, minrl.analysis, minrl.core.keys
 assert open_study is minrl.open_study and Problem is minrl.Problem and analysis is minrl.analysis
 assert keys is minrl.core.keys and Standing is ledger.TrialState and fold is ledger.read_rows
 for name in json.load(open({str(EARLIER)!r})):
+    if name in {REMOVED!r}:
+        continue
+    if ".specs.trl_" in name:  # these scripts need TRL
+        assert importlib.util.find_spec(name), name
+        continue
     module = importlib.import_module(name)
     assert module.__name__.startswith("minrl.") and module is sys.modules[module.__spec__.name], name
 """
     python(tmp_path, environment, {"script.py": script}, "script.py")
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "from minrl.api.reading import RunsRequest",
+        "from minrl.api import reading",
+        "from minrl.sweeps.reuse import archived_trials, archives, recorded, sharing",
+    ],
+)
+def test_a_former_name_can_be_the_first_import(tmp_path, environment, script) -> None:
+    python(tmp_path, environment, {}, "-c", script)
 
 
 @pytest.mark.parametrize("theirs", ["trainer.py", "trainer/__init__.py", "trainer/config.py"])

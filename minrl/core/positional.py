@@ -1,0 +1,77 @@
+"""Keeps calls and pickles of earlier releases working, which give the fields of a dataclass by position."""
+
+from __future__ import annotations
+
+import inspect
+import pickle
+from collections.abc import Callable, Sequence
+from dataclasses import MISSING, fields
+from functools import cache, wraps
+from typing import Any, TypeVar
+
+Class = TypeVar("Class", bound=type)
+
+
+def accept_positional(order: str) -> Callable[[Class], Class]:
+    """Lets a dataclass with ``kw_only=True`` take the fields in `order` by position, in calls and in patterns."""
+    names = tuple(order.split())
+
+    def decorate(cls: Any) -> Any:
+        by_keyword = cls.__init__
+
+        @wraps(by_keyword)
+        def initialize(self: object, *values: object, **keywords: object) -> None:
+            if len(values) > len(names):
+                raise TypeError(f"{cls.__name__}() takes at most {len(names)} positional arguments")
+            by_keyword(self, **dict(zip(names, values, strict=False)), **keywords)
+
+        others = dict(inspect.signature(by_keyword).parameters)
+        first = [others.pop(name).replace(kind=inspect.Parameter.POSITIONAL_OR_KEYWORD) for name in ("self", *names)]
+        cls.__init__ = initialize
+        cls.__init__.__signature__ = inspect.Signature([*first, *others.values()])
+        cls.__match_args__ = names
+        return cls
+
+    return decorate
+
+
+class PickledByPosition:
+    """The base of a frozen dataclass with slots, which Python pickles as a list of values.
+
+    A release may add fields with defaults at the end. A user's subclass still gets the values of its own fields.
+    """
+
+    __slots__ = ()
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        # `dataclass` replaces this method if a class only inherits it.
+        cls.__setstate__ = cls.__setstate__  # type: ignore[method-assign]
+
+    def __setstate__(self: Any, values: Sequence[Any]) -> None:
+        names = _name_values(self.__class__, len(values))
+        for name, value in zip(names, values, strict=True):
+            object.__setattr__(self, name, value)
+        if len(names) < len(self.__dataclass_fields__):
+            for item in fields(self):
+                if item.name not in names:
+                    default = item.default if item.default_factory is MISSING else item.default_factory()
+                    object.__setattr__(self, item.name, default)
+
+
+@cache
+def _name_values(cls: Any, count: int) -> tuple[str, ...]:
+    """The fields that the class had when it was pickled with `count` values."""
+    current = tuple(item.name for item in fields(cls))
+    if count == len(current):
+        return current
+    classes: list[Any] = [parent for parent in reversed(cls.__mro__) if "__dataclass_fields__" in vars(parent)]
+    base = next(parent for parent in classes if PickledByPosition in parent.__bases__)
+    declared = {parent: [name for name in inspect.get_annotations(parent) if name in current] for parent in classes}
+    required = sum(item.default is MISSING and item.default_factory is MISSING for item in fields(base))
+    for length in range(required, len(declared[base])):
+        earlier = declared | {base: declared[base][:length]}
+        names = tuple(dict.fromkeys(name for own in earlier.values() for name in own))
+        if len(names) == count:
+            return names
+    raise pickle.UnpicklingError(f"{cls.__name__} was saved with {count} fields, but has {len(current)}")

@@ -1,0 +1,59 @@
+"""Calls and pickles that give fields by position. `test_names.py` checks the order of the fields."""
+
+import copy
+import inspect
+import pickle
+from dataclasses import field, fields, is_dataclass, make_dataclass, replace
+
+import pytest
+
+from minrl import PairedDifference
+from minrl.analysis.claims.verdicts import ClaimVerdict
+from minrl.core.positional import PickledByPosition
+from minrl.trainer import rollout
+from minrl.trainer.rollout import Graded, Group, Problem, Rollout
+
+EARLIER_LENGTHS = [(Problem, 9), (Problem, 11), (Problem, 14), (Rollout, 8), (Group, 4), (Group, 7), (Graded, 2)]
+
+
+@pytest.mark.parametrize(("cls", "count"), [(PairedDifference, 11), (PairedDifference, 35), (ClaimVerdict, 24)])
+def test_results_take_positional_arguments(cls, count):
+    names = list(inspect.signature(cls).parameters)[:count]
+    result = replace(cls(*names))
+    assert [getattr(result, name) for name in names] == names
+    with pytest.raises(TypeError):
+        cls(*names, p=0.5)
+    with pytest.raises(TypeError):
+        cls(*range(99))
+
+
+@pytest.mark.parametrize("slots", [False, True])
+@pytest.mark.parametrize("own", [[], ["solution"], ["hidden"], ["solution", "prefix"]])
+@pytest.mark.parametrize(("base", "length"), EARLIER_LENGTHS)
+def test_a_subclass_gets_its_values_from_an_earlier_pickle(base, length, own, slots):
+    def derive(parent):
+        added = [(name, str, field(default="")) for name in own]
+        return make_dataclass("Custom", added, bases=(parent,), frozen=True, slots=slots)
+
+    earlier = derive(
+        make_dataclass(
+            "Earlier", [(item.name, str, field(default="")) for item in fields(base)[:length]], frozen=True, slots=True
+        )
+    )
+    values = {item.name: item.name for item in fields(earlier)}
+    current = derive(base)
+    loaded = object.__new__(current)
+    loaded.__setstate__(earlier(**values).__getstate__())
+    assert loaded == current(**values) == copy.deepcopy(loaded)
+
+
+@pytest.mark.parametrize("count", [2, 99])
+def test_a_pickle_that_fits_no_release_is_rejected(count):
+    with pytest.raises(pickle.UnpicklingError):
+        object.__new__(Problem).__setstate__([""] * count)
+
+
+def test_every_class_that_checkpoints_store_by_position_can_get_new_fields():
+    for cls in vars(rollout).values():
+        if is_dataclass(cls) and "__slots__" in vars(cls):
+            assert issubclass(cls, PickledByPosition), cls
