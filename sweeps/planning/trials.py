@@ -93,8 +93,26 @@ def expand(
         raise ConfigError(
             f"{spec.source}: these are {number:,} trials, and a sweep has {MOST_TRIALS:,} at most: split it"
         )
-    points = _with_trunks(spec, list(_points(spec, wanted, missing, runs_dir)))
+    points = _with_trunks(spec, _collect_distinct(spec, _points(spec, wanted, missing, runs_dir)))
     trials = [_trial(spec, point, seed) for seed in wanted for point in points]
+    _reject_equal_trials(spec, trials)
+    return trials
+
+
+def _collect_distinct(spec: SweepSpec, points: Iterable[_Point]) -> list[_Point]:
+    """Rejects repeated settings at once, because composing and hashing all other variants can take many seconds."""
+    collected = []
+    by_settings: dict[str, _Point] = {}
+    for point in points:
+        seed, config = next(iter(point.configs.items()))
+        first = by_settings.setdefault(repr(config), point)
+        if first is not point and not references(config):  # with a trunk or teacher, it has no id yet
+            _reject_equal_trials(spec, [_trial(spec, first, seed), _trial(spec, point, seed)])
+        collected.append(point)
+    return collected
+
+
+def _reject_equal_trials(spec: SweepSpec, trials: Iterable[Trial]) -> None:
     seen: dict[str, Trial] = {}
     for trial in trials:
         first = seen.setdefault(trial.identity.trial_id, trial)
@@ -105,7 +123,6 @@ def expand(
                 f"{spec.source}: {first.identity.run_name} and {trial.identity.run_name} are the same trial "
                 f"(equal configurations): remove one, or {advice}"
             )
-    return trials
 
 
 def tasks_of(spec: SweepSpec) -> list[TaskConfig]:
