@@ -5,19 +5,23 @@ It imports torch only for a given model, whose tokenizer it needs.
 
 from __future__ import annotations
 
+import logging
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
+from minrl.core.former import hint
 from minrl.trainer.config import ModelConfig, TrialConfig, is_given
 from minrl.trainer.config.hub import cached_folder, files_without_weights
 from minrl.trainer.config.machine import model_folder
 from minrl.trainer.policy.lengths import Fitting, fit_prompts, positions_of, prompt_room
 from minrl.trainer.rollout import Problem
-from minrl.trainer.tasks import CleaningTask, Task, data_parameters
+from minrl.trainer.tasks import CleaningTask, Task, TaskWithColumns, data_parameters
+from minrl.trainer.tasks.finished_prompts import TEMPLATE_MARK
 from minrl.trainer.tasks.overlap import refuse_overlap
 from minrl.trainer.tasks.sample import evaluated_in_training, fixed_sample, split
 from minrl.trainer.turns.check import check_prefixes, dialogue_of, notes_on_model, notes_on_task
@@ -25,6 +29,8 @@ from minrl.trainer.turns.tools import has_turns
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
+
+log = logging.getLogger(__name__)
 
 TOY = "the toy base (model.max_positions)"
 
@@ -48,6 +54,28 @@ def check_data(config: TrialConfig, task: Task, base: Path | None = None) -> Che
     Raises `ConfigError` for a set of the wrong split, for held-out problems that are trained on, for too few problems,
     and for prompts that the model cannot take.
     """
+    report = hint if base is None else log.info
+    try:
+        data = _check_problems(config, task, base)
+    except ConfigError:
+        with suppress(ValueError):  # an unused column is often the cause
+            for warning in check_columns(config, task, lambda line: None):
+                report(warning)
+        raise
+    return replace(data, notes=[*check_columns(config, task, report), *data.notes])
+
+
+def check_columns(config: TrialConfig, task: Task, report: Callable[[str], None] = hint) -> list[str]:
+    """Reports which columns of the task's datasets are used, and returns warnings about them."""
+    if not isinstance(task, TaskWithColumns):
+        return []
+    lines, warnings = task.describe_columns(config.task.reward is not None)
+    for line in lines:
+        report(line)
+    return warnings
+
+
+def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> CheckedData:
     notes = _notes_on_sets(config)
     try:
         training, heldout = split(task, config.evaluation.tuning)
@@ -121,7 +149,22 @@ def _check_prompts(
         notes = notes_on_model(dialogue_of(task, config.task, tokenizer, ends), problems)
     prompts = fit_prompts(tokenizer, room, training, evaluated)
     _refuse_unknown_tokens(tokenizer, shape.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated])
-    return replace(prompts, notes=[*notes, *prompts.notes])
+    return replace(prompts, notes=[*notes, *_check_template_marks(tokenizer, problems), *prompts.notes])
+
+
+def _check_template_marks(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[str]:
+    """A warning for a prompt with the chat template of another model, or with a template inside the model's own."""
+    template = str(tokenizer.chat_template or "")
+    known = template + "".join(token.content for token in tokenizer.added_tokens_decoder.values())
+    for problem in problems:
+        if (mark := TEMPLATE_MARK.search(problem.prompt)) is None:
+            continue
+        start = f"problem {problem.id} has {mark[0]}"
+        if template and problem.chat is not False:
+            return [f"{start}, and also gets the model's chat template: remove it, or set task.params.chat=false"]
+        if mark[0] not in known:
+            return [f"{start} from the chat template of another model: set task.params.question to the bare question"]
+    return []
 
 
 def _refuse_unknown_tokens(tokenizer: PreTrainedTokenizerBase, embeddings: int, problems: Sequence[Problem]) -> None:

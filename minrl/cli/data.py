@@ -60,6 +60,22 @@ def prepare_command(
         float | None,
         typer.Option(min=0, max=1, help="Largest share of rows without a usable answer; default: 0.1, or the task's."),
     ] = None,
+    question: Annotated[
+        str | None, typer.Option(help="own: column of the question, or a Jinja template.", show_default=False)
+    ] = None,
+    question_file: Annotated[
+        Path | None, typer.Option(help="own: file with the template of the question.", show_default=False)
+    ] = None,
+    answer: Annotated[
+        str | None, typer.Option(help="own: column of the reference answer, or a template.", show_default=False)
+    ] = None,
+    choices: Annotated[
+        str | None,
+        typer.Option(help="own: column of the choices, a list of columns, or a template.", show_default=False),
+    ] = None,
+    answer_format: Annotated[
+        str | None, typer.Option(help="own, with --choices: letter, text, index0 or index1.", show_default=False)
+    ] = None,
     question_column: Annotated[
         list[str] | None,
         typer.Option(help="own: column of the question; repeat it to join several.", show_default=False),
@@ -106,8 +122,10 @@ def prepare_command(
     from minrl.trainer.prepare.prepare import Request
     from minrl.trainer.prepare.sets import NOT_OWN, OwnColumns, data_set
     from minrl.trainer.tasks.cleaning.counts import MOST_LOST
+    from minrl.trainer.tasks.columns import parse_options
 
-    own = OwnColumns(tuple(question_column or ()), answer_column, answer_pattern, expects)
+    settings = parse_options(question, answer, choices, answer_format).with_question_file(question_file)
+    own = OwnColumns(tuple(question_column or ()), answer_column, answer_pattern, expects, settings)
     if name.endswith((".yaml", ".yml")) or name in shipped_specs():
         from minrl.sweeps.planning.data import DataOptions, prepare_for
 

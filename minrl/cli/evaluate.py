@@ -23,7 +23,7 @@ def evaluate_command(
     overrides: Overrides = None,
     data: Annotated[
         list[str] | None,
-        typer.Option(help="Data set prepared by `minrl data prepare`; repeatable.", show_default=False),
+        typer.Option(help="A data file, or a set from `minrl data prepare`; repeatable.", show_default=False),
     ] = None,
     k: Annotated[
         int | None,

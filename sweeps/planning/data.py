@@ -15,8 +15,8 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import tasks_of
 from minrl.trainer.prepare.display import describe_split, prepare_and_show
 from minrl.trainer.prepare.needed import NeededSet, needed_sets, other_set, split_of
-from minrl.trainer.prepare.prepare import Request, recognize_set
-from minrl.trainer.prepare.sets import DATA_SETS, NOT_OWN, data_set
+from minrl.trainer.prepare.prepare import Request, find_columns
+from minrl.trainer.prepare.sets import DATA_SETS, NOT_OWN, OwnColumns, data_set
 from minrl.trainer.prepare.sources import Source, open_source
 from minrl.trainer.tasks import data_parameters, data_paths
 from minrl.trainer.tasks.prepared import read_manifest, was_excluded
@@ -89,6 +89,8 @@ def _sets_of(spec: SweepSpec) -> list[NeededSet]:
                 raise ConfigError(
                     f"{spec.source} needs two sources or splits in {needed.folder}: give each its own folder"
                 )
+            if first.settings != needed.settings:
+                raise ConfigError(f"{spec.source} reads the columns of {needed.folder} in two ways: use two folders")
             sets[needed.folder] = replace(first, exclude=tuple(dict.fromkeys(first.exclude + needed.exclude)))
         for parameter in data_parameters(task.name):
             for path in data_paths(task, parameter).values():
@@ -183,6 +185,8 @@ def _compare_options(request: Request) -> str | None:
             return f"was prepared without --{key.replace('_', '-')} {value}"
     if request.clean_version < manifest.get("clean_version", request.clean_version):
         return f"was prepared without task.clean_version={request.clean_version}"
+    if request.own.settings.given not in ({}, manifest.get("column_settings")):
+        return "was prepared with other settings for its columns"
     if request.test_all and not request.keep_all and manifest.get("counts", {}).get("untested"):
         return "was prepared without --test-all"
     return None
@@ -197,7 +201,7 @@ def _open_checked(needed: NeededSet) -> Source:
         name = needed.folder.name
         cause = str(error).removeprefix("--source ").replace("--split", f"task.data.{name}.split")
         raise ConfigError(f"{name}: {cause}. For a local copy, add --source {name}=PATH") from error
-    recognize_set(needed.kind, described, source)
+    find_columns(needed.kind, described, source, OwnColumns(settings=needed.settings))
     return source
 
 
@@ -212,6 +216,7 @@ def _request(needed: NeededSet, options: DataOptions) -> Request:
         processes=options.processes,
         allow_loss=needed.allow_loss if options.allow_loss is None else options.allow_loss,
         test_all=options.test_all,
+        own=OwnColumns(settings=needed.settings),
         clean_version=needed.clean_version,
     )
     if needed.is_training:

@@ -288,7 +288,8 @@ def _parsed(text: str) -> Override:
 def _is_text(key: str, value: str) -> bool:
     """Whether `value` may be text without quotes: for a setting of type text, or in a free-form dictionary."""
     if is_free_form(key.lstrip("+"), inside=True):
-        return value[:1] not in ("'", '"', "[", "{")
+        is_template = value.startswith(("{{", "{%", "{#")) or (value[:1] != "{" and "{{" in value)
+        return is_template or value[:1] not in ("'", '"', "[", "{")
     return value[:1] not in ("'", '"') and key.lstrip("+") in _text_keys()
 
 
@@ -343,6 +344,8 @@ def _check_key(override: str) -> None:
 
 def _refuse_interpolation(text: str, where: str) -> None:
     """Raises `ConfigError` for ``${...}``, which OmegaConf replaces by settings or environment variables."""
+    if "${{" in text:
+        raise ConfigError(f'{where}: a setting cannot contain ${{. In a template, write {{{{"$"}}}}{{{{column}}}}')
     if "${" in text:
         raise ConfigError(
             f"{where}: ${{...}} is not filled in, so write the value itself ({BASE_SEED}=null is the trial's own "

@@ -33,7 +33,8 @@ _PATTERNS = {
     Role.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
     "evaluation.max_response_length",
     Role.grading: "task.params.instruction task.params.system task.params.chat task.params.take task.params.expects "
-    "task.params.tolerance task.params.checker task.tools model.chat_template_kwargs.*",
+    "task.params.tolerance task.params.checker task.tools model.chat_template_kwargs.* "
+    "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
     Role.reward: "task.reward* task.correct_*",
     Role.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
     "task.params.largest evaluation.tuning",

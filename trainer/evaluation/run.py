@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -12,6 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.trainer.config import EngineConfig, TrialConfig
 from minrl.trainer.config.machine import check_installed
+from minrl.trainer.data_check import check_columns
 from minrl.trainer.evaluation.measures import Comparison, Measures, compare, measure, parted
 from minrl.trainer.evaluation.sampling import OnProgress, respond
 from minrl.trainer.evaluation.settings import (
@@ -34,6 +36,8 @@ from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.sample import fixed_sample
 from minrl.trainer.tasks.verify import close
 from minrl.trainer.turns.tools import schemas_of
+
+log = logging.getLogger(__name__)
 
 PHRASING = ("instruction", "system", "chat", "take")  # parameters of tasks that only phrase a question differently
 
@@ -114,6 +118,8 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
     task = load_task(config.task)
     check_reward(task, config.task)
     heldout = task.heldout()
+    for warning in check_columns(config, task):
+        log.warning("%s", warning)
     problems = fixed_sample(heldout, asked.problems)
     if not problems:
         raise ConfigError(f"task {config.task.name} has no held-out problems: there is nothing to evaluate on")

@@ -14,7 +14,7 @@ from minrl.trainer.config.effect import UNREAD_BY_EVALUATE, note_unread, unread_
 from minrl.trainer.config.validate import sampling_errors, validate
 from minrl.trainer.custom_code import names_in
 from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.tasks import module_of
+from minrl.trainer.tasks import data_paths, module_of
 from minrl.trainer.tasks.permission import check_code
 from minrl.trainer.tasks.prepared import PROBLEMS
 
@@ -123,7 +123,12 @@ def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
         return task
     if not held:
         raise ConfigError("no held-out set is named: add --data FOLDER, made with `minrl data prepare`")
-    return replace(task, params={**task.params, "train": held[0], "eval": heldout})
+    params = {**task.params, "train": held[0], "eval": heldout}
+    if sets and isinstance(params.get("columns"), Mapping):  # --data replaces the sets that these settings name
+        own_sets = {path.resolve(): name for name, path in data_paths(task, "eval").items()}
+        keys = {name: own_sets.get(place, place.stem) for name, place in zip(names, places, strict=True)}
+        params["columns"] = {name: params["columns"][key] for name, key in keys.items() if key in params["columns"]}
+    return replace(task, params=params)
 
 
 def _is_math(task: TaskConfig) -> bool:

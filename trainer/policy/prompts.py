@@ -15,6 +15,7 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.answers.thinking import tag_at_end
 from minrl.trainer.policy.folder import DATE, RefusedError, names_read, rendered, template
 from minrl.trainer.rollout import Problem, Turn
+from minrl.trainer.tasks.finished_prompts import BOS_MARK, is_finished_prompt
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -147,9 +148,15 @@ def prompt_texts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]
     for problem in one_of_each_kind(problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat):
         _check_told(problem, model, lambda changed: _frame(tokenizer, changed, model))
     return [
-        PromptText(_frame(tokenizer, problem, model), True) if is_chat else PromptText(problem.prompt, False)
+        PromptText(_frame(tokenizer, problem, model), True) if is_chat else _keep_plain(tokenizer, problem.prompt)
         for problem, is_chat in zip(problems, framed, strict=True)
     ]
+
+
+def _keep_plain(tokenizer: PreTrainedTokenizerBase, prompt: str) -> PromptText:
+    """A prompt without the model's template. A finished one with a BOS token gets no second one."""
+    has_bos = bool(BOS_MARK.match(prompt)) and prompt.startswith(str(tokenizer.bos_token))
+    return PromptText(prompt, has_bos and is_finished_prompt(prompt))
 
 
 def frame_of(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> str:

@@ -10,6 +10,7 @@ from typing import Any
 
 from rich.console import Console
 
+from minrl.core.terminal import escape_all
 from minrl.core.text_table import TextTable
 from minrl.trainer.prepare.prepare import Request, prepare
 from minrl.trainer.prepare.sets import DATA_SETS
@@ -49,6 +50,7 @@ def _show(console: Console, manifest: Mapping[str, Any], out: Path) -> None:
         rows["readable, other notations not tested"] = counts.untested
     lines = [(reason, f"{number:,}") for reason, number in rows.items()]
     console.print(f"{manifest['set']} from {manifest['source']}: {describe_split(manifest)}", soft_wrap=True)
+    console.out(escape_all(f"columns: {manifest['column_summary']}"), highlight=False)
     console.print(TextTable(["", ""], lines, "lr", framed=True))
     unreadable = dict.fromkeys(map(shown, manifest["rows"].get("unparsable_gold", [])))
     for text in list(unreadable)[:MOST_NAMED]:

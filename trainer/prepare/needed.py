@@ -6,6 +6,7 @@ statement.
 
 from __future__ import annotations
 
+import json
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
@@ -15,8 +16,8 @@ from typing import Any
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.schema import EXACT_CLEANING
-from minrl.trainer.prepare.sets import DATA_SETS, OWN
-from minrl.trainer.tasks import data_parameters, data_paths
+from minrl.trainer.prepare.sets import DATA_SETS, NO_OPTIONS, OWN
+from minrl.trainer.tasks import columns, data_parameters, data_paths, one_name
 from minrl.trainer.tasks.cleaning.counts import MOST_LOST
 from minrl.trainer.tasks.prepared import read_manifest
 
@@ -40,6 +41,7 @@ class NeededSet:
     allow_loss: float
     exclude: tuple[Path, ...] = ()
     is_training: bool = False
+    settings: columns.ColumnSettings = NO_OPTIONS
     clean_version: int = EXACT_CLEANING
 
     @property
@@ -56,6 +58,8 @@ class NeededSet:
             words += ["--exclude", str(folder)]
         if self.allow_loss != MOST_LOST:
             words += ["--allow-loss", f"{self.allow_loss:g}"]
+        for key, value in self.settings.given.items():
+            words += [NO_OPTIONS.name(key), json.dumps(value) if isinstance(value, list) else str(value)]
         return shlex.join(words)
 
 
@@ -175,8 +179,20 @@ def _needed(task: TaskConfig, folder: Path, usual_split: str) -> NeededSet | Non
         split = usual_split if described.splits else described.split
         return NeededSet(folder, kind, stated.get("source", described.hub), stated.get("split", split), allow_loss)
     if "source" in stated:
-        return NeededSet(folder, OWN, stated["source"], stated.get("split", usual_split), allow_loss)
+        split = stated.get("split", usual_split)
+        return NeededSet(folder, OWN, stated["source"], split, allow_loss, settings=_find_settings(task, folder))
     return None
+
+
+def _find_settings(task: TaskConfig, folder: Path) -> columns.ColumnSettings:
+    """The task's settings for the columns of a source. Those of other tasks than math refer to the prepared set."""
+    if one_name(task.name) != "math":
+        return NO_OPTIONS
+    given: dict[str, Any] = {key: task.params.get(key) for key in columns.KEYS}
+    shared = columns.ColumnSettings(**given).with_question_file(task.params.get("question_file"))
+    held_out = _paths(task, "eval")
+    name = next((name for name, path in held_out.items() if path == folder), columns.TRAIN)
+    return columns.assign_settings(shared, task.params.get("columns"), held_out)[name]
 
 
 def _check_statement(name: str, stated: Any) -> None:

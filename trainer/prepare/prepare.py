@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import logging
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -20,6 +21,7 @@ from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.policy.prompts import encode_prompt
 from minrl.trainer.prepare.rows import Reading, Unusable, choose_columns, problem_of
 from minrl.trainer.prepare.sets import DATA_SETS, NOT_OWN, OWN, DataSet, OwnColumns, data_set
+from minrl.trainer.prepare.source_columns import SourceColumns, apply_settings
 from minrl.trainer.prepare.sources import Row, Source, open_source
 from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks.cleaning.counts import MOST_LOST, Counts, Ledger
@@ -32,7 +34,9 @@ from minrl.trainer.tasks.cleaning.filters import (
 )
 from minrl.trainer.tasks.cleaning.judge import MOST_SHAPES, Judge, OnProgress, versions
 from minrl.trainer.tasks.cleaning.matching import describe_lookalikes, whole_text
+from minrl.trainer.tasks.columns import ColumnSettings
 from minrl.trainer.tasks.data_files import is_raw, read_data_file
+from minrl.trainer.tasks.finished_prompts import is_finished_prompt
 from minrl.trainer.tasks.layouts import mostly_decimal_commas, report_total
 from minrl.trainer.tasks.math import INSTRUCTION
 from minrl.trainer.tasks.prepared import (
@@ -45,6 +49,9 @@ from minrl.trainer.tasks.prepared import (
     sha256_of,
     write_prepared,
 )
+from minrl.trainer.tasks.reference_checks import check_references
+
+log = logging.getLogger(__name__)
 
 OnRow = Callable[[Counts], None]  # called after every row
 
@@ -83,20 +90,23 @@ def prepare(
         raise ConfigError("--tokenizer and --max-prompt-tokens go together: tokens are counted with a tokenizer")
     _refuse_other_folder(request.out)
     require_math_verify()
-    evaluation = {folder.name: _held_out(folder) for folder in request.exclude}
+    evaluation = {folder.name: _held_out(folder, request.own.settings) for folder in request.exclude}
     if len(evaluation) < len(request.exclude):
         raise ConfigError("two folders of --exclude have the same name, under which the manifest would count them")
     source = open_source(request.source, described, request.split, request.split_if_any)
-    name, reading = recognize_set(request.name, described, source)
+    name, columns = find_columns(request.name, described, source, request.own)
     if name != request.name:
         described = DATA_SETS[name]
         hint(f"{source.name} is read as {name}, the version of {request.name} in {described.hub}")
         request = replace(request, name=name)
+    report = columns.report(request.own if described.is_own else None)
+    for warning in report.warnings:  # now, because they can explain an error below
+        log.warning("%s", warning)
     ledger = Ledger()
     with CheckerPool(request.processes) as pool:
         most_shapes = None if request.test_all else MOST_SHAPES
         judge = Judge(pool, described.expects, on_progress=on_progress, most_shapes=most_shapes)
-        problems = _problems(request, described, source, reading, ledger, on_row)
+        problems = _problems(request, described, columns, ledger, on_row)
         problems = without_overlap(problems, evaluation, ledger, request.clean_version, not described.is_own)
         if request.tokenizer is not None and request.max_prompt_tokens is not None:
             problems = not_too_long(problems, _token_counter(request.tokenizer), request.max_prompt_tokens, ledger)
@@ -120,12 +130,27 @@ def prepare(
         hint(f"in {source.name}, {note}")
     source = _with_known_split(source, described, request, ledger.counts.read)
     ledger.refuse_if_lost(request.allow_loss, source.name)
-    manifest = {**_origin(request, described, source, reading), **ledger.told(), **_composition(kept)}
+    manifest = {**_origin(request, described, source, columns.reading), **ledger.told(), **_composition(kept)}
+    manifest |= {
+        "column_settings": request.own.settings.given,
+        "column_summary": report.summary,
+        "column_warnings": list(report.warnings),
+    }
+    for warning in check_references(kept, source.name):
+        log.warning("%s", warning)
     try:
         write_prepared(request.out, kept, manifest)
     except OSError as error:
         raise ConfigError(f"--out {request.out} cannot be written: {error.strerror or error}") from error
     return read_manifest(request.out) or {}
+
+
+def find_columns(name: str, described: DataSet, source: Source, own: OwnColumns) -> tuple[str, SourceColumns]:
+    """`recognize_set`, unless the user has given settings for the columns."""
+    if own.settings.given:
+        return name, apply_settings(source, own)
+    name, reading = recognize_set(name, described, source)
+    return name, SourceColumns(source, reading)
 
 
 def recognize_set(name: str, described: DataSet, source: Source) -> tuple[str, Reading]:
@@ -142,7 +167,13 @@ def recognize_set(name: str, described: DataSet, source: Source) -> tuple[str, R
         raise
 
 
-def _held_out(path: Path) -> list[PreparedProblem]:
+def _held_out(path: Path, settings: ColumnSettings) -> list[PreparedProblem]:
+    """The problems to exclude. A file is read with the source's settings if they fit it."""
+    if settings.given and is_raw(path, settings):
+        try:
+            return read_data_file(path, settings=settings).problems
+        except ConfigError as error:
+            hint(f"the held-out file {path} is read by the usual column names ({error})")
     return read_data_file(path).problems if is_raw(path) else read_prepared(path)
 
 
@@ -157,11 +188,12 @@ def _with_known_split(source: Source, described: DataSet, request: Request, rows
 
 
 def _problems(
-    request: Request, described: DataSet, source: Source, reading: Reading, ledger: Ledger, on_row: OnRow
+    request: Request, described: DataSet, columns: SourceColumns, ledger: Ledger, on_row: OnRow
 ) -> Iterator[PreparedProblem]:
     """The rows as problems. Values of a wrong type raise `ConfigError` in a benchmark, or if too many rows have one."""
+    source, reading = columns.source, columns.reading
     first_error, malformed = "", 0
-    for number, (place, row) in enumerate(source.placed_rows(reading.columns)):
+    for number, (place, row) in enumerate(columns.read_rows()):
         ledger.counts.read += 1
         on_row(ledger.counts)
         try:
@@ -177,7 +209,8 @@ def _problems(
             yield problem
     allowed = 0 if described.keep_all or request.keep_all else request.allow_loss * ledger.counts.read
     if malformed > allowed:
-        raise ConfigError(f"{first_error}: is it another set?")
+        remedy = ". For lists and nested columns, use --choices, or a template in --question"
+        raise ConfigError(first_error + (remedy if described.is_own else ": is it another set?"))
     if malformed:
         hint(f"left out {plural(malformed, 'row')} with a value of a wrong type, such as {first_error}")
 
@@ -201,9 +234,14 @@ def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
         tokenizer = load_tokenizer(name)
     except (OSError, ValueError) as error:
         raise ConfigError(f"--tokenizer {name}: {str(error).strip().splitlines()[0]}") from error
-    return lambda row: len(
-        encode_prompt(tokenizer, Problem(row.id, row.prompt + INSTRUCTION, "", "", "", row.system, turns=row.turns))
-    )
+
+    def count_tokens(row: PreparedProblem) -> int:
+        problem = Problem(row.id, row.prompt + INSTRUCTION, "", "", "", row.system, turns=row.turns)
+        if len(problem.messages) == 1 and is_finished_prompt(row.prompt):
+            problem = replace(problem, prompt=row.prompt, chat=False)
+        return len(encode_prompt(tokenizer, problem))
+
+    return count_tokens
 
 
 def _with_hashed_ids(problems: Sequence[PreparedProblem]) -> Iterator[PreparedProblem]:

@@ -10,9 +10,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from minrl.core.errors import ConfigError
+from minrl.trainer.tasks.columns import OPTIONS, ColumnSettings
 from minrl.trainer.tasks.prepared import EXPRESSION, NUMBER, check_expects
 
 OWN = "own"
+NO_OPTIONS = ColumnSettings(prefix=OPTIONS)
 
 # Plain numbers as data sets of word problems write them: 18, -3, 1,080, 2.5, .5, $5, 40%, 5/2.
 PLAIN = r"-?\$?(\d[\d,]*(\.\d*)?|\.\d+)(/\d+)?\s*\\?%?"
@@ -237,6 +239,7 @@ class OwnColumns:
     answer: str | None = None
     pattern: str | None = None
     expects: str | None = None
+    settings: ColumnSettings = NO_OPTIONS
 
 
 NOT_OWN = OwnColumns()
@@ -253,13 +256,18 @@ def data_set(name: str, own: OwnColumns) -> DataSet:
         raise ConfigError(f"unknown data set {name!r}; known: {', '.join(DATA_SETS)}, and {OWN} for your own")
     if own != NOT_OWN:
         raise ConfigError(
-            f"the columns and answers of {name} are known: --question-column, --answer-column, --answer-pattern and "
-            f"--expects describe a set that is called {OWN}"
+            f"the columns and answers of {name} are known: --question-column, --answer-column, --answer-pattern, "
+            f"--question, --answer, --choices and --expects describe a set that is called {OWN}"
         )
     return DATA_SETS[name]
 
 
 def _own(columns: OwnColumns) -> DataSet:
+    for key in ("question", "answer"):
+        if getattr(columns, key) and key in columns.settings.given:
+            raise ConfigError(f"both --{key} and --{key}-column are given: leave one out")
+    if columns.pattern is not None and columns.settings.choices is not None:
+        raise ConfigError("--answer-pattern does not work with --choices: give --answer a template instead")
     if columns.pattern is not None:
         try:
             re.compile(columns.pattern)

@@ -72,7 +72,7 @@ class Source:
 def _stored(columns: Sequence[str], table: Table) -> list[str]:
     """The columns of a file that contain `columns`: ``reward_model`` for ``reward_model.ground_truth``."""
     names = [_name_in(table, name) for name in columns]
-    return [name if name in table.columns else name.partition(".")[0] for name in names]
+    return list(dict.fromkeys(name if name in table.columns else name.partition(".")[0] for name in names))
 
 
 def _name_in(table: Table, column: str) -> str:

@@ -131,6 +131,15 @@ class CleaningTask(Protocol):
     def cleaned_away(self) -> list[list[str]]: ...
 
 
+@runtime_checkable
+class TaskWithColumns(Protocol):
+    """A task that builds its problems from the columns of datasets."""
+
+    def describe_columns(self, is_rewarded: bool) -> tuple[list[str], list[str]]:
+        """Lines on the used and unused columns, and warnings. `is_rewarded`: whether a reward function grades."""
+        ...
+
+
 def takes(function: Callable[..., Any], parameter: str) -> bool:
     """Whether a function has a parameter with this name."""
     try:
@@ -208,7 +217,9 @@ def data_parameters(name: str) -> tuple[str, ...]:
 
     Raises `ConfigError` for an unknown task, and for a `DATA` that does not list parameters.
     """
-    return _listed(name, "DATA", '("train", "eval")')
+    # These are not in `DATA`, because the constructor of a subclass need not take them.
+    templates: tuple[str, ...] = getattr(task_class(name), "TEMPLATE_FILES", ())
+    return (*_listed(name, "DATA", '("train", "eval")'), *templates)
 
 
 def _listed(name: str, attribute: str, example: str) -> tuple[str, ...]:

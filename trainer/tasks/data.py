@@ -5,19 +5,21 @@ Unlike the task `math`, this one changes no question, needs no answer, and keeps
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import local_path
 from minrl.core.tables import open_table
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks import layouts
+from minrl.trainer.tasks.column_report import read_report, report_columns
+from minrl.trainer.tasks.columns import TRAIN, ColumnSettings, RowReader, assign_settings, find_answer_columns
 from minrl.trainer.tasks.data_files import TOP
-from minrl.trainer.tasks.layouts import choose, field, has_solutions, read_chat, with_nested
+from minrl.trainer.tasks.finished_prompts import TEMPLATE_MARK, describe_finished, is_finished_prompt
+from minrl.trainer.tasks.layouts import choose, has_solutions, read_chat, with_nested
 from minrl.trainer.tasks.math import HELD_BACK, named_sets
 from minrl.trainer.tasks.prepared import COLUMNS, PROBLEMS, PreparedProblem, read_prepared
 from minrl.trainer.tasks.reward_forms import NO_REWARD, Row, prompt_of
@@ -26,28 +28,33 @@ from minrl.trainer.tasks.sample import held_back
 # TRL and verl read `prompt`, and their files often keep the bare question next to it.
 QUESTIONS = (("prompt",), *layouts.QUESTIONS)
 ANSWERS = ((layouts.GROUND_TRUTH,), *layouts.ANSWERS)
-_TEMPLATE_MARK = re.compile(r"<\|(?:im_start|start_header_id|user)\|>|<\uff5cUser\uff5c>|<start_of_turn>|\[INST\]")
 
 
 class DataTask:
     """Problems from data files, or from folders of `minrl data prepare`. `task.reward` grades the responses."""
 
     DATA = ("train", "eval")
+    TEMPLATE_FILES = ("question_file",)
 
     def __init__(
         self,
         train: str | None = None,
         eval: Mapping[str, str] | Sequence[str] | str = (),
         question: str | None = None,
-        answer: str | None = None,
+        answer: str | int | None = None,
         instruction: str = "",
         system: str | None = None,
         chat: bool | None = None,
+        choices: str | Sequence[Any] | None = None,
+        answer_format: str | None = None,
+        question_file: str | None = None,
+        columns: Mapping[str, Mapping[str, Any]] | None = None,
     ) -> None:
         """`train` is a file or a folder; an evaluation needs none.
 
         - `eval`: held-out sets, by name or in a list. Without it, a part of `train` is held out.
-        - `question`, `answer`: columns; None finds them by their usual names
+        - `question`, `answer`: columns or templates; None finds columns by their usual names
+        - `choices`, `answer_format`, `question_file`, `columns`: as in `MathTask`
         - `instruction`: appended to each question
         - `system`: the system message of rows that have none
         - `chat`: True turns texts into messages, False sends them without the chat template. With None, texts get the
@@ -60,7 +67,9 @@ class DataTask:
         self._eval = {name: _path(f"eval.{name}", path) for name, path in sets.items()}
         if self._train is None and not self._eval:
             raise ConfigError("no data is named: add task.params.train=FILE")
-        self._question, self._answer = question, answer
+        shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
+        self._settings = assign_settings(shared, columns, self._eval)
+        self._readers: dict[str | None, RowReader] = {}
         self._instruction = instruction
         self._system = system
         self._chat = chat
@@ -95,6 +104,21 @@ class DataTask:
     def reward_row(self, problem: Problem) -> Row:
         return self._rows[problem.id]
 
+    def describe_columns(self, is_rewarded: bool) -> tuple[list[str], list[str]]:
+        """See `TaskWithColumns`."""
+        lines, warnings = [], list[str]()
+        for name, problems in self._known.items():
+            reader = self._readers[name]
+            system = layouts.system_column(reader.columns)
+            roles = {"system message": [system] if system else []}
+            report = read_report(Path(reader.source)) or report_columns(reader, roles, "only for the reward function")
+            lines.append(report.describe())
+            warnings += report.warnings
+            if self._chat is not False and (finished := sum(problem.chat is False for problem in problems)):
+                unused = ["instruction"] * bool(self._instruction) + ["system"] * (self._system is not None)
+                lines.append(describe_finished(reader.source, finished, unused))
+        return lines, warnings
+
     def _problems(self, name: str | None) -> list[Problem]:
         """The problems of the held-out set `name`, or of the training set."""
         if name not in self._known:
@@ -114,20 +138,24 @@ class DataTask:
             raise ConfigError(f"{path} has no rows")
         plain = list(rows[0][1])
         columns = with_nested(plain, [row for _, row in rows[:TOP]])
-        questions = _columns("question", self._question, columns, QUESTIONS, path)
-        answers = _columns("answer", self._answer, columns, ANSWERS, path)
-        if len(questions) != 1:
-            why = f"both {' and '.join(questions[:2])} may hold" if questions else "no column has a usual name for"
-            raise ConfigError(f"{path}: {why} the question: add task.params.question=COLUMN, one of {', '.join(plain)}")
-        system_column = layouts.system_column(plain)
+        settings, answers = _choose_columns(
+            self._settings[name or TRAIN], columns, [row for _, row in rows[:TOP]], path
+        )
+        reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in rows), settings)
+        self._readers[name] = reader
+        system_column, solved = layouts.system_column(plain), has_solutions(str(settings.question))
         problems = []
         for number, cells in rows:
-            system = cells[system_column] if system_column else None
+            content = reader.read(f"row {number}", cells)
+            if content.fault:
+                raise ConfigError(f"{content.fault}: correct or remove the row")
             try:
-                problem = self._problem(field(cells, questions[0]), system, has_solutions(questions[0]))
+                problem = self._problem(content.question, cells[system_column] if system_column else None, solved)
             except TypeError as error:
-                raise ConfigError(f"{path}, row {number}, column {questions[0]}: {error}") from None
-            answer = field(cells, answers[0]) if len(answers) == 1 else None
+                raise ConfigError(
+                    f"{path}, row {number}, column {', '.join(reader.question.columns)}: {error}"
+                ) from None
+            answer = content.answer
             problem = replace(
                 problem,
                 id=f"row-{number}" if name is None else f"{name}/row-{number}",
@@ -136,14 +164,23 @@ class DataTask:
                 difficulty=name or "data",
             )
             prompt = prompt_of(problem)
-            given = layouts.messages_in(field(cells, questions[0]))
+            given = layouts.messages_in(content.question)
+            if given or self._chat:  # also for a finished prompt, which the model gets as plain text
+                prompt = problem.messages
             if given and len(given) == len(prompt) and "role" in given[0] and not self._instruction:
                 prompt = list(map(dict, given))  # as they are, with all their keys
+            is_derived = settings.answer is not None and (settings.choices or settings.answer not in columns)
+            derived = {"answer": answer, "ground_truth": answer} if is_derived else {}
             self._rows[problem.id] = Row(
-                cells, prompt, answers, answer, name or path.stem, layouts.structure(cells.get("extra_info"))
+                {**cells, **derived},
+                prompt,
+                answers,
+                answer,
+                name or path.stem,
+                layouts.structure(cells.get("extra_info")),
             )
             problems.append(problem)
-        layouts.report_total(path, str(field(rows[-1][1], questions[0])))
+        layouts.report_total(path, str(content.question))
         return problems
 
     def _problem(self, cell: object, system: object, solved: bool) -> Problem:
@@ -152,15 +189,25 @@ class DataTask:
         if chat.question is None:
             raise TypeError("an empty cell instead of a question")
         is_text = layouts.messages_in(cell) is None
-        if self._chat is False and not is_text:
+        is_alone = chat.system is None and not chat.turns
+        if is_alone and self._chat is not False and is_finished_prompt(chat.question):
+            return Problem("", chat.question, "", "", "", chat=False)
+        if self._chat is False and not is_text and not is_alone:
             raise TypeError("messages instead of a text: leave out task.params.chat=false")
-        if self._chat is None and is_text and (mark := _TEMPLATE_MARK.search(chat.question)):
+        if self._chat is None and is_text and (mark := TEMPLATE_MARK.search(chat.question)):
             raise TypeError(f"{mark[0]} is from a chat template: set task.params.chat=false to send the text as it is")
         # White space at the end matters for a text that the model continues.
         question = cell.encode(errors="replace").decode() if is_text and isinstance(cell, str) else chat.question
         system = self._system if chat.system is None else chat.system
         return Problem(
-            "", question + self._instruction, "", "", "", system, self._chat if is_text else True, turns=chat.turns
+            "",
+            question + self._instruction,
+            "",
+            "",
+            "",
+            system,
+            self._chat if is_text else self._chat is not False,
+            turns=chat.turns,
         )
 
 
@@ -172,13 +219,24 @@ def _cells(problem: PreparedProblem) -> dict[str, Any]:
     return cells | {"tolerance": problem.tolerance, "system": problem.system}
 
 
-def _columns(
-    what: str, given: str | None, columns: Sequence[str], usual: Sequence[Sequence[str]], path: Path
-) -> list[str]:
-    """The column that a parameter names, or else those with a usual name."""
-    if given is not None and given not in columns:
-        raise ConfigError(f"task.params.{what}={given}: {path} has no such column{nearest(str(given), columns)}")
-    return choose(columns, usual) if given is None else [given]
+def _choose_columns(
+    settings: ColumnSettings, columns: Sequence[str], rows: Sequence[Mapping[str, Any]], path: Path
+) -> tuple[ColumnSettings, list[str]]:
+    """The settings with the usual columns where they name none, and all columns that may have the reference."""
+    questions = choose(columns, QUESTIONS) if settings.question is None else [settings.question]
+    if len(questions) != 1:
+        why = f"both {' and '.join(questions[:2])} may hold" if questions else "no column has a usual name for"
+        raise ConfigError(
+            f"{path}: {why} the question: add {settings.name('question')}=COLUMN, one of {', '.join(columns)}, "
+            "or a template over them"
+        )
+    if settings.answer is not None:
+        answers = [str(settings.answer)]
+    elif settings.choices is not None:
+        answers = find_answer_columns(columns, rows, settings)
+    else:
+        answers = choose(columns, ANSWERS)
+    return replace(settings, question=questions[0], answer=answers[0] if len(answers) == 1 else None), answers
 
 
 def _path(key: str, path: object) -> Path:

@@ -12,15 +12,16 @@ from typing import NamedTuple
 from minrl.core.errors import ConfigError
 from minrl.core.tables import open_table
 from minrl.trainer.tasks.cleaning.counts import MOST_LOST
+from minrl.trainer.tasks.column_report import ColumnReport, report_columns
+from minrl.trainer.tasks.columns import SAMPLE_ROWS, USUAL_COLUMNS, ColumnSettings, RowReader, complete_settings
+from minrl.trainer.tasks.finished_prompts import is_finished_prompt
 from minrl.trainer.tasks.layouts import (
-    ANSWERS,
     DECIMAL_COMMA,
     MOSTLY,
     QUESTIONS,
     choose,
     damage,
     field,
-    first_rows,
     has_solutions,
     mostly_decimal_commas,
     names_a_number,
@@ -44,8 +45,10 @@ from minrl.trainer.tasks.prepared import (
 TOP = 20  # first rows, whose nested fields become columns
 
 
-def is_raw(path: Path) -> bool:
+def is_raw(path: Path, settings: ColumnSettings = USUAL_COLUMNS) -> bool:
     """Whether `path` is a data file that was not prepared."""
+    if settings.given and path.name != PROBLEMS:
+        return path.is_file()
     return path.is_file() and not set(COLUMNS) <= set(open_table(path).columns)
 
 
@@ -66,6 +69,12 @@ class DataFile:
     problems: list[PreparedProblem]
     bad_rows: list[BadRow]
     expects: str
+    reader: RowReader | None = None
+
+    def report_columns(self) -> ColumnReport:
+        assert self.reader is not None
+        system = system_column(self.reader.columns)
+        return report_columns(self.reader, {"system message": [system] if system else []})
 
     def uncleaned(self) -> list[PreparedProblem]:
         """The problems with ``task.clean=false``. Raises `ConfigError` for a bad row, unless it repeats a question."""
@@ -77,12 +86,12 @@ class DataFile:
         return problems
 
 
-def read_data_file(path: Path, expects: str | None = None) -> DataFile:
+def read_data_file(path: Path, expects: str | None = None, settings: ColumnSettings = USUAL_COLUMNS) -> DataFile:
     """Reads a file. expects: what the user says that its questions ask for.
 
     Raises `ConfigError` if it is unclear which columns to use, and if many rows lack a question or an answer.
     """
-    problems, bad_rows = _read_rows(path)
+    problems, bad_rows, reader = _read_rows(path, settings)
     if len(bad_rows) > MOST_LOST * (len(problems) + len(bad_rows)):
         raise ConfigError(bad_rows[0].message)
     if not problems:
@@ -98,37 +107,43 @@ def read_data_file(path: Path, expects: str | None = None) -> DataFile:
             "answers are lists, add task.params.expects=expression"
         )
     if len(others) > (1 - MOSTLY) * len(distinct):
-        return DataFile(path, problems, bad_rows, EXPRESSION)
+        return DataFile(path, problems, bad_rows, EXPRESSION, reader)
     if expects != EXPRESSION:
         bad_rows += [_no_number(path, problem) for problem in problems if problem.answer not in numbers]
-    return DataFile(path, problems, bad_rows, NUMBER)
+    return DataFile(path, problems, bad_rows, NUMBER, reader)
 
 
-def _read_rows(path: Path) -> tuple[list[PreparedProblem], list[BadRow]]:
-    """The rows that have a question and an answer, and the others."""
+def _read_rows(path: Path, settings: ColumnSettings) -> tuple[list[PreparedProblem], list[BadRow], RowReader]:
+    """The rows that have a question and an answer, the others, and their reader."""
     table = open_table(path)
     top = [row for _, row in islice(table.rows(), TOP)]
     columns = with_nested(table.columns, top)
-    shown = first_rows(table.columns, top)
-    question = _only("question", choose(columns, QUESTIONS), path, shown)
-    answer = _only("answer", choose(columns, ANSWERS), path, shown)
-    system, solved = system_column(table.columns), has_solutions(question)
+    settings = complete_settings(settings, str(path), columns, top)
+    reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in table.rows()), settings)
+    system, solved = system_column(table.columns), has_solutions(str(settings.question))
     problems, bad_rows = [], []
     for number, row in table.rows():
+        content = reader.read(f"row {number}", row)
+        part = "question"
         try:
-            chat = read_chat(field(row, question), row.get(system) if system else None, solved=solved)
+            chat = read_chat(content.question, row.get(system) if system else None, solved=solved)
             asked = without_frame(chat.question)
-            reference = reference_text(field(row, answer))
+            part = "answer"
+            reference = reference_text(content.answer)
         except TypeError as error:
-            raise ConfigError(f"{path}, row {number}: {error}: correct the file") from None
+            raise ConfigError(
+                f"{path}, row {number}: {error}: correct the file, or set {settings.name(part)} to a column or a "
+                f"template. The columns are {', '.join(columns)}"
+            ) from None
         id = f"row-{number}"
         if asked and reference:
             problems.append(PreparedProblem(id, asked, reference, "data", "data", "", chat.system, chat.turns))
         else:
             lacking = "answer" if asked else "question"
-            message = f"{path}, row {number} has no {lacking}: {_prepare(path)}"
+            fault = content.fault or f"{path}, row {number} has no {lacking} in {getattr(settings, lacking)!r}"
+            message = f"{fault}: set {settings.name(lacking)} to another column, {_prepare(path)}"
             bad_rows.append(BadRow(f"no_{lacking}", id, reference or "", message))
-    return problems, bad_rows
+    return problems, bad_rows, reader
 
 
 def first_copies(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:
@@ -168,11 +183,23 @@ def has_chats(path: Path) -> bool:
         return False
 
 
-def _only(what: str, found: list[str], path: Path, shown: str) -> str:
-    if len(found) != 1:
-        why = f"both {' and '.join(found[:2])} may hold" if found else "no column has a usual name for"
-        raise ConfigError(f"{path}: {why} the {what}: {_prepare(path)} --{what}-column NAME. Its first rows: {shown}")
-    return found[0]
+@cache
+def find_finished_prompt(path: Path, column: str) -> str | None:
+    """A finished chat prompt among the first rows of a dataset, in `column` or else in one with a usual name."""
+    file = path / PROBLEMS if path.is_dir() else path
+    try:
+        if not file.is_file():
+            return None
+        table = open_table(file)
+        names = [column] if column else {*choose(table.columns, QUESTIONS), *choose(table.columns, [["prompt"]])}
+        for _, row in islice(table.rows(), SAMPLE_ROWS):
+            for name in names:
+                chat = read_chat(field(row, name), solved=has_solutions(name))
+                if chat.question and is_finished_prompt(chat.question):
+                    return chat.question
+    except (ConfigError, OSError, TypeError, ValueError):  # loading the task reports this
+        return None
+    return None
 
 
 def _prepare(path: Path) -> str:

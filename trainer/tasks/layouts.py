@@ -11,6 +11,7 @@ import json
 import logging
 import math
 import re
+import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
@@ -25,6 +26,7 @@ from minrl.trainer.answers.dates import is_date
 from minrl.trainer.answers.reader import read_reference
 from minrl.trainer.answers.readings import Clock, Quantity
 from minrl.trainer.rollout import Turn
+from minrl.trainer.tasks.finished_prompts import is_finished_prompt
 from minrl.trainer.tasks.values import answer_text, text_of
 
 log = logging.getLogger(__name__)
@@ -56,6 +58,8 @@ _ROLES = {
     **dict.fromkeys(("assistant", "gpt", "model", "bot"), "assistant"),
     **dict.fromkeys(("tool", "observation"), "tool"),
 }
+_MEMBER = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|-?\d+(?:\.\d*)?"""
+_NUMPY_ARRAY = re.compile(rf"\s*\[\s*(?:{_MEMBER})(?:\s+(?:{_MEMBER}))+\s*\]\s*")
 _IN_BRACKETS = re.compile(r"\(\s*\$?\s*[\d.,]+\s*\)")
 _BETWEEN_THOUSANDS = r"[.'\u2019\s]"  # where the comma marks decimals: 1.001,5 or 1 001,5
 _WITH_DECIMAL_COMMA = re.compile(
@@ -99,7 +103,7 @@ def read_chat(value: object, system: object = None, *, solved: bool = False) -> 
     given = text_of(system)
     messages = messages_in(value)
     if messages is None:
-        return Chat(given, (), text_of(value))
+        return Chat(given, (), _read_question(value))
     turns = [_turn(message) for message in messages]
     if turns[0].role == "system":
         own = turns.pop(0).content
@@ -113,7 +117,14 @@ def read_chat(value: object, system: object = None, *, solved: bool = False) -> 
         raise TypeError("a last message of the assistant, which minrl cannot continue, instead of the user's question")
     if not turns or turns[-1].role != "user":
         raise TypeError("messages that do not end with the user's question")
-    return Chat(given, tuple(turns[:-1]), text_of(turns[-1].content))
+    return Chat(given, tuple(turns[:-1]), _read_question(turns[-1].content))
+
+
+def _read_question(value: object) -> str | None:
+    """The text in a cell. A finished prompt keeps its white space, because the model continues it."""
+    if isinstance(value, str) and is_finished_prompt(value):
+        return value.encode(errors="replace").decode()
+    return text_of(value)
 
 
 def has_solutions(column: str) -> bool:
@@ -288,6 +299,16 @@ def _part(part: object) -> str:
 def structure(value: object) -> object:
     """The value of a cell in which a CSV file has a list or an object as text, in JSON or as Python prints it."""
     return _parsed(value) if isinstance(value, str) and re.match(r"""\s*(?:\[\s*)?\{\s*['"]""", value) else value
+
+
+def parse_collection(value: object) -> object:
+    """The list or dictionary in a text, in JSON or as Python or NumPy prints it. Other values stay as they are."""
+    if not isinstance(value, str) or not value.lstrip().startswith(("[", "{")):
+        return value
+    text = f"[{', '.join(re.findall(_MEMBER, value))}]" if _NUMPY_ARRAY.fullmatch(value) else value
+    with warnings.catch_warnings(action="ignore"):  # about backslashes of LaTeX
+        parsed = _parsed(text)
+    return parsed if isinstance(parsed, list | dict) else value
 
 
 def _parsed(text: str) -> object:

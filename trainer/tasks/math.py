@@ -18,7 +18,7 @@ from dataclasses import replace
 from enum import StrEnum
 from functools import cache
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
@@ -30,19 +30,25 @@ from minrl.trainer.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require
 from minrl.trainer.answers.take import taken
 from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.rollout import Problem, Verdict
+from minrl.trainer.tasks.choices import reduce_to_letter
 from minrl.trainer.tasks.cleaned_files import clean_file, read_uncleaned
 from minrl.trainer.tasks.cleaning.counts import Ledger
 from minrl.trainer.tasks.cleaning.filters import without_overlap
 from minrl.trainer.tasks.cleaning.matching import QuestionIndex, describe_lookalikes
+from minrl.trainer.tasks.column_report import read_report
+from minrl.trainer.tasks.columns import TRAIN, ColumnSettings, assign_settings
 from minrl.trainer.tasks.data_files import first_copies, is_raw, read_data_file
+from minrl.trainer.tasks.finished_prompts import describe_finished, is_finished_prompt
 from minrl.trainer.tasks.prepared import (
     PreparedProblem,
     check_prepared,
     is_tolerance,
     read_expects,
+    read_manifest,
     read_prepared,
     was_excluded,
 )
+from minrl.trainer.tasks.reference_checks import check_references
 from minrl.trainer.tasks.sample import held_back
 
 log = logging.getLogger(__name__)
@@ -57,6 +63,7 @@ class MathTask:
     """Problems from folders of `minrl data prepare`, or from data files."""
 
     DATA = ("train", "eval")
+    TEMPLATE_FILES = ("question_file",)
     heldout_is_mixed = True
     cleans_files = True  # `load_task` sets it from `task.clean`
     clean_version: int | None = EXACT_CLEANING  # None with ``task.clean=false``
@@ -74,6 +81,12 @@ class MathTask:
         time_limit_s: float = 3.0,
         processes: int = 2,
         checker: str = Checker.minrl,
+        question: str | None = None,
+        answer: str | int | None = None,
+        choices: str | Sequence[Any] | None = None,
+        answer_format: str | None = None,
+        question_file: str | None = None,
+        columns: Mapping[str, Mapping[str, Any]] | None = None,
     ) -> None:
         """`train` is one data set: a folder of `minrl data prepare`, or a data file, which is cleaned like one.
 
@@ -87,13 +100,17 @@ class MathTask:
         - `tolerance`: for problems without their own ("0.1", "2%")
         - `time_limit_s`: processor time for each check, in one of `processes` processes
         - `checker`: a `trainer.answers.Checker`
+        - `question`, `answer`, `choices`, `answer_format`: the `ColumnSettings` of data files
+        - `question_file`: a file with the template for `question`
+        - `columns`: other such settings for single sets, by their names
 
         Raises `ConfigError` for unusable data.
         """
         self._train = _path("train", train)
         self._eval = {name: _path(f"eval {name}", path) for name, path in named_sets(eval).items()}
-        paths = dict.fromkeys([self._train, *self._eval.values()])
-        self._raw = {path: read_data_file(path, expects) for path in paths if is_raw(path)}
+        shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
+        paths = self._settings = self._assign_to_paths(assign_settings(shared, columns, self._eval))
+        self._raw = {path: read_data_file(path, expects, paths[path]) for path in paths if is_raw(path, paths[path])}
         for path in paths:
             if path not in self._raw:
                 check_prepared(path)
@@ -103,6 +120,9 @@ class MathTask:
             raise ConfigError("time_limit_s must be above 0 and processes at least 1: 3.0 and 2 are usual")
         require_math_verify()
         self._take = _word("take", take, Take)
+        if self._take is Take.last_number and any(map(self._has_choices, paths)):
+            raise ConfigError("take=last_number cannot read the letter of a choice: write last_box or last_line")
+        self._lettered: set[str] = set()  # the ids of problems with choices
         self._expects = None if expects is None else _word("expects", expects, Expects)
         if tolerance and not is_tolerance(tolerance):
             raise ConfigError(f"tolerance={tolerance!r} is none: write 0.1 for a distance, 2% for a share, '' for none")
@@ -132,6 +152,29 @@ class MathTask:
     def data_notes(self) -> list[str]:
         """What was left out of the sets that have been read, and leaks in them."""
         return list(self._notes)
+
+    def describe_columns(self, is_rewarded: bool) -> tuple[list[str], list[str]]:
+        """See `TaskWithColumns`."""
+        lines, warnings = [], list[str]()
+        for path, settings in self._settings.items():
+            if report := self._raw[path].report_columns() if path in self._raw else read_report(path):
+                lines.append(report.describe())
+                warnings += report.warnings
+            if path not in self._raw and settings.given and settings.given != _read_settings(path):
+                names = ", ".join(map(settings.name, settings.given))
+                (lines if self._raw else warnings).append(f"{path} is already prepared, so it ignores {names}")
+            rows = self._rows(path)
+            if not is_rewarded:
+                warnings += check_references(rows, str(path))
+            if finished := [row for row in rows if _is_finished(row)]:
+                unused = ["instruction"] * (self._instruction != self._find_instruction(finished[0]))
+                lines.append(describe_finished(path, len(finished), unused + ["system"] * (self._system is not None)))
+                if not is_rewarded and self._take is Take.last_box and "boxed" not in finished[0].prompt:
+                    warnings.append(
+                        f"the prompts of {path} do not ask for \\boxed{{}}, but only that box is graded: for <answer> "
+                        "tags, set task.params.take=last_tag"
+                    )
+        return lines, warnings
 
     def cleaned_away(self) -> list[list[str]]:
         """For each data file, the ids of the problems that are used only with cleaning, or only without it."""
@@ -180,6 +223,10 @@ class MathTask:
     def verify_all(self, pairs: Sequence[tuple[Problem, str]]) -> list[Verdict]:
         r"""The verdicts. A response without a closed ``\boxed{}``, or with too much text in it, is unparsable."""
         answers = [self._find(problem.thinking_tag + response) for problem, response in pairs]
+        answers = [
+            reduce_to_letter(answer, problem.prompt) if answer and problem.id in self._lettered else answer
+            for (problem, _), answer in zip(pairs, answers, strict=True)
+        ]
         asked = [(_reference(problem), answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer]
         verdicts = iter(self._pool.check(asked))
         return [next(verdicts) if answer else Verdict.unparsable for answer in answers]
@@ -191,6 +238,21 @@ class MathTask:
 
     def close(self) -> None:
         self._pool.close()
+
+    def _assign_to_paths(self, settings: Mapping[str, ColumnSettings]) -> dict[Path, ColumnSettings]:
+        """The settings of each dataset. An evaluation names a held-out set as the training set, too."""
+        held_out: dict[Path, ColumnSettings] = {}
+        for name, path in self._eval.items():
+            if held_out.setdefault(path, settings[name]) != settings[name]:
+                raise ConfigError(f"task.params.columns reads {path} in two ways: give {name} a copy of the file")
+        return {self._train: settings[TRAIN]} | held_out
+
+    def _has_choices(self, path: Path) -> bool:
+        return "choices" in (self._settings[path].given if path in self._raw else _read_settings(path))
+
+    def _find_instruction(self, row: PreparedProblem) -> str:
+        """After a finished prompt, it would begin the response. Only a custom one for plain text may mean that."""
+        return "" if (self._chat or self._instruction == INSTRUCTION) and _is_finished(row) else self._instruction
 
     def _form(self, answer: str) -> str:
         return f"\\boxed{{{answer}}}" if self._take is Take.last_box else answer
@@ -274,21 +336,33 @@ class MathTask:
     def _read(self, path: Path, split_set: str | None) -> list[Problem]:
         rows = self._rows(path)
         expects = self._expects or (self._raw[path].expects if path in self._raw else read_expects(path))
-        return [
+        problems = [
             Problem(
                 id=row.id if split_set is None else f"{split_set}/{row.id}",
-                prompt=row.prompt + self._instruction,
+                prompt=row.prompt + self._find_instruction(row),
                 answer=row.answer,
                 split_set=split_set or row.source,
                 difficulty=row.difficulty if split_set in (None, row.difficulty) else f"{split_set}_{row.difficulty}",
                 system=row.system,
                 turns=row.turns,
-                chat=self._chat,
+                chat=self._chat and not _is_finished(row),
                 expects=expects,
                 tolerance=row.tolerance or self._tolerance,
             )
             for row in rows
         ]
+        if self._has_choices(path):
+            self._lettered.update(problem.id for problem in problems)
+        return problems
+
+
+def _is_finished(row: PreparedProblem) -> bool:
+    return row.system is None and not row.turns and is_finished_prompt(row.prompt)
+
+
+def _read_settings(folder: Path) -> dict[str, Any]:
+    """The settings for columns with which a set was prepared."""
+    return dict((read_manifest(folder) or {}).get("column_settings", {}))
 
 
 def _with_system(rows: Sequence[PreparedProblem], system: str, path: Path) -> list[PreparedProblem]:
@@ -297,7 +371,7 @@ def _with_system(rows: Sequence[PreparedProblem], system: str, path: Path) -> li
         if len({(row.turns, row.prompt) for row in rows}) < len({(row.system, row.turns, row.prompt) for row in rows}):
             raise ConfigError(f"rows of {path} differ only in their system message: set task.params.system=null")
         _report_replaced(others, path)
-    return [replace(row, system=system) for row in rows]
+    return [row if _is_finished(row) else replace(row, system=system) for row in rows]
 
 
 @cache  # a task is created several times during a trial

@@ -30,6 +30,13 @@ def text_of(value: object) -> str | None:
     raise TypeError(f"{type(value).__name__} instead of a text")
 
 
+def is_empty(value: object) -> bool:
+    """Whether a cell has nothing: None, NaN, or only white space."""
+    if isinstance(value, str):
+        return not value.strip()
+    return value is None or (isinstance(value, float) and math.isnan(value))
+
+
 def number_text(value: float | Decimal) -> str | None:
     """The number as text: 27.0 is 27, 0.30000000000000004 is 0.3, 1e33 is 1e33. None for NaN and infinities."""
     number = Decimal(repr(value)) if isinstance(value, float) else value

@@ -134,7 +134,7 @@ def test_a_declaration_is_inherited_and_read_without_building_the_task(tmp_path:
     one, two = prepared(tmp_path / "one"), prepared(tmp_path / "two")
     assert known(str(one), name="own:Child") == known(str(two), name="own:Child")
     assert data_parameters("own:Child") == ("data",)
-    assert data_parameters("math") == ("train", "eval")
+    assert data_parameters("math") == ("train", "eval", "question_file")
     assert data_parameters("arithmetic") == data_parameters("own:Plain") == data_parameters("subprocess:Popen") == ()
 
 
