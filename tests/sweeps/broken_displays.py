@@ -26,8 +26,19 @@ GUARDS = (
     "_NonfatalShow",
     "shown_base_training",
 )
-# These store states, count problems or pass a line to the console.
-NO_DISPLAYS = ("end_run", "final_state", "with_error", "variant_of", "with_settings", "evaluated", "warn")
+# These store states, count problems, find files or pass a line to the console.
+NO_DISPLAYS = (
+    "end_run",
+    "final_state",
+    "with_error",
+    "variant_of",
+    "with_settings",
+    "evaluated",
+    "config_file",
+    "fetch_config",
+    "has_known_shape",
+    "warn",
+)
 
 
 def raise_error(*arguments, **options):

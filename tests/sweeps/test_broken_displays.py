@@ -55,8 +55,8 @@ def test_train(minrl, second_long, runs_dir, broken):
 
 
 @pytest.mark.long
-def test_tune(minrl, write_spec, trained_here, tmp_path, broken):
-    assert_warns_once(minrl("tune", str(write_spec(variants=GRPO)), "--seeds", "1000", "--offline"))
+def test_tune(minrl, write_spec, trained_here, store_of_runs, tmp_path, broken):
+    assert_warns_once(minrl("tune", str(write_spec(variants=GRPO)), "--seeds", "1000"))
     assert (tmp_path / "small_tuned.yaml").is_file()
 
 
