@@ -201,7 +201,7 @@ def summarize_data(config: TrialConfig) -> DataSummary:
 def check_prompts(config: TrialConfig) -> None:
     """`summarize_data` for a single trial, with its notes as warnings."""
     for note in summarize_data(config).notes:
-        log.warning("%s", note)
+        log.warning("warning: %s", note)
 
 
 def longest_prompt(config: TrialConfig) -> int | None:
