@@ -149,10 +149,10 @@ def _check_prompts(
         notes = notes_on_model(dialogue_of(task, config.task, tokenizer, ends), problems)
     prompts = fit_prompts(tokenizer, room, training, evaluated)
     _refuse_unknown_tokens(tokenizer, shape.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated])
-    return replace(prompts, notes=[*notes, *_check_template_marks(tokenizer, problems), *prompts.notes])
+    return replace(prompts, notes=[*notes, *check_template_marks(tokenizer, problems), *prompts.notes])
 
 
-def _check_template_marks(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[str]:
+def check_template_marks(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[str]:
     """A warning for a prompt with the chat template of another model, or with a template inside the model's own."""
     template = str(tokenizer.chat_template or "")
     known = template + "".join(token.content for token in tokenizer.added_tokens_decoder.values())

@@ -119,7 +119,7 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
     check_reward(task, config.task)
     heldout = task.heldout()
     for warning in check_columns(config, task):
-        log.warning("%s", warning)
+        log.warning("warning: %s", warning)
     problems = fixed_sample(heldout, asked.problems)
     if not problems:
         raise ConfigError(f"task {config.task.name} has no held-out problems: there is nothing to evaluate on")

@@ -101,7 +101,7 @@ def prepare(
         request = replace(request, name=name)
     report = columns.report(request.own if described.is_own else None)
     for warning in report.warnings:  # now, because they can explain an error below
-        log.warning("%s", warning)
+        log.warning("warning: %s", warning)
     ledger = Ledger()
     with CheckerPool(request.processes) as pool:
         most_shapes = None if request.test_all else MOST_SHAPES
@@ -137,7 +137,7 @@ def prepare(
         "column_warnings": list(report.warnings),
     }
     for warning in check_references(kept, source.name):
-        log.warning("%s", warning)
+        log.warning("warning: %s", warning)
     try:
         write_prepared(request.out, kept, manifest)
     except OSError as error:

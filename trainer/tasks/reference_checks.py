@@ -5,12 +5,14 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Sequence
+from string import digits
 
 from minrl.trainer.tasks.columns import MIN_ROWS, SAMPLE_ROWS
 from minrl.trainer.tasks.layouts import MOSTLY
 from minrl.trainer.tasks.prepared import PreparedProblem
 
 _NUMBER = re.compile(r"-?[\d.,/]+")
+_LETTERED = re.compile(r"\bA[).:].*\bB[).:]", re.DOTALL)
 _CHOICES = re.compile(r"\bA\s?[).:].*\bB\s?[).:]|\b(?:options|choices|which of)\b|\d,? or -?\d", re.I | re.DOTALL)
 
 
@@ -22,6 +24,11 @@ def check_references(problems: Sequence[PreparedProblem], source: str) -> list[s
     references = {problem.answer for problem in sample}
     if len(references) == 1 and re.fullmatch("[A-Z]", sample[0].answer):
         return [f"{source}: the reference is always {sample[0].answer}, so a model can learn that: shuffle the choices"]
+    if references <= set(digits) and all(_LETTERED.search(problem.prompt) for problem in sample):
+        return [
+            f"{source}: the choices have letters, but the references are numbers such as {sample[0].answer}. To grade "
+            "letters, set task.params.choices (or --choices) to the column of the choices, or to [A,B,C,D]"
+        ]
     stating = [problem for problem in sample if _find_words_before(problem.answer, problem.prompt)]
     if len(stating) < MOSTLY * len(sample) or not _reveals_references(stating):
         return []

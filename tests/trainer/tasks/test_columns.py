@@ -18,6 +18,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.data import DataOptions, prepare_for
 from minrl.trainer.config.compose import compose, from_dict, to_dict
+from minrl.trainer.data_check import check_template_marks
 from minrl.trainer.evaluation.settings import configure
 from minrl.trainer.policy.prompts import encode_prompt
 from minrl.trainer.record.identity import trial_id
@@ -181,6 +182,20 @@ def test_a_correct_choice_in_a_fixed_position_is_shuffled(answer: str) -> None:
 def test_a_template_that_shows_too_few_choices(longest: int) -> None:
     write_rows(lambda n: {"x": COLORS[: longest if n == 7 else 2], "answer": "AB"[n % 2]})
     assert len(find_warnings("question={{question}} A. {{x[0]}} B. {{x[1]}}")) == (longest > 2)
+
+
+def test_lettered_choices_need_lettered_references() -> None:
+    write_rows(lambda n: {"x": COLORS, "answer": n % 3})
+    template = r"question={{question}}\n{{x | lettered}}"
+    assert "task.params.choices" in find_warnings(template)[0]
+    assert not find_warnings(template, "choices=x")
+
+
+@pytest.mark.parametrize(("mark", "chat", "warns"), [("[INST]", False, 0), ("[INST]", True, 1), ("<|user|>", False, 1)])
+def test_a_foreign_or_nested_chat_template(mark: str, chat: bool, warns: int) -> None:
+    words = Tokenizer(models.WordLevel({"?": 0}, unk_token="?"))
+    tokenizer = PreTrainedTokenizerFast(tokenizer_object=words, chat_template="[INST]{{messages[0].content}}[/INST]")
+    assert len(check_template_marks(tokenizer, [Problem("", f"{mark} Hi", "", "", "", chat=chat)])) == warns
 
 
 def test_letters_are_graded() -> None:
