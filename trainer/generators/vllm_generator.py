@@ -38,6 +38,7 @@ from minrl.trainer.generators.vllm_limits import (
     check_sleep,
     left_for_cache,
 )
+from minrl.trainer.generators.vllm_repairs import protect_transformers_classes, reset_expert_kernels
 from minrl.trainer.generators.vllm_weights import CHECKED_TYPES, WeightSample
 from minrl.trainer.policy.adapter_weights import Adapter, Weights, pair_with_adapters
 from minrl.trainer.policy.ends import decode_response, ends_of, read_generation
@@ -92,7 +93,7 @@ class VllmGenerator:
     ) -> None:
         self._tokenizer = tokenizer
         self._config = config
-        on_cpu = device.type == "cpu"
+        self._on_cpu = on_cpu = device.type == "cpu"
         check_same_bits(same_bits, on_cpu)
         self._guest = OwnProcess(on_cpu, same_bits)
         self._asleep: set[str] = set()
@@ -139,8 +140,10 @@ class VllmGenerator:
                 memory = int(torch.cuda.mem_get_info(device)[1] * config.gpu_memory_utilization)
                 options |= {"kv_cache_memory_bytes": left_for_cache(memory, shape, dtype), "max_num_seqs": SEQUENCES}
         with self._guest():
+            load_vllm()
+            if shape.model_type not in CHECKED_TYPES:  # for which vLLM has its own classes
+                protect_transformers_classes()
             if adapter_rank:
-                load_vllm()
                 from minrl.trainer.generators.vllm_adapters import adaptable_weights, adapter_options
 
                 self._llm = _start(options | adapter_options(adapter_rank), on_cpu)
@@ -189,6 +192,8 @@ class VllmGenerator:
         adapters: dict[str, Adapter] = {}
         with self._guest():
             self._wake("weights")
+            if self._on_cpu:
+                self._llm.apply_model(reset_expert_kernels)
             # Without an iterator, this call would silently read the base model from disk again.
             taken = {"weights_iterator": self._guest.outside(sample.noted(self._take_adapters(weights, adapters)))}
             self._llm.collective_rpc("reload_weights", kwargs=taken)
