@@ -72,7 +72,8 @@ def no_draft(runs: Compared, names_metric: bool) -> list[Condition]:
     """Only a draft has this condition, and fails it: its files allow another reading."""
     if not drafts.questions([runs.histories.runs], names_metric, of_axes=False):
         return []
-    return [Condition(READING, State.fails, "the reading of the files is a draft", "check it", "draft")]
+    advice = "answer the draft's question, or add --accept-draft"
+    return [Condition(READING, State.fails, "the reading of the files is a draft", advice, "draft")]
 
 
 def same_steps(runs: Compared) -> Condition:

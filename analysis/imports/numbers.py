@@ -15,6 +15,7 @@ from minrl.analysis.runs.stores.points import Floats
 _MISSING = frozenset(("", "-", "--", "na", "n/a", "#n/a", "nan", "none", "null", "?", "\N{EN DASH}", "\N{EM DASH}"))
 _COMMA = re.compile(r"[-+]?\d*,\d+(?:[eE][-+]?\d+)?")
 _THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2}(?:,\d{3})+(?:\.\d+)?")
+_GROUPED = re.compile(r"[-+]?[1-9]\d{0,2}(?:[.,]\d{3})+")
 
 
 def numbers(column: pd.Series[Any]) -> Floats | None:
@@ -53,6 +54,11 @@ def is_number(text: str) -> bool:
     except ValueError:
         return False
     return True
+
+
+def may_group_thousands(cell: object) -> bool:
+    """Whether a cell is a text like ``6,000`` or ``1.200.000``."""
+    return isinstance(cell, str) and _GROUPED.fullmatch(cell.strip()) is not None
 
 
 def is_missing(value: object) -> bool:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from enum import IntEnum
 from typing import Any
@@ -316,6 +316,8 @@ def columns(runs: Runs) -> list[str]:
     chosen = dict.fromkeys([*first, *others])
     if len(possible) <= MOST or not chosen:
         chosen |= dict.fromkeys(sorted(possible, key=meanings.__getitem__)[:MOST])
+    if chosen and not first:  # a draft shows only the first column
+        chosen = {prefer_held_out(next(iter(chosen)), possible): None} | chosen
     return [name for name in chosen if name in first or not _is_copy(runs, name, first)]
 
 
@@ -362,6 +364,15 @@ def _best(meanings: Mapping[str, Meaning]) -> list[str]:
         return _least(names, lambda name: [not words_of(name) & each for each in (_OF_ALL, _HELD_OUT)])
     preferred = ({"test"}, _HELD_OUT, {"final"}, _OVERALL, {"acc", "accuracy"}, {"reward", "rewards"})
     return _least(names, lambda name: [not words_of(name) & each for each in preferred])
+
+
+def prefer_held_out(name: str, others: Iterable[str]) -> str:
+    """``val_loss`` for ``train_loss`` or ``loss``, if `others` have it. Otherwise `name`."""
+    if words_of(name) & _HELD_OUT:
+        return name
+    measure = words_of(name) - {"train", "training"}
+    held_out = [other for other in others if words_of(other) & _HELD_OUT and words_of(other) - _HELD_OUT == measure]
+    return min(held_out, default=name)
 
 
 def are_rivals(first: str, second: str) -> bool:

@@ -21,7 +21,7 @@ from minrl.analysis.imports.scores import ByStep
 from minrl.analysis.imports.study import Imported, StudyCell, as_study
 from minrl.analysis.imports.words import BENCHMARK, SETTING, UNTRAINED, is_result, names_method, rank
 from minrl.analysis.measures.evaluation_words import counts_training
-from minrl.analysis.measures.headlines import Meaning
+from minrl.analysis.measures.headlines import Meaning, prefer_held_out
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
@@ -60,7 +60,7 @@ def assemble(
     _check_steps(cells)
     evidence, settings, import_warnings = evidence_of(cells, is_cut=until is not None)
     logged = [cell.run for cell in cells]
-    names, benchmarks = _names_and_benchmarks(cells, joined.measured, our_names(logged))
+    names, benchmarks = _names_and_benchmarks(cells, joined.measured, our_names(_without_training_accuracy(logged)))
     plan = {
         "has_seeds": any(entry.has_seed for entry in runs),
         "base" if is_untrained else "baseline": base,
@@ -194,6 +194,21 @@ def _point_count(run: LoggedRun) -> int:
 _ACCURACY = re.compile(r"(?i)((eval|val|test)[/_])?(acc|accuracy|(is_?)?(correct|passed|success|solved|matched))")
 _PLAIN = re.compile(r"value|overall|score|", re.IGNORECASE)
 _OUR_ACCURACY = re.compile(rf"val/[^/]+/{keys.AVERAGE_AT}\d+")
+
+
+def _without_training_accuracy(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
+    """``accuracy`` must not get the name of the held-out accuracy if a run logs it at all steps of ``val_accuracy``."""
+    of_training = set()
+    for run in runs:
+        for key in (key for key in run.metrics if key.lower() in ("acc", "accuracy")):
+            held_out = prefer_held_out(key, run.metrics)
+            steps = run.metrics[held_out][0]
+            if held_out != key and np.isin(steps[steps > 0], run.metrics[key][0]).all():
+                of_training.add(key)
+    return [
+        replace(run, metrics={key: series for key, series in run.metrics.items() if key not in of_training})
+        for run in runs
+    ]
 
 
 def _names_and_benchmarks(

@@ -10,7 +10,7 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.imports.groups import TextColumn, group_numbers, lists_by_key
-from minrl.analysis.imports.numbers import is_missing, is_number, numbers
+from minrl.analysis.imports.numbers import is_missing, is_number, may_group_thousands, numbers
 from minrl.analysis.imports.words import VARIANTS, is_result, names_measure
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.errors import ConfigError
@@ -94,7 +94,15 @@ class Frame:
         """Names the first cell that is not a number, in a column that has one."""
         cells = self.table[name].reset_index(drop=True).drop_duplicates()
         place = next((at for at in cells.index if numbers(cells.loc[[at]]) is None), cells.index[0])
-        return f"{self.row(place)} has {name} {cells[place]!r}, which is not a number"
+        cause = "may have a thousands separator" if may_group_thousands(cells[place]) else "is not a number"
+        return f"{self.row(place)} has {name} {cells[place]!r}, which {cause}"
+
+    def has_unclear_thousands(self, name: str) -> bool:
+        """Whether cells like ``6,000`` keep the column from being read. They may mean 6 or 6000."""
+        if self.numbers(name) is not None or not any(map(may_group_thousands, self.distinct(name))):
+            return False
+        other_cells = [cell for cell in self.distinct(name) if not may_group_thousands(cell)]
+        return numbers(pd.Series(other_cells, dtype=object)) is not None
 
     def has_values(self, name: str) -> bool:
         column = self.table[name]

@@ -144,8 +144,9 @@ def _of_headline(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
         return
     for other in variants_by_key:
         if are_rivals(keys[0], other) and _differ(study, keys[0], other):
-            # The word "accuracy" stands for the held-out one, which the headline may not be.
-            ambiguous = ("accuracy",) if has_word(other, HELD_OUT) and not has_word(keys[0], HELD_OUT) else ()
+            # The word "accuracy" stands for the held-out one, which the headline or a column of that name may not be.
+            is_unclear = other == "accuracy" if has_word(keys[0], HELD_OUT) else has_word(other, HELD_OUT)
+            ambiguous = ("accuracy",) if is_unclear else ()
             question = f"is {keys[0]} the result, or {other}? Name one with --metric."
             yield ReadingDoubt(question, is_of_headline=True, ambiguous=ambiguous)
             return

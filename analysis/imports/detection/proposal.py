@@ -25,6 +25,7 @@ from minrl.analysis.imports.study_file.description import BY_NAME, NAME, PERCENT
 from minrl.analysis.imports.study_file.rows import VALUE, Ledger, matching
 from minrl.analysis.imports.study_file.templates import fields_of, operands, pattern
 from minrl.analysis.imports.words import BENCHMARK, TRAINING, rank
+from minrl.analysis.measures.headlines import prefer_held_out
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.limits import lines_of
@@ -132,9 +133,9 @@ def _headline(reading: Reading) -> tuple[Family, str, str]:
         with_steps = [family for family in reading.families if is_curve and family.placed[0].has_steps]
         for family in (*with_steps, *reading.families):
             if fitting := [name for name in sorted(family.metrics) if f"/{key}".endswith(f"/{name}")]:
-                return family, fitting[0], key
+                return family, max(fitting, key=len), key
     main = reading.families[0]
-    metric = min(sorted(main.metrics), key=rank)
+    metric = prefer_held_out(min(sorted(main.metrics), key=rank), main.metrics)
     return main, metric, metric
 
 

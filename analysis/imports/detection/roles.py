@@ -11,6 +11,7 @@ import pandas as pd
 
 from minrl.analysis.imports.detection.columns import Frame
 from minrl.analysis.imports.detection.dimensions import OF_ANSWER, Roles, count, find_dimensions, is_benchmark
+from minrl.analysis.imports.numbers import may_group_thousands
 from minrl.analysis.imports.options import ROW, ReadOptions
 from minrl.analysis.imports.words import (
     BASELINES,
@@ -101,6 +102,7 @@ def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
         roles.problem = next(iter(_present(frame, (*_PROBLEMS, *NUMBERED), roles)), None)
     roles.dimensions = [name for axis in options.axes if (name := frame.first((axis,)))]
     roles.metrics = _metrics(frame, roles, options, is_log)
+    _leave_out_unclear_thousands(frame, roles, options)
     nested = [name for name in frame.names if name.partition("/")[2] in _BENCHMARKS and not SETTING.search(name)]
     for name in _present(frame, (*_BENCHMARKS, *nested), roles):
         if frame.numbers(name) is None and is_benchmark(frame, roles, name):
@@ -270,6 +272,8 @@ def _rises(frame: Frame, name: str, runs: Ints) -> bool:
 
 def _steps(frame: Frame, name: str) -> Floats | None:
     """The steps, also of ``checkpoint-100`` and ``base``. NaN for ``final``; None if the column has other values."""
+    if _groups_thousands(frame, name):
+        return None
     steps = frame.numbers(name)
     if steps is None:
         codes, texts = frame.cells(name)
@@ -280,6 +284,25 @@ def _steps(frame: Frame, name: str) -> Floats | None:
     numbered = steps[~np.isnan(steps)]
     are_whole = len(numbered) and (numbered == np.round(numbered)).all() and np.abs(numbered).max() < 2**53
     return steps if are_whole else None
+
+
+def _groups_thousands(frame: Frame, name: str) -> bool:
+    """Whether a column has both ``500`` and ``1.000``, which must not become step 1."""
+    if pd.api.types.is_numeric_dtype(frame.table[name]):
+        return False
+    cells = frame.table[name].unique()
+    return any(map(may_group_thousands, cells)) and any(str(cell).strip().isdecimal() for cell in cells)
+
+
+def describe_unread_steps(frame: Frame, roles: Roles) -> str | None:
+    """Names a step with a thousands separator, if no steps could be read."""
+    for name in () if roles.step else _present(frame, STEPS, roles):
+        if name_key(name) == "steps":  # it may be a setting or a mean
+            continue
+        for place, cell in enumerate(frame.table[name]):
+            if may_group_thousands(cell):
+                return f"{frame.row(place)} has {name} {cell!r}: write whole steps, without a thousands separator"
+    return None
 
 
 def _step_in(text: str) -> float | None:
@@ -315,6 +338,15 @@ def _metrics(frame: Frame, roles: Roles, options: ReadOptions, is_log: bool) -> 
             )
         )
     ]
+
+
+def _leave_out_unclear_thousands(frame: Frame, roles: Roles, options: ReadOptions) -> None:
+    """Leaves out whole columns, because their small values alone would mislead. A needed column raises an error."""
+    for name in list(filter(frame.has_unclear_thousands, roles.metrics)):
+        if is_result(name) or name in options.metrics or roles.metrics == [name]:
+            raise ConfigError(f"{frame.first_text(name)}: write the numbers like 6000 or 6.5")
+        roles.metrics.remove(name)
+        roles.notes.append(f"left out the column {name}, which may have thousands separators")
 
 
 def _changes(frame: Frame, roles: Roles, name: str, is_log: bool) -> bool:

@@ -14,7 +14,15 @@ from minrl.analysis.imports import VITAL, LoggedRun, Series, has_several_per_ste
 from minrl.analysis.imports.detection.columns import Frame
 from minrl.analysis.imports.detection.dimensions import Roles, conflicts, count
 from minrl.analysis.imports.detection.layouts import long_form
-from minrl.analysis.imports.detection.roles import ATTEMPT, COLUMNS, NOT_LOGGED, NUMBERED, is_of_training, roles_of
+from minrl.analysis.imports.detection.roles import (
+    ATTEMPT,
+    COLUMNS,
+    NOT_LOGGED,
+    NUMBERED,
+    describe_unread_steps,
+    is_of_training,
+    roles_of,
+)
 from minrl.analysis.imports.formats.settings import LONGEST
 from minrl.analysis.imports.formats.sheet import Sheet, Skip, shown
 from minrl.analysis.imports.groups import Mask, positions_in_group, rows_by
@@ -205,6 +213,8 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
         return frame
     runs = frame.groups((*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1)
     position = positions_in_group(runs)
+    if options.step != ROW and not (options.newest or as_seeds) and (problem := describe_unread_steps(frame, roles)):
+        raise ConfigError(f"{problem}, or add `--step {ROW}`")
     may_repeat = is_plain and not options.newest and options.step != ROW
     if not as_seeds and may_repeat and _are_repeats(frame, roles, position):
         as_seeds = True

@@ -274,3 +274,38 @@ def test_a_saved_description_counts_the_metrics_that_it_leaves_out(tmp_path):
     (tmp_path / "scores.csv").write_text("\n".join(["method,seed,accuracy,entropy,kl", *rows]))
     _, lines = describe([str(tmp_path)], ReadOptions())
     assert "2 other metrics" in lines[-1]
+
+
+def write_log(folder, header, rows):
+    """Two variants with three seeds. Each run has these rows, where ``{}`` is a digit that differs between runs."""
+    lines = [f"{'ab'[run // 3]},{run % 3},{row.format(run)}" for run in range(6) for row in rows]
+    return write(folder / "files", {"a.csv": "\n".join([f"variant,seed,step,{header}", *lines])})
+
+
+@pytest.mark.parametrize("header", ["train_loss,val_loss", "loss,test_loss", "accuracy,val_accuracy", "acc,eval/acc"])
+def test_a_draft_proposes_and_shows_the_held_out_metric(tmp_path, header):
+    study = opened(write_log(tmp_path, header, ["1,0.9,0.2{}", "2,0.9,0.2{}"]))
+    brief = study.brief("a")
+    assert brief.answer.startswith("Draft")
+    assert f": {header.split(',')[1]}}}" in "".join(brief.table)
+    assert "+0.03" in brief.table[-1] or "+3.0" in brief.table[-1]
+
+
+@pytest.mark.parametrize(("tokens", "is_read"), [('"6,000"', False), ("1.200.000", False), ("6000", True)])
+def test_thousands_separators_cost_only_their_column(minrl, tmp_path, tokens, is_read):
+    write_log(tmp_path, "accuracy,tokens", ["1,0.1{},900", "2,0.2{}," + tokens])
+    done = minrl("compare", "files")
+    assert (done.returncode, "thousands" not in done.stdout) == (0, is_read), done.stdout + done.stderr
+    done = minrl("compare", "files", "--metric", "tokens")
+    assert (done.returncode, "thousands" in done.stderr) == ((0, False) if is_read else (2, True)), done.stderr
+
+
+@pytest.mark.parametrize("steps", [("500", "1.000"), ("1.000", "1.500"), ("500", '"1,000"')])
+def test_steps_with_thousands_separators_are_named(tmp_path, steps):
+    with pytest.raises(ConfigError, match="thousands"):
+        opened(write_log(tmp_path, "accuracy", [step + ",0.2{}" for step in steps]))
+
+
+def test_steps_with_three_decimals_are_read(tmp_path):
+    study = opened(write_log(tmp_path, "accuracy", ["1.000,0.1", "2.000,0.2{}"]))
+    assert study.compare("b", "a").effect == pytest.approx(0.03)
