@@ -6,7 +6,7 @@ import hashlib
 import re
 from collections.abc import Mapping, Sequence
 from string import ascii_uppercase
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from minrl.trainer.tasks.layouts import MOSTLY, parse_collection
 from minrl.trainer.tasks.values import text_of
@@ -32,9 +32,9 @@ class Choices(NamedTuple):
     labels: Sequence[str] = ()
 
 
-def read_choices(cell: object) -> Choices:
+def read_choices(value: object) -> Choices:
     """The choices in a cell. Raises TypeError if it has none."""
-    cell = parse_collection(cell)
+    cell: Any = parse_collection(value)
     labels: Sequence[object] = ()
     if isinstance(cell, str):
         cell = _split_at_letters(cell)

@@ -73,7 +73,7 @@ def report_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]], 
         summary += f". Each answer is read as {ANSWER_FORMATS[reader.answer_format]}"
     if reader.shuffles:
         summary += ". The choices are shuffled, because the correct one always has the same position"
-    for column in reader.question.columns if len(reader.question.columns) > 1 else ():
+    for column in reader.question.columns:
         if empty := sum(is_empty(field(row, column)) for _, row in reader.sample):
             summary += f". {column} is empty in {empty:,} of the first {len(reader.sample):,} rows"
     # A template for the answer can read the choices without showing them.
@@ -84,8 +84,10 @@ def report_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]], 
 
 def _warn_about_cut_lists(reader: RowReader) -> list[str]:
     """Finds a template that shows a fixed number of choices, although some rows have more."""
+    if not is_template(reader.settings.question):
+        return []
     warnings = []
-    for column in reader.question.columns if is_template(reader.settings.question) else ():
+    for column in reader.question.columns:
         is_complete = {
             place: _is_shown([cell], [_squeeze(str(reader.read(place, row).question))])
             for place, row in reader.sample

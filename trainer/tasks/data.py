@@ -115,7 +115,7 @@ class DataTask:
             lines.append(report.describe())
             warnings += report.warnings
             if self._chat is not False and (finished := sum(problem.chat is False for problem in problems)):
-                unused = ["instruction"] * bool(self._instruction) + ["system"] * (self._system is not None)
+                unused = {"instruction": bool(self._instruction), "system": self._system is not None}
                 lines.append(describe_finished(reader.source, finished, unused))
         return lines, warnings
 

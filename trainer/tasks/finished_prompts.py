@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping
 
 TEMPLATE_MARK = re.compile(r"<\|(?:im_start|start_header_id|user)\|>|<\uff5cUser\uff5c>|<start_of_turn>|\[INST\]")
 BOS_MARK = re.compile(r"<s>|<bos>|<\|(?:begin_of_text|startoftext|endoftext)\|>|<\uff5cbegin")
@@ -26,9 +26,9 @@ def is_finished_prompt(text: str) -> bool:
     return ("User:" in start or "Human:" in start) and (not response.strip() or response.rstrip().endswith("<think>"))
 
 
-def describe_finished(source: object, count: int, unused_settings: Sequence[str]) -> str:
-    """The note on a dataset with `count` finished prompts."""
-    left_out = "".join(f" or task.params.{name}" for name in unused_settings)
+def describe_finished(source: object, count: int, is_ignored: Mapping[str, bool]) -> str:
+    """The note on a dataset with `count` finished prompts. `is_ignored` has parameters of the task."""
+    left_out = "".join(f" or task.params.{name}" for name in is_ignored if is_ignored[name])
     return (
         f"{source}: {count:,} prompts already have a chat template. The model gets them as they are, without its own "
         f"template{left_out}"

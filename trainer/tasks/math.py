@@ -167,8 +167,11 @@ class MathTask:
             if not is_rewarded:
                 warnings += check_references(rows, str(path))
             if finished := [row for row in rows if _is_finished(row)]:
-                unused = ["instruction"] * (self._instruction != self._find_instruction(finished[0]))
-                lines.append(describe_finished(path, len(finished), unused + ["system"] * (self._system is not None)))
+                unused = {
+                    "instruction": self._instruction != self._find_instruction(finished[0]),
+                    "system": self._system is not None,
+                }
+                lines.append(describe_finished(path, len(finished), unused))
                 if not is_rewarded and self._take is Take.last_box and "boxed" not in finished[0].prompt:
                     warnings.append(
                         f"the prompts of {path} do not ask for \\boxed{{}}, but only that box is graded: for <answer> "
