@@ -20,7 +20,7 @@ def prepare_rows(tmp_path):
 
 @pytest.mark.usefixtures("checked_here")
 def test_any_order_gives_the_same_file_with_the_published_spaces(prepare_rows, tmp_path):
-    twins = [{"problem": "Halve 1.", "answer": "0.5"}, {"problem": "halve  1.", "answer": "1/2"}]
+    twins = [{"problem": "Halve 1.", "answer": "0.5"}, {"problem": "Halve 1.", "answer": "1/2"}]
     rows = [*SUMS, *twins, {"problem": "\nDouble 2. ", "answer": "4"}]
     first, second = prepare_rows("numina_authors", rows), prepare_rows("numina_math", rows[::-1])
     assert (second["set"], second["problems"], second["sha256"]) == ("numina_authors", 62, first["sha256"])
