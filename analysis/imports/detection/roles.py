@@ -295,8 +295,8 @@ def _groups_thousands(frame: Frame, name: str) -> bool:
 
 
 def describe_unread_steps(frame: Frame, roles: Roles) -> str | None:
-    """Names a step with a thousands separator, if no steps could be read."""
-    for name in () if roles.step else _present(frame, STEPS, roles):
+    """For a table whose steps could not be read: names a step with a thousands separator, if there is one."""
+    for name in _present(frame, STEPS, roles):
         if name_key(name) == "steps":  # it may be a setting or a mean
             continue
         for place, cell in enumerate(frame.table[name]):
