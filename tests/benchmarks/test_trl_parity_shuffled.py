@@ -7,7 +7,9 @@ from tests.conftest import ROOT
 
 
 def test_it_differs_from_the_study_only_in_shuffling():
-    study = [each for each in expand(load_spec(find_spec("word_problems"))) if each.identity.variant == "grpo"]
-    shuffled = expand(load_spec(ROOT / "benchmarks" / "trl_parity_shuffled.yaml"))
+    study = [
+        each for each in expand(load_spec(find_spec("word_problems")), missing=[]) if each.identity.variant == "grpo"
+    ]
+    shuffled = expand(load_spec(ROOT / "benchmarks" / "trl_parity_shuffled.yaml"), missing=[])
     differences = [changed(one.config, other.config) for one, other in zip(study, shuffled, strict=True)]
     assert differences == [{"trainer.shuffle_responses": (False, True)}] * 10
