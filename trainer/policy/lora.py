@@ -67,6 +67,7 @@ def add_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) -> None
     settings = LoraConfig(
         r=config.lora_rank, lora_alpha=config.lora_alpha, target_modules=targets, task_type="CAUSAL_LM"
     )
+    settings.fan_in_fan_out = any(isinstance(layer, Conv1D) for layer in linear_layers.values())
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(seed)
         try:

@@ -16,7 +16,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Attention
 from minrl.trainer.policy.attention import check_flash_support
 from minrl.trainer.policy.fused import fuse
-from minrl.trainer.policy.loading import build_meta_model, inspect_model, load_shape, read_quantization
+from minrl.trainer.policy.loading import ModelInventory, build_meta_model, inspect_model, load_shape, read_quantization
 from minrl.trainer.policy.lora import add_adapters, list_linear_layers
 from minrl.trainer.policy.recompute import enable_recompute
 from minrl.trainer.policy.weight_files import list_weight_files, read_meta_tensors
@@ -27,17 +27,12 @@ def check_pretrained_model(folder: Path, config: TrialConfig, is_download: bool 
 
     is_download: the weights may still be incomplete. Then only the configuration is checked.
     """
-    shape = load_shape(folder)
     notes = []
-    if method := read_quantization(shape):
+    if method := read_quantization(load_shape(folder)):
         notes.append(f"the model's weights are quantized with {method}: they are trained and saved dequantized")
-    files = list_weight_files(folder)
-    if files and (not is_download or all(file.is_file() for file in files)):
-        inventory = inspect_model(folder)
-        model = inventory.model
-        notes += _describe_unused(inventory.unused, folder, type(model).__name__)
-    else:
-        model = build_meta_model(shape)
+    inventory = inspect_available_files(folder, is_download)
+    model = inventory.model
+    notes += _describe_unused(inventory.unused, folder, type(model).__name__)
     if config.engine.gradient_checkpointing:
         enable_recompute(model)
     if config.engine.fused:
@@ -49,6 +44,14 @@ def check_pretrained_model(folder: Path, config: TrialConfig, is_download: bool 
         with torch.device("meta"):
             add_adapters(model, config.model, seed=0)
     return notes
+
+
+def inspect_available_files(folder: Path, is_download: bool) -> ModelInventory:
+    """`inspect_model` if the weights are there, and otherwise the model of the configuration."""
+    files = list_weight_files(folder)
+    if files and (not is_download or all(file.is_file() for file in files)):
+        return inspect_model(folder)
+    return ModelInventory(build_meta_model(load_shape(folder)), unused=())
 
 
 def _describe_unused(unused: tuple[str, ...], folder: Path, class_name: str) -> Iterator[str]:

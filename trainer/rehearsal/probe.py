@@ -103,7 +103,9 @@ def describe_attention(policy: PreTrainedModel) -> str:
     """The kernel and the layout of sequences with which the engine trains."""
     if takes_packed(policy):
         return "flash-attn, with packed sequences"
-    return "sdpa, with shared prompts" if takes_shared(policy) else "sdpa, with padded sequences"
+    if takes_shared(policy):
+        return "sdpa, with shared prompts"
+    return f"{policy.config._attn_implementation}, with padded sequences"
 
 
 def _read_update(engine: ProbedEngine, batch: ProbeBatch, scores: Scores, clip: float) -> Gradient:

@@ -77,6 +77,7 @@ def _write(record: TrialRecord, model_id: str, folder: str) -> None:
     from transformers import AutoTokenizer
     from transformers.utils.logging import disable_progress_bar
 
+    from minrl.trainer.policy.base_files import complete_from_base
     from minrl.trainer.policy.loading import load_checked_model, load_shape
     from minrl.trainer.policy.saving import valid_generation_settings
 
@@ -93,4 +94,5 @@ def _write(record: TrialRecord, model_id: str, folder: str) -> None:
             mlflow_model=Model(model_id=model_id),
             pip_requirements=[f"{name}=={version(name).partition('+')[0]}" for name in NEEDED],
         )
+    complete_from_base(policy, Path(folder, "model"))
     Path(folder, "LICENSE.txt").unlink(missing_ok=True)  # it refers the reader to a page of that name

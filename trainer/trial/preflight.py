@@ -26,6 +26,7 @@ from minrl.trainer.config.machine import (
     check_wandb,
     model_folder,
 )
+from minrl.trainer.config.model import at_step
 from minrl.trainer.config.names import Names, names_of
 from minrl.trainer.config.schema import custom_functions
 from minrl.trainer.custom_code import custom_errors
@@ -60,7 +61,7 @@ def check_weights(config: TrialConfig, passed: set[str]) -> None:
 
     passed: remembers what has passed, so that the variants of a sweep share one check.
     """
-    checked = repr((config.model.path, config.model.lora_rank, config.engine))
+    checked = repr((config.model.path, config.model.lora_rank, config.model.others, config.engine))
     if checked in passed:
         return
     if (folder := _find_config_folder(config.model.path)) is not None:
@@ -68,6 +69,11 @@ def check_weights(config: TrialConfig, passed: set[str]) -> None:
 
         for note in check_pretrained_model(folder, config, is_download=model_folder(config.model.path) is None):
             hint(note)
+    for path in config.model.others.values():
+        if at_step(path) is None and (folder := _find_config_folder(path)) is not None:
+            from minrl.trainer.policy.model_check import inspect_available_files
+
+            inspect_available_files(folder, is_download=model_folder(path) is None)
     passed.add(checked)
 
 

@@ -3,6 +3,7 @@
 import json
 import shutil
 import warnings
+from contextlib import closing
 from functools import cache
 
 import pytest
@@ -15,6 +16,8 @@ from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.forecast.shapes import shape_of
+from minrl.trainer.generators.build import build_saved_generator
+from minrl.trainer.parts.assemble import _torch_engine
 from minrl.trainer.policy import attention
 from minrl.trainer.policy.loading import inspect_model
 from minrl.trainer.policy.lora import load_models, trained
@@ -23,6 +26,7 @@ from minrl.trainer.policy.model import load_policy
 from minrl.trainer.policy.model_check import check_pretrained_model
 from minrl.trainer.policy.packing_check import find_packing_obstacle, leaks_between_sequences
 from minrl.trainer.policy.saving import copy_settings, save_model
+from minrl.trainer.rollout import Problem
 from minrl.trainer.trial.preflight import check_generator
 from tests.model_families import FAMILIES, load_as_user, logprob_gap, update_once, write_family
 
@@ -228,3 +232,30 @@ def test_the_measurement_finds_a_convolution_and_a_tiny_leak_of_an_unknown_kind(
     assert find_packing_obstacle(model) is None
     model.model.layers[0].mlp.register_forward_hook(lambda _, inputs, states: states + 1e-9 * states.cumsum(1))
     assert find_packing_obstacle(model) is not None
+
+
+@pytest.mark.parametrize("rank", [0, 4])
+@pytest.mark.parametrize("name", FAMILIES)
+def test_each_family_trains_samples_and_has_a_critic_in_bfloat16_as_on_a_gpu(base, name, rank):
+    settings = [f"model.lora_rank={rank}", "engine.dtype=bfloat16", "rollout.max_response_length=3"]
+    config = configure(base, *settings, "rollout=transformers", "engine.gradient_checkpointing=true")
+    engine = _torch_engine(config, base, CPU)
+    update_once(engine, lr=1e-3)
+    policy = save(engine, base)
+    with closing(build_saved_generator(config, str(policy), CPU, prompt_tokens=8)) as generator:
+        [rollouts] = generator.sample([Problem("p", "1+1=", "2", "set", "level", chat=False)], 2, seed=0)
+    exact = _torch_engine(configure(policy, "algorithm=ppo"), policy, CPU).score(rollouts)
+    torch.testing.assert_close(engine.score(rollouts).logprobs, exact.logprobs, rtol=0, atol=0.1)
+    assert len(exact.values) == 2
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["qwen3_5", "qwen3_vl", "gemma4"])
+def test_the_copy_in_mlflow_has_all_tensors_of_the_policy(base, tmp_path):
+    from minrl.trainer.record.directory import TrialRecord
+    from minrl.trainer.tracking.policies import _write
+
+    policy = save(build_engine(base), base)
+    _write(TrialRecord(tmp_path), "m-1", str(tmp_path / "logged"))
+    logged = load_file(tmp_path / "logged" / "model" / "model.safetensors")
+    torch.testing.assert_close(logged, load_file(policy / "model.safetensors"), rtol=0, atol=0)

@@ -1,0 +1,75 @@
+"""Each family goes the whole way: dry run, rehearsal, sweep, resume, another seed, and reload.
+
+The manual's table of families comes from `tests.model_families.FAMILIES`.
+"""
+
+import pytest
+
+from minrl.trainer.record.directory import State, TrialRecord
+from tests.model_families import FAMILIES, load_as_user, logprob_gap, write_family
+from tests.small_model import small_settings, sums, write_rows
+from tests.sweeps.studies.rehearsal.test_rehearsal import in_this_process  # noqa: F401
+
+pytestmark = pytest.mark.long
+IN_CI = ("gemma4", "qwen3_5", "gpt_oss")
+NAMES = [pytest.param(name, marks=() if name in IN_CI else pytest.mark.thorough) for name in FAMILIES]
+# A random model solves nothing, and equal rewards would give no gradient.
+REWARD = "def reward(response, answer):\n    return sum(map(ord, response)) % 2 == 0\n"
+
+
+@pytest.mark.usefixtures("in_this_process", "store_of_runs")
+@pytest.mark.parametrize("rank", [0, 4])
+@pytest.mark.parametrize("name", NAMES)
+def test_a_family_goes_the_whole_way(name, rank, minrl, write_spec, trained_here, tmp_path, monkeypatch):
+    family = FAMILIES[name]
+    base = write_family(family, tmp_path / "model")
+    (tmp_path / "parity.py").write_text(REWARD)
+    settings = small_settings(base, write_rows(tmp_path / "mine.jsonl", sums(range(60))))
+    settings += [f"model.lora_rank={rank}", "rollout=transformers", "task.reward=parity.py:reward", "optim.lr=1e-3"]
+    settings += ["rollout.max_response_length=6", "rollout.n=3", "trainer.checkpoint_every=1"]
+    variants = {"grpo": ["algorithm=grpo"]}
+
+    def succeed(*arguments):
+        exit_code, printed = minrl(*arguments)
+        assert exit_code == 0, printed
+        return printed
+
+    for_gpu = write_spec(scale="one_gpu", overrides=[*settings, "rollout.sleep=false"], variants=variants)
+    assert "GiB" in succeed("sweep", str(for_gpu), "--dry-run", "--machine", "1xH100")
+    file = str(write_spec(overrides=settings, variants=variants, retries=0))
+    succeed("sweep", file, "--dry-run")
+    succeed("sweep", file, "--rehearse", "--offline")
+    with monkeypatch.context() as interruption:
+        stop_after_first_step(interruption)
+        minrl("sweep", file)
+    [trial] = map(TrialRecord, trained_here.glob("small/grpo-seed0-*"))
+    assert trial.status().state is not State.done
+    assert list(trial.path.glob("checkpoints/*1"))
+    succeed("sweep", file)
+    succeed("sweep", file, "--add-seeds", "1")
+    succeed("train", *settings, "algorithm=grpo")
+
+    [uninterrupted] = trained_here.glob("single/*/policy")
+    [other_seed] = trained_here.glob("small/grpo-seed1-*/policy")
+    policy, original = load_as_user(family, trial.path / "policy"), load_as_user(family, base)
+    assert logprob_gap(policy, load_as_user(family, uninterrupted)) == 0
+    assert logprob_gap(policy, load_as_user(family, other_seed)) > 1e-3
+    assert logprob_gap(policy, original) > 1e-3
+    if rank:
+        from peft import PeftModel
+
+        assert logprob_gap(policy, PeftModel.from_pretrained(original, trial.path / "policy" / "adapter")) < 1e-4
+    succeed("evaluate", str(trial.path), "--k", "1")
+
+
+def stop_after_first_step(monkeypatch):
+    from minrl.trainer.trial.checkpoints import Saver
+
+    after_step = Saver.after_step
+
+    def save_and_fail(saver, progress):
+        after_step(saver, progress)
+        if progress.step == 1:
+            raise OSError("the machine is gone")
+
+    monkeypatch.setattr(Saver, "after_step", save_and_fail)

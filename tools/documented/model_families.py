@@ -1,0 +1,17 @@
+"""The manual's table of model families, from what the tests require of each."""
+
+from __future__ import annotations
+
+import runpy
+from pathlib import Path
+
+FAMILIES_FILE = Path(__file__).parents[2] / "tests" / "model_families.py"
+
+
+def reference() -> str:
+    lines = ["| Family | LoRA | vLLM | Packing | Class in transformers |", "|---|---|---|---|---|"]
+    for family in runpy.run_path(str(FAMILIES_FILE))["FAMILIES"].values():
+        lora = "without the experts" if family.has_experts else "yes"
+        vllm, packing = ("yes" if is_supported else "no" for is_supported in (family.vllm, family.packs))
+        lines.append(f"| {family.title} | {lora} | {vllm} | {packing} | `{family.auto_class}` |")
+    return "\n".join(lines)
