@@ -20,7 +20,7 @@ FROM_COMMAND_MARK = "# `minrl sweep` wrote this file from its command line, and 
 COMMENTS = {
     "name": "The runs go to runs/NAME. Commands on results take this name.",
     "scale": "A preset of model, data and machine. `minrl init` without arguments lists the scales.",
-    "overrides": "Settings for all trials, such as trainer.steps=100. See docs/reference/settings.md (`minrl init docs`).",
+    "overrides": "Settings for all trials, e.g. trainer.steps=100. See docs/reference/settings.md (`minrl init docs`).",
     "variants": "The label and the settings of each variant. Delete a line to leave one out.",
     "axes": "Each variant runs with each of these values.",
     "seeds": "Each variant runs once with each seed. You can add seeds later: finished trials are kept.",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -210,7 +210,7 @@ class PlainView:
                 self.notice(_ended_line(row))
 
 
-def view(console: Console, following: SweepProgress, doing: str = "") -> LiveView | PlainView:
+def view(console: Console, following: SweepProgress, doing: str = "") -> AbstractContextManager[LiveView | PlainView]:
     """The view for this kind of output."""
     if console.is_terminal:
         return LiveView(console, following, doing)
