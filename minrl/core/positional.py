@@ -29,7 +29,7 @@ def accept_positional(order: str) -> Callable[[Class], Class]:
         first = [others.pop(name).replace(kind=inspect.Parameter.POSITIONAL_OR_KEYWORD) for name in ("self", *names)]
         cls.__init__ = initialize
         cls.__init__.__signature__ = inspect.Signature([*first, *others.values()])
-        cls.__match_args__ = names
+        cls.__match_args__ = names  # type: ignore[misc]
         return cls
 
     return decorate

@@ -173,7 +173,8 @@ def _explain_absence(stored: Sequence[Archived], trial: Trial) -> str:
 
 def _compare_settings(row: Mapping[Any, Any], settings: Mapping[str, Any], names: Iterable[str]) -> list[str]:
     """``optim.lr=0.1 instead of 0.2`` for each of these settings in which the archived trial differs."""
-    values = ((name, as_written(row.get(name)), as_written(settings[name])) for name in names)
+    null = as_written(None)  # archives store an empty text as null
+    values = ((name, as_written(row.get(name)) or null, as_written(settings[name]) or null) for name in names)
     return [f"{name}={archived} instead of {planned}" for name, archived, planned in values if archived != planned]
 
 

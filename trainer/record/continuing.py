@@ -6,6 +6,7 @@ import glob
 import re
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -142,6 +143,10 @@ def begun_before(
     `given` are the settings as the user writes them now.
     """
     if (folder / identity.folder).exists():
+        with suppress(ConfigError, FileNotFoundError):  # equal ids show that both versions keep the same rows
+            recorded = TrialRecord(folder / identity.folder).config().task
+            if recorded.clean and config.task.clean:
+                config = replace(config, task=replace(config.task, clean_version=recorded.clean_version))
         return identity, config
     records = [TrialRecord(path) for path in folder.glob(f"{glob.escape(identity.folder[:-ID_DIGITS])}*")]
     for record in sorted(records, key=lambda each: each.path.stat().st_mtime, reverse=True):

@@ -97,7 +97,7 @@ def test_a_sweep_from_before_cleaning_keeps_its_trials_and_its_leak_is_named(
     assert code == 0
     assert "0 to run" in printed
     assert "leak" in printed
-    _, printed = minrl("sweep", str(write_spec(name="new", overrides=settings)), "--dry-run")
+    _, printed = minrl("sweep", str(write_spec(name="new", overrides=[*settings, "task.clean_version=1"])), "--dry-run")
     assert "2 to run" in printed
     assert "repeated question: 30 rows" in printed
 

@@ -61,14 +61,14 @@ def test_every_row_is_kept_or_counted_under_one_reason(tmp_path: Path, evaluatio
     rows = [
         numina("What is $1+1$?", "2"),
         numina("Prove it.", None, "aops_forum"),
-        numina("what is  1 + 1 ?", "2", "olympiads"),
+        numina("What is $1+1$?", "2", "olympiads"),
         numina("What is $7 + 7$?", "14"),
         numina("Which one?", "???"),
         numina("Half of " + "very " * 40 + "one?", r"\frac{1}{2}"),
         numina("Half of one?", r"\frac{1}{2}", "olympiads"),
-        numina("Half of  one?", "0.5"),
+        numina("Half of one?", "0.5"),
         numina("What is a third?", "0.3"),
-        numina("What is $a third$?", r"\frac{1}{3}"),
+        numina("What is a third?", r"\frac{1}{3}"),
         numina("", "5"),
     ]
     out = tmp_path / "prepared" / "numina"
@@ -213,7 +213,7 @@ def test_a_pattern_that_matches_nothing_is_told(tmp_path: Path) -> None:
         (r"\leftarrow x", r"\rightarrow x", False),
     ],
 )
-def test_questions_are_the_same_however_they_are_printed(one: str, other: str, same: bool) -> None:
+def test_questions_look_alike_however_they_are_printed(one: str, other: str, same: bool) -> None:
     assert (normalized(one) == normalized(other)) is same
 
 

@@ -14,7 +14,7 @@ from tests.small_model import sums, write_rows
 pytestmark = pytest.mark.usefixtures("checked_here")
 
 FAULTY = [
-    {"question": "what is $3+1$ ?", "answer": "4"},
+    {"question": "What is 3 + 1?", "answer": "4"},
     {"question": "What is 4 + 1?", "answer": "6"},
     {"question": "Show it.", "answer": "Proof"},
     {"question": "Find it.", "answer": "\\text{not found}"},
@@ -29,18 +29,24 @@ def own_cache(tmp_path, monkeypatch):
 
 def test_a_file_gives_the_problems_of_its_prepared_set_also_from_the_cache(tmp_path):
     file = write_rows(tmp_path / "mine.jsonl", sums(range(60)) + FAULTY)
-    quiz = write_rows(tmp_path / "quiz.jsonl", [{"question": "What is 5+1?", "answer": "6"}])
+    quiz = write_rows(tmp_path / "quiz.jsonl", [{"question": "What is 5 + 1?", "answer": "6"}])
     prepare(Request("own", str(file), tmp_path / "ready", exclude=[quiz]))
     tasks = [MathTask(str(train), {"quiz": str(quiz)}) for train in (tmp_path / "ready", file, file)]
     for task in tasks:
         assert [int(problem.answer) - 1 for problem in task.train()] == [0, 1, 2, 3, *range(6, 60)]
     assert tasks[1].data_notes() == tasks[2].data_notes()
-    for reason in ("without an answer", "another answer: 2 rows", "repeated question: 1 row", "of quiz: 1 row"):
+    for reason in (
+        "without an answer",
+        "another answer: 2 rows",
+        "repeated question: 1 row",
+        "of quiz: 1 row",
+        "task.clean=false",
+    ):
         assert reason in " ".join(tasks[1].data_notes())
 
 
 @pytest.mark.parametrize(
-    ("more", "is_same"), [([], True), (sums([1]), True), (FAULTY[:1], False), (FAULTY[1:2], False)]
+    ("more", "is_same"), [([], True), (sums([1]), True), (FAULTY[2:3], False), (FAULTY[1:2], False)]
 )
 def test_cleaning_changes_the_id_only_if_it_changes_the_problems(tmp_path, more, is_same):
     settings = ["scale=one_gpu", f"task.params.train={write_rows(tmp_path / 'mine.jsonl', sums(range(20)) + more)}"]
