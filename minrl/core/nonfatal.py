@@ -116,6 +116,8 @@ class NonfatalStream:
             self.write(line)
 
     def flush(self) -> None:
+        if getattr(self._stream, "closed", False):  # nothing is lost. At the exit, logging flushes all old streams
+            return
         with self._dropping_on_error():
             self._stream.flush()
 
