@@ -239,7 +239,7 @@ def _doubt(findings: Sequence[Finding], status: ClaimStatus, family: int) -> Dou
         return None
     if decide([[(test, estimate.unchecked) for test, estimate in estimates]], family).status(0) is status:
         return None
-    return Doubt.failed_runs if Doubt.failed_runs in doubts else doubts[0]
+    return next((doubt for doubt in (Doubt.failed_runs, Doubt.reversal) if doubt in doubts), doubts[0])
 
 
 def selection_of(runs: Runs, catalogue: Catalogue, claim: Claim, test: Request, accept: bool = False) -> Selection:

@@ -220,7 +220,7 @@ def merged(by_endpoint: Mapping[str, Iterable[Note]]) -> list[Note]:
             endpoints_by_note.setdefault(note, {})[endpoint] = None
     groups: dict[tuple[NoteKind, str, str], list[Note]] = {}
     for note, endpoints in endpoints_by_note.items():
-        where = "" if len(endpoints) == len(by_endpoint) else f" in {listed(endpoints)}"
+        where = "" if len(endpoints) == len(by_endpoint) or note.kind is NoteKind.cost else f" in {listed(endpoints)}"
         groups.setdefault((note.kind, note.label or note.text, where), []).append(note)
     return [_as_one(group, where) for (_, _, where), group in groups.items()]
 

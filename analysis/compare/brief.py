@@ -7,11 +7,12 @@ from dataclasses import dataclass
 from math import isfinite
 
 from minrl.analysis.compare import accounts
+from minrl.analysis.compare.ablation import measure_ablation
 from minrl.analysis.compare.accounts import listed
 from minrl.analysis.compare.advice import most_useful
 from minrl.analysis.compare.beside import NO_HEADLINE, Column
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.dependence import caveat
+from minrl.analysis.compare.dependence import caveat, rank_costly_at_equal_tokens
 from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, endpoint_words, ratio_text
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.notes import ABOUT_RUNS, Note, NoteKind, other_than
@@ -33,15 +34,25 @@ _SIDES = (("higher", True), ("lower", False))
 
 @dataclass(frozen=True, repr=False)
 class Brief:
-    """answer: one sentence. table: the lines of all tables. caveats: only those that these runs cause."""
+    """answer: one sentence. table: the lines of all tables. caveats: only those that these runs cause.
+
+    parts: the lines of the ablation table, if the study changes one part at a time.
+    """
 
     answer: str
     table: Sequence[str]
     caveats: Sequence[str]
     next_step: str | None
+    parts: Sequence[str] = ()
+
+    @property
+    def body(self) -> list[str]:
+        """The lines between the answer and the next step."""
+        parts = [line for line in self.parts if line not in self.caveats]
+        return [*self.table, *(["", *parts] if parts else []), "", *self.caveats]
 
     def __repr__(self) -> str:
-        lines = [self.answer, "", *self.table, "", *self.caveats]
+        lines = [self.answer, "", *self.body]
         if self.next_step:
             lines.append(f"Next: {self.next_step}")
         return "\n".join(lines).strip()
@@ -66,12 +77,19 @@ def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool =
     at_tokens = caveat(comparisons, ranked[0].difference.against, names) if is_plain else None
     caveats = list(_caveats(main, stated))
     caveats += [line for column in named for line in _own_caveats(column, stated, caveats)]
-    remarks = [*caveats, at_tokens, _other_metrics([it for it in columns if it not in shown])]
+    remarks = [
+        *caveats,
+        at_tokens,
+        _untested_cost(comparisons, main[0]),
+        _other_metrics([it for it in columns if it not in shown]),
+    ]
     if any(column.definition.key == AVERAGED for column in shown):
         remarks.append(AFTER_TRAINING)
     step = most_useful(comparisons, ranked)
     table = [line for column in shown for line in ("", *_table(column))][1:]
-    return Brief(answer, table, list(dict.fromkeys(filter(None, remarks))), step.text if step else None)
+    ablation = measure_ablation(comparisons, main[0])
+    parts = ablation.lines if ablation and ablation.is_systematic else ()
+    return Brief(answer, table, list(dict.fromkeys(filter(None, remarks))), step.text if step else None, parts)
 
 
 def _draft(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
@@ -261,7 +279,8 @@ def _remark(ranked: Ranked, column: Column) -> str:
     else:
         verdict = ""
     other = difference.n and endpoint_words(difference) != column.words
-    return "; ".join(filter(None, (verdict, difference.mark, f"in {difference.endpoint}" if other else "")))
+    cost = str(difference.cost) if difference.cost and difference.cost.is_large else ""
+    return "; ".join(filter(None, (verdict, cost, difference.mark, f"in {difference.endpoint}" if other else "")))
 
 
 # --- caveats ----------------------------------------------------------------------------------------------------------
@@ -278,7 +297,7 @@ def _caveats(main: Sequence[Column], stated: str | None) -> Iterator[str]:
     rows_by_note: dict[Note, dict[str, None]] = {}
     for each in differences:
         if each.n:
-            for note in other_than(each.notes, NoteKind.not_tested):
+            for note in other_than(each.notes, NoteKind.not_tested, NoteKind.cost):  # rows show the cost
                 rows_by_note.setdefault(note, {})[each.of] = None
     for note, rows in rows_by_note.items():
         names_its_variants = note.kind in ABOUT_RUNS or not note.label
@@ -288,6 +307,15 @@ def _caveats(main: Sequence[Column], stated: str | None) -> Iterator[str]:
             yield f"{few(list(rows), _NAMED)}: {note}."
     if any(map(_has_spare_runs, differences)):
         yield "--unpaired also uses the runs without a partner."
+
+
+def _untested_cost(comparisons: Comparisons, main: Column) -> str | None:
+    """Why a variant with a much higher or lower cost has no test at equal tokens."""
+    differences = [ranked.difference for ranked in main.ranked if ranked.difference.is_tested]
+    for ranked in rank_costly_at_equal_tokens(comparisons, differences, main.endpoint).values():
+        if ranked.difference.failure:
+            return f"There is no test at equal tokens, because {ranked.difference.untested}."
+    return None
 
 
 def _has_spare_runs(difference: PairedDifference) -> bool:

@@ -92,10 +92,10 @@ def run_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
 
 
 def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDifference]], list[str]]:
-    """Compares all pairs of variants that differ in exactly one setting, at the headline endpoint.
+    """Compares all pairs of variants that differ in exactly one part, at the headline endpoint.
 
     Returns the differences, largest standardised effect first, and lines about the runs and variants that are not
-    used. Raises `ConfigError` if no two variants differ in one setting only, or if none of them has a pair of runs.
+    used. Raises `ConfigError` if no two variants differ in one part only, or if none of them has a pair of runs.
     """
     pairs = switches(comparisons.runs)
     if not pairs:
@@ -188,7 +188,7 @@ def switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> Text
     rows = []
     for pair, difference in by_switch:
         size = f"{difference.standardised:+.2f}" if difference.is_tested else "-"
-        row = [f"{pair.of} - {pair.against}", *_numbers(difference), size, _change(pair)]
+        row = [f"{pair.of} - {pair.against}", *_numbers(difference), size, pair.change]
         if marked:
             row.append(difference.marks)
         rows.append(row)
@@ -200,7 +200,7 @@ def narrow_switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) 
     rows: list[Sequence[Cell]] = []
     for pair, difference in by_switch:
         rows.append([f"{pair.of} - {pair.against}", *_numbers(difference)])
-        rows.append([Styled(_change(pair), "dim")])
+        rows.append([Styled(pair.change, "dim")])
         if difference.marks:
             rows.append([difference.marks])
     return TextTable(["variants and setting", *_NUMBERS], rows, "lr")
@@ -209,10 +209,6 @@ def narrow_switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) 
 def _marks_heading(differences: Iterable[PairedDifference]) -> tuple[str, ...]:
     """The heading of the column of marks, if any row has one."""
     return ("runs",) if any(each.marks for each in differences) else ()
-
-
-def _change(pair: Switch) -> str:
-    return f"{pair.key}: {pair.usual} \N{RIGHTWARDS ARROW} {pair.value}"
 
 
 _NUMBERS = ("difference", "95% interval", "p", "n")

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.difference import written
-from minrl.analysis.compare.ranking import Ranked, are_single, ranking
-from minrl.analysis.measures.ends import STEADY
+from minrl.analysis.compare.comparisons import Comparisons, Side
+from minrl.analysis.compare.difference import PairedDifference, written
+from minrl.analysis.compare.ranking import Ranked, are_single, corrected, ranking
+from minrl.analysis.measures.budget import has_budget
+from minrl.analysis.measures.ends import ENDS, EVALUATED_AFTER, STEADY
 from minrl.analysis.measures.metric_words import is_logged
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs.frames import as_written
@@ -43,6 +44,24 @@ def caveat(comparisons: Comparisons, against: str, names: Mapping[str, str]) -> 
     if not variants:
         return None
     return f"At equal generated tokens instead of steps, the result changes for {few(variants, 3)}."
+
+
+def rank_costly_at_equal_tokens(
+    comparisons: Comparisons, differences: Sequence[PairedDifference], endpoint: str
+) -> dict[tuple[Side, Side], Ranked]:
+    """Those of the differences whose sides have very different costs, at equal tokens, by their sides.
+
+    They are corrected for their number. Empty if the runs allow no such comparison.
+    """
+    pairs = [difference.sides for difference in differences if difference.cost and difference.cost.is_large]
+    runs = comparisons.runs
+    during_training = "score" if endpoint in (*ENDS, *EVALUATED_AFTER) else endpoint
+    if comparisons.budget is not XAxis.step or _BUDGET.key not in runs.logged or runs.has_one_step:
+        return {}
+    if not pairs or not has_budget(during_training):
+        return {}
+    at_tokens = comparisons.at_budget(_BUDGET)
+    return dict(zip(pairs, corrected([at_tokens.attempt(*pair, during_training) for pair in pairs]), strict=True))
 
 
 def _changed(comparisons: Comparisons, against: str) -> list[tuple[Ranked, Ranked]]:

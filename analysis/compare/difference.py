@@ -12,6 +12,7 @@ import pandas as pd
 from minrl.analysis.compare import accounts
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.compare.conditions import Condition, failing
+from minrl.analysis.compare.cost_ratio import CostRatio
 from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, two_sided
 from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.over_problems import OverProblems
@@ -75,6 +76,7 @@ class _Effect:
     worst: the effect of an accuracy or a reward if failed runs of `of` count as 0; NaN if nothing changes.
     repeat_range: for the method repeats, the difference within which 95% of repeats of the variant `repeated` stay.
     over_problems: for the method problems, low, high and the number of problems.
+    cost: at equal steps, what `of` has spent divided by what `against` has: value and resource. None if not logged.
     estimate: the record behind `effect` and its interval. It may change between releases.
     """
 
@@ -86,6 +88,7 @@ class _Effect:
     repeat_range: float = nan
     repeated: str | None = None
     over_problems: OverProblems | None = None
+    cost: CostRatio | None = None
     estimate: Estimate | None = field(default=None, compare=False)
 
 
@@ -154,7 +157,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
     The attributes form four groups, which docs/reference/python_names.md describes:
 
     - What is compared: of, against, sides, endpoint, metric, unit, direction, budget, until, definition, scale.
-    - The estimate: effect, low, high, ratio, worst, repeat_range, repeated, over_problems, estimate.
+    - The estimate: effect, low, high, ratio, worst, repeat_range, repeated, over_problems, cost, estimate.
     - The test: method, p, doubt, unchecked, conditions, untested.
     - The runs: n, counts, has_pairs, units, left_out, notes, is_checked, without_collapsed, accounts, by_run.
     """
@@ -187,8 +190,11 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether the interval of the mean excludes 0, but `doubt` takes the significance away."""
-        return self.unchecked_p < ALPHA <= self.p
+        """Whether the interval of the mean excludes 0, but `doubt` takes the significance away.
+
+        A reversal along an axis counts even if the mean is near 0.
+        """
+        return self.doubt is Doubt.reversal or self.unchecked_p < ALPHA <= self.p
 
     @property
     def runs(self) -> pd.DataFrame:
@@ -362,6 +368,7 @@ def paired_difference(
         worst=_worst(endpoint, estimated),
         repeat_range=repeat_range,
         repeated=repeated,
+        cost=values.cost,
         estimate=estimated,
         method=values.method,
         p=test.p,
@@ -406,12 +413,13 @@ def _test(estimated: Estimate | None, of_logs: Estimate | None) -> _Test:
     if of_logs is not None and of_logs.mean * estimated.mean > 0:
         tested = of_logs
     low, high = map(as_float, estimated.interval())
+    has_reversal = any(check.doubt is Doubt.reversal for check in tested.checks)
     return _Test(
         low=low,
         high=high,
         p=two_sided(tested),
         unchecked=two_sided(tested.unchecked),
-        doubt=doubt_of(tested, two_sided),
+        doubt=Doubt.reversal if has_reversal else doubt_of(tested, two_sided),
     )
 
 

@@ -90,6 +90,7 @@ class Doubt(StrEnum):
     skew = "a few large values"
     problems = "problems that only some runs have"
     before_training = "a difference before training"
+    reversal = "the value of an axis"
 
     @property
     def remedy(self) -> str:
@@ -101,6 +102,7 @@ class Doubt(StrEnum):
             Doubt.skew: "test the ratio, with the endpoint kl_ratio",
             Doubt.problems: "evaluate all runs on all problems",
             Doubt.before_training: "use the same base model, task, sampler and engine for both",
+            Doubt.reversal: "compare at each value, with --at",
         }[self]
 
 

@@ -12,6 +12,7 @@ class NoteKind(StrEnum):
 
     not_compared = auto()  # no pair of runs has a value
     not_tested = auto()  # a condition fails
+    further_doubts = auto()  # what else a difference depends on, next to `PairedDifference.doubt`
     accepted = auto()  # a condition fails, and the user has accepted that
     left_out = auto()  # runs that are not used
     not_complete = auto()  # runs that are used, although they are not complete
@@ -24,6 +25,9 @@ class NoteKind(StrEnum):
     fork = auto()  # a variant continues another one
     before_training = auto()  # the variants start from different models or scores
     identical = auto()  # the variants have the same runs
+    cost = auto()  # one side has spent much more
+    reversal = auto()  # at a value of an axis, the difference is significantly opposite to its mean
+    uneven = auto()  # the difference varies along an axis, and may be opposite at a value
 
 
 ABOUT_RUNS = (NoteKind.left_out, NoteKind.not_complete, NoteKind.collapsed)  # rows of tables have marks for these

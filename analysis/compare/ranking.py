@@ -10,6 +10,7 @@ from typing import Any
 from minrl.analysis.compare.accounts import is_single, listed
 from minrl.analysis.compare.comparisons import Comparisons, Side, variants_of
 from minrl.analysis.compare.difference import PairedDifference, size, written
+from minrl.analysis.compare.estimator import Doubt
 from minrl.analysis.compare.methods import collapsed_variants
 from minrl.analysis.measures.headlines import leading
 from minrl.analysis.statistics.holm import holm
@@ -97,7 +98,8 @@ def corrected(differences: Sequence[PairedDifference]) -> list[Ranked]:
     ranked = []
     for each in differences:
         p, unchecked = next(both) if each.n else (1.0, 1.0)
-        ranked.append(Ranked(each, float(p), each.doubt is not None and unchecked < ALPHA <= p))
+        is_in_doubt = each.doubt is Doubt.reversal or (each.doubt is not None and unchecked < ALPHA <= p)
+        ranked.append(Ranked(each, float(p), is_in_doubt))
     return ranked
 
 

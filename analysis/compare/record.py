@@ -10,6 +10,7 @@ from math import isfinite
 from typing import Any
 
 from minrl.analysis.compare import require
+from minrl.analysis.compare.ablation import PartEffect, measure_ablation
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.compare.advice import NextStep, most_useful, next_step
 from minrl.analysis.compare.beside import Column
@@ -38,7 +39,22 @@ def of_table(comparisons: Comparisons, columns: Sequence[Column], warnings: Sequ
             corrected["is_better"] = {"better": True, "worse": False}.get(each.verdict)
             entries.append(heading | _difference(comparisons, each.difference) | corrected | {"next_step": _step(step)})
     verdict = _verdict(main[0]) if len(main) == 1 else None
-    return _document(verdict, 0, comparisons, against, entries, most_useful(comparisons, main), warnings)
+    document = _document(verdict, 0, comparisons, against, entries, most_useful(comparisons, main), warnings)
+    ablation = measure_ablation(comparisons, columns[0])
+    return document | {"parts": list(map(_part, ablation.effects)) if ablation else []}
+
+
+def _part(effect: PartEffect) -> Record:
+    difference, at_tokens = effect.ranked.difference, effect.at_equal_tokens
+    return {
+        "of": difference.of,
+        "against": difference.against,
+        "settings": dict(effect.changes),
+        "verdict": _verdict(effect.ranked),
+        **_estimate(difference),
+        "cost": difference.cost and difference.cost._asdict(),
+        "at_equal_tokens": at_tokens and {"verdict": _verdict(at_tokens), **_estimate(at_tokens.difference)},
+    }
 
 
 def of_requirements(
@@ -146,6 +162,7 @@ def _difference(comparisons: Comparisons, difference: PairedDifference) -> Recor
             {"name": condition.name, "state": str(condition.state), "reason": str(condition) or None}
             for condition in difference.conditions
         ],
+        "cost": difference.cost and difference.cost._asdict(),
         "direction": {1: "higher is better", -1: "lower is better"}.get(difference.direction),
         "ratio": ratio and {"value": ratio.value, "interval": list(ratio[1:]) if difference.is_tested else None},
     }

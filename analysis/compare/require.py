@@ -292,8 +292,10 @@ def decided(requirement: Requirement, difference: PairedDifference, several: int
         beyond = as_float(estimate.interval(1 - 2 * ALPHA / several)[1] - estimate.mean)
         tested = replace(tested, alarm=requirement.margin + (-beyond if requirement.at_least else beyond))
         del tests[Answer.shown]
+    # A gain at one value of an axis does not excuse a loss on average.
+    on_average = replace(estimate, checks=tuple(check for check in estimate.checks if check.doubt != Doubt.reversal))
     for answer, p_value in tests.items():
-        if p_value(estimate) <= ALPHA:
+        if p_value(on_average if answer is Answer.opposite else estimate) <= ALPHA:
             return replace(tested, answer=answer)
         if p_value(estimate.unchecked) <= ALPHA:
             return replace(tested, doubt=doubt_of(estimate, p_value))

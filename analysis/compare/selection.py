@@ -130,7 +130,7 @@ class Selection:
         planned = {(each.point, each.seed) for each in self.planned}
         for variant in sorted({run.variant for run in self.runs}):
             for place in (place for place, by_variant in self.grid.items() if variant not in by_variant):
-                point = planned_point(pool, variant, dict(zip(_axes(pool), place.axes, strict=True)))
+                point = planned_point(pool, variant, dict(zip(paired_axes(pool), place.axes, strict=True)))
                 if (point, place.seed) not in planned:
                     base = self.base_name(place.base)
                     missing.append(Account(None, variant, point, base, place.seed, Status.not_run))
@@ -178,7 +178,8 @@ def _with_results(runs: Iterable[Run]) -> set[str]:
     return {run.variant for run in runs if run.has_ended}
 
 
-def _axes(pool: Runs) -> list[str]:
+def paired_axes(pool: Runs) -> list[str]:
+    """The names of the values in `Place.axes`."""
     return [axis for axis in pool.axes if axis not in (BASE_SEED, "seed")]
 
 
@@ -186,7 +187,7 @@ def _by_variant(pool: Runs) -> dict[str, dict[int, Run]]:
     """The runs of each variant, by their row in the run table."""
     table, numbered = pool.runs, without_seed(pool)
     bases = table[BASE_SEED].fillna(0) if BASE_SEED in table else [0] * len(table)
-    columns = (table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *_axes(pool)))
+    columns = (table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *paired_axes(pool)))
     by_variant: dict[str, dict[int, Run]] = {}
     for row, (base, run, variant, point, state, seed, *values) in enumerate(zip(bases, *columns, strict=True)):
         axes = tuple(None if pd.isna(value) else value for value in values)

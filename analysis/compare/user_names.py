@@ -11,6 +11,7 @@ from minrl.analysis.compare.comparisons import Comparisons, Side
 from minrl.analysis.imports.cells import variant_named
 from minrl.analysis.measures.metric_words import endpoint_named, imported_names, is_logged
 from minrl.analysis.runs import Runs, is_imported, slices
+from minrl.analysis.runs.axis_labels import find_label, label_by_axes, names_axis_values
 from minrl.analysis.runs.untrained import UNTRAINED
 from minrl.core import former
 from minrl.core.errors import ConfigError, nearest
@@ -24,6 +25,8 @@ def find_variant(sources: Sequence[Runs], name: str) -> str:
 
     ``base`` stays the model before training if other runs have a step 0. Otherwise it may be a variant such as `Base`.
     """
+    if any(runs.labelled_axes for runs in sources):
+        return find_label(name, {variant for runs in sources for variant in runs.variants})
     if not any(map(is_imported, sources)):
         return name
     match = variant_named(name, {str(variant) for runs in sources for variant in runs.runs["variant"].unique()})
@@ -33,9 +36,10 @@ def find_variant(sources: Sequence[Runs], name: str) -> str:
 def find_side(sources: Sequence[Runs], names: str | Sequence[str]) -> Side:
     """One variant, or several for a contrast: a list, or names with commas that are not together a variant's name."""
     existing = {variant for runs in sources for variant in runs.variants}
+    has_labels = any(runs.labelled_axes for runs in sources)
     variants = []
     for name in [names] if isinstance(names, str) else names:
-        is_one = find_variant(sources, name) in existing or "," not in name
+        is_one = find_variant(sources, name) in existing or "," not in name or (has_labels and "=" in name)
         variants += [find_variant(sources, part) for part in ([name] if is_one else map(str.strip, name.split(",")))]
     if not variants or len(set(variants)) < len(variants):
         raise ConfigError(f"a side of a comparison must name each variant once, not {names!r}")
@@ -105,6 +109,8 @@ def as_chosen(sources: Sequence[Runs], against: str | None, metrics: Sequence[st
 
     Raises `ConfigError` for an unknown variant or metric.
     """
+    if against is not None and names_axis_values(sources, [against]):
+        sources = list(map(label_by_axes, sources))
     endpoints: tuple[str, ...] = ()
     if against is not None or metrics:
         comparisons = Comparisons(sources, warns=True)

@@ -20,14 +20,16 @@ from minrl.analysis.compare.accounts import NO_PARTNER, NOT_MEASURED, Account, l
 from minrl.analysis.compare.before_training import before_training
 from minrl.analysis.compare.compared import Compared
 from minrl.analysis.compare.conditions import Condition, State, failing
+from minrl.analysis.compare.cost_ratio import CostRatio, measure_cost_ratio, note_large_cost
 from minrl.analysis.compare.departures import departures
 from minrl.analysis.compare.estimator import Alternative, Doubt, Method, Sample, Samples, two_sided
 from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.provenance import provenance
 from minrl.analysis.compare.request import Options, Request
+from minrl.analysis.compare.reversals import Sides, SignChange, find_sign_change, note_sign_change
 from minrl.analysis.compare.same_measure import assumptions, same_measure
 from minrl.analysis.compare.same_problems import few_unshared, same_problems
-from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, place
+from minrl.analysis.compare.selection import Place, Rows, Selection, no_run_of, paired_axes, place
 from minrl.analysis.measures.budget import AT_THE_END, Budget
 from minrl.analysis.measures.collapses import Collapses
 from minrl.analysis.measures.endpoints import LOG_RATIO, WINDOW_SHARE, Endpoint, as_stated, endpoint_of, late
@@ -42,7 +44,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import MARK, Runs, imported_plan
 from minrl.analysis.statistics.looks import ONE_LOOK, Looks
 from minrl.analysis.statistics.means import LEAST, About, Array, Check, Estimate, estimate, subject
-from minrl.analysis.statistics.rounding import are_equal_fractions
+from minrl.analysis.statistics.rounding import are_equal_fractions, resolution_of_ties
 from minrl.analysis.statistics.unpaired import are_confounded
 from minrl.core.values import plural
 
@@ -62,6 +64,8 @@ class Values:
     ratio: the same comparison of logarithms, for KL.
     absent, missing: if there is no unit, the variants without a finished run, and the reason as text.
     until: the last compared step, if some runs are longer. remarks: what else readers must know.
+    resolution: if all pairs have the same difference, the smallest gap between their scores.
+    cost: at equal steps, what `of` has spent compared with `against`.
     """
 
     values: Array
@@ -79,6 +83,8 @@ class Values:
     without: Values | None = None
     ratio: Values | None = None
     until: int | None = None
+    resolution: float = 0.0
+    cost: CostRatio | None = None
 
     @property
     def method(self) -> Method:
@@ -101,7 +107,7 @@ class Values:
 
     @property
     def failure(self) -> Condition | None:
-        """The first condition that fails. The values then allow no test."""
+        """All conditions that fail, as one. The values then allow no test."""
         return failing(self.conditions)
 
     @property
@@ -128,7 +134,8 @@ class Values:
         def mean(each: Values | Alternative) -> Estimate:
             if each.samples is not None:
                 return each.samples.estimate(looks)
-            return estimate(each.values, each.bases, about or subject(each.bases), looks)
+            paired = estimate(each.values, each.bases, about or subject(each.bases), looks)
+            return paired.with_resolution(self.resolution)
 
         checks = [Check(it.doubt, mean(it), it.above, it.below, it.is_for_sign) for it in self.alternatives]
         if self.ratio is not None:
@@ -220,14 +227,18 @@ class _Subtraction:
             return Values(np.empty(0), (), (), accounts, missing=missing)
         sides = [{at: row[part] for at, row in pairs.items()} for part in (slice(first), slice(first, None))]
         levels = [_means(side, self._numbers(measured)) for side in sides]
-        if self.at_steps and not self.is_log and are_equal_fractions(*(_by_unit(each).values for each in levels)):
-            by_unit = replace(by_unit, values=np.full(len(by_unit.values), by_unit.values.mean()))
+        resolution = 0.0
+        if self.at_steps and not self.is_log:
+            scores = [_by_unit(side).values for side in levels]
+            resolution = resolution_of_ties(*scores)
+            if are_equal_fractions(*scores):
+                by_unit = replace(by_unit, values=np.full(len(by_unit.values), by_unit.values.mean()))
         artefact, sparse = self._interpolation_error(*(list(side.values()) for side in sides))
         alternatives = [*self._failed_pairs(differences), *self._unpartnered(by_unit, used)]
         if artefact:
             alternatives.append(Alternative(Doubt.interpolation, by_unit.values - artefact, by_unit.bases))
         values = Values(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
-        values = replace(values, weights=_weights(pairs, first))
+        values = replace(values, weights=_weights(pairs, first), resolution=resolution)
         return self._with_conditions(values, sides, list(pairs.values()), measured, sparse)
 
     def _as_samples(self) -> Values | None:
@@ -482,6 +493,11 @@ class _Subtraction:
             alternatives.append(Alternative(Doubt.before_training, gains.values, gains.bases, samples=gains.samples))
         if unshared is not None and not self.options.accept:
             alternatives += [_shifted(values, sign * unshared.reach, Doubt.problems) for sign in (1, -1)]
+        sign_change = self._find_sign_change(values, sides, measured)
+        if sign_change is not None:
+            alternatives += sign_change.extremes
+        of_axes = note_sign_change(runs, sign_change, LOG_RATIO if self.is_log else self.request.measured.unit)
+        cost = measure_cost_ratio(runs, until)
         of_scores = filter(None, (start.note, unshared.note if unshared else None, *assumptions(runs)))
         of_steps = self._steps_remark(trained, at_steps, until) if self.request.compared_at is XAxis.step else ()
         return replace(
@@ -489,9 +505,27 @@ class _Subtraction:
             conditions=tuple(each.accepting() for each in checked) if self.options.accept else checked,
             until=until,
             alternatives=tuple(alternatives),
-            remarks=(*of_steps, *of_scores, *departures(runs, self.request.compared_at)),
+            cost=cost,
+            remarks=(
+                *of_axes,
+                *note_large_cost(runs, cost),
+                *of_steps,
+                *of_scores,
+                *departures(runs, self.request.compared_at),
+            ),
             by_run=full_length | {run: each.value for run, each in measured.items() if self.at_steps},
         )
+
+    def _find_sign_change(
+        self, values: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
+    ) -> SignChange | None:
+        axes = paired_axes(self.histories.runs)
+        if not axes:
+            return None
+        if values.samples is None:
+            return find_sign_change(axes, [self._subtract(self.selection.pairs, measured)], reduce_pairs)
+        levels = [_means(side, self._numbers(measured)) for side in sides]
+        return find_sign_change(axes, levels, lambda part: _samples(part, sides).alternative(Doubt.reversal))
 
     def _at_last_step(
         self, values: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
@@ -544,7 +578,13 @@ def _of_numbers(values: Values, sides: Sequence[Rows], numbers: Mapping[str, flo
     if values.samples is not None:
         return replace(values, samples=_samples(levels, sides), alternatives=())
     by_unit = _by_unit({at: levels[0][at] - levels[1][at] for at in levels[0]})
-    return replace(values, values=by_unit.values, alternatives=())
+    return replace(values, values=by_unit.values, alternatives=(), resolution=0.0)
+
+
+def reduce_pairs(sides: Sides) -> Alternative:
+    """The mean difference of each unit, for `find_sign_change`."""
+    by_unit = _by_unit(sides[0])
+    return Alternative(Doubt.reversal, by_unit.values, by_unit.bases)
 
 
 def _shifted(values: Values, shift: float, doubt: Doubt) -> Alternative:

@@ -26,11 +26,13 @@ from minrl.analysis.measures.ends import STEADY
 from minrl.analysis.measures.outcomes import end_key, is_averaged
 from minrl.analysis.measures.statuses import Status, counted
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
 from minrl.analysis.runs.scoring import note_scored_sample
 from minrl.analysis.runs.settings import differing, no_switch, studied_settings, switches
 from minrl.analysis.runs.tuning import is_tuning
 from minrl.analysis.statistics.factorial import Levels, contrasts
 from minrl.analysis.statistics.means import LEAST
+from minrl.core.values import few
 
 _ROW = 23  # pixels
 _ENDPOINTS = {ACCURACY.key: "accuracy_late"}
@@ -112,7 +114,7 @@ EFFECTS = (
 
 
 def _effects_of(runs: Runs) -> list[Effect]:
-    """The known effects whose presets are all present, then all other pairs of variants that differ in one setting.
+    """The known effects whose presets are all present, then all other pairs of variants that differ in one part.
 
     The weights use the labels of the runs.
     """
@@ -129,8 +131,7 @@ def _effects_of(runs: Runs) -> list[Effect]:
     covered = [set(effect.weights) for effect in present]
     for pair in switches(runs):
         if {pair.of, pair.against} not in covered:
-            changed = f"{pair.key}: {pair.usual} \N{RIGHTWARDS ARROW} {pair.value}"
-            present.append(Effect(changed, f"{pair.of} - {pair.against}", {pair.of: 1.0, pair.against: -1.0}))
+            present.append(Effect(pair.change, f"{pair.of} - {pair.against}", {pair.of: 1.0, pair.against: -1.0}))
     return present
 
 
@@ -152,12 +153,15 @@ class _Row:
         remarks.append(counted(run.condition for run in runs if run.condition != Status.not_run))
         if collapsed := sum(run.collapse is not None for run in runs):
             remarks.append(f"{collapsed} collapsed")
+        if (cost := next(iter(self.differences.values())).cost) and cost.is_large:
+            remarks.append(str(cost))
         place = f", {spaced(self.place)}" if self.place else ""
         return f"{self.effect.label}{place}  ({'; '.join(filter(None, remarks))})"
 
 
 def effects(runs: Runs) -> Drawing:
     """Panels for held-out accuracy, training accuracy, KL and entropy. One row per effect and place on the axes."""
+    runs = _with_variants(runs)
     measured = measure_effects(runs)
     table, single = effect_tables(measured)
     outcomes = list(_outcomes(runs))
@@ -174,10 +178,13 @@ def effects(runs: Runs) -> Drawing:
         notes.append("Without enough pairs: each run minus the mean of the other variant, with Welch's interval")
     if any(switch.startswith("Factorial") for switch in table["switch"]):
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
+    shown = {variant for row in measured for variant in row.effect.weights}
+    if others := [variant for variant in runs.variants if variant not in shown]:
+        notes.append(f"Not shown, because not one part away from another variant: {few(others, 8)}")
     rows = _row_labels(table)
     titles = [outcome.title for outcome in outcomes]
     text = caption(runs, *notes, band=False, paired=True)
-    heading = Heading("What one setting does: runs that have it minus runs that do not", _finding(runs, measured))
+    heading = Heading("What one part does: runs that have it minus runs that do not", _finding(runs, measured))
     grid: dict[str, Any] = {"shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.025}
     figure = sheet(titles, len(outcomes), _ROW * len(rows), [], text, heading, left=labels_width(rows), **grid)
     for column, outcome in enumerate(outcomes, start=1):
@@ -198,6 +205,10 @@ def effects(runs: Runs) -> Drawing:
             mark_beyond(figure, _as_curves(part), row_looks, x_range, 1, column, across=True)
     figure.update_yaxes(tickfont_size=12.5)
     return Drawing("effects", figure, table.drop(columns="label").rename(columns={"value": "mean", "n": "pairs"}))
+
+
+def _with_variants(runs: Runs) -> Runs:
+    return label_by_axes(runs) if varies_only_axes([runs]) else runs
 
 
 def _range(part: pd.DataFrame, marks: pd.DataFrame) -> list[float] | None:
@@ -285,14 +296,15 @@ def no_effect(runs: Runs) -> str | None:
     """Why these runs show no effect of a setting; None if they do."""
     if not _outcomes(runs):
         return "no run has logged an accuracy, entropy or KL"
+    runs = _with_variants(runs)
     if any(True for _ in _possible(runs)):
         return None
-    return no_switch(runs) or "of the variants that differ in one setting no two have a value of the axes in common"
+    return no_switch(runs) or "of the variants that differ in one part no two have a value of the axes in common"
 
 
 def _possible(runs: Runs) -> list[tuple[Effect, str, dict[str, str]]]:
     """The effects that these runs can show: the effect, the place on the axes, and the point of each variant there."""
-    drawn, places = set(runs.drawn), dict.fromkeys(map(place_of, runs.drawn))
+    drawn, places = set(runs.drawn), dict.fromkeys(map(place_of, runs.drawn) if runs.axes else [""])
     possible = []
     for effect in _effects_of(runs):
         for place in places:

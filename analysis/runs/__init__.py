@@ -65,6 +65,7 @@ class Runs:
     environments: the distinct environments of the trials (package versions, hardware), if `load` was asked for them.
     source: where the runs were read from, for messages.
     held: the values of axes to which the runs were restricted (`slices.at`).
+    labelled_axes: the axes whose values have become a part of the variants' names (`label_by_axes`).
     pooled_looks: the planned looks of several sweeps, which have no common plan. Use `looks` instead.
     known_missing: replaces the plan's missing trials after runs were pooled or selected. Use `missing` instead.
     unread: the metrics that the runs have logged, but that were not read.
@@ -97,6 +98,7 @@ class Runs:
     baseline: str | None = None
     main_metrics: tuple[str, ...] = ()
     base_origins: Mapping[int, int] = field(default_factory=dict, repr=False)
+    labelled_axes: tuple[str, ...] = ()
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""
@@ -123,7 +125,8 @@ class Runs:
                 near = nearest(variant, existing, most=3)
                 pooled = " + " in self.sweep
                 owner, pronoun = ("the sweeps have", "they have") if pooled else (f"sweep {self.sweep!r} has", "it has")
-                raise ConfigError(f"{owner} no variant {variant!r}{near}; {pronoun} {', '.join(existing)}")
+                names = ", ".join(repr(name) if "," in name else name for name in existing)
+                raise ConfigError(f"{owner} no variant {variant!r}{near}; {pronoun} {names}")
 
     def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
         """The result of `compute`, which is called once for each `key`. Callers share the result.

@@ -168,7 +168,7 @@ def _studied(source: Runs) -> Sequence[str]:
     if "scale" in names:
         return ("*",)
     patterns = [name if "." in name else f"{name}.*" for name in names] or ["algorithm.*"]
-    varied = (*patterns, *source.axes)
+    varied = (*patterns, *source.axes, *source.labelled_axes)
     return (*varied, *(FOLLOWING[name] for name in varied if name in FOLLOWING))
 
 

@@ -1,17 +1,20 @@
-"""Compares the settings of variants, and finds those that differ in exactly one."""
+"""Compares the settings of variants, and finds those that differ in exactly one part.
+
+A part is a set of settings that always change together in a study, such as the four of dynamic sampling.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
-from itertools import combinations
+from itertools import combinations, product
 
 import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import IGNORED, Difference, known_differences, settings_as_written
-from minrl.analysis.runs.frames import NOT_CONFIGURATION
+from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
 from minrl.analysis.runs.stores.points import matches
 from minrl.analysis.runs.tuning import without_tuned
 from minrl.core.values import few
@@ -23,13 +26,32 @@ MOST_NAMED = 4  # settings named in the message that there is no switch
 
 @dataclass(frozen=True)
 class Switch:
-    """Two variants that differ only in the setting `key`: `of` has `value`, and `against` has `usual`."""
+    """Two variants that differ only in one part, whose first setting is `key`: `of` has `value`, `against` has `usual`.
+
+    together: the part's further settings, each with the value of `against` first.
+    """
 
     key: str
     of: str
     against: str
     value: str
     usual: str
+    together: tuple[Difference, ...] = ()
+
+    @property
+    def settings(self) -> tuple[Difference, ...]:
+        return (Difference(self.key, self.usual, self.value), *self.together)
+
+    @property
+    def change(self) -> str:
+        """A single setting with both values, or the names of several."""
+        if self.together:
+            return few([setting.key.rpartition(".")[2] for setting in self.settings], MOST_NAMED)
+        return f"{self.key}: {self.usual} \N{RIGHTWARDS ARROW} {self.value}"
+
+    def reverse(self) -> Switch:
+        together = tuple(Difference(setting.key, setting.second, setting.first) for setting in self.together)
+        return Switch(self.key, self.against, self.of, self.usual, self.value, together)
 
 
 def by_variant(runs: Runs) -> pd.DataFrame:
@@ -64,41 +86,60 @@ def differing(settings: pd.DataFrame, first: str, second: str) -> list[Differenc
 
 
 def switches(runs: Runs) -> list[Switch]:
-    """The pairs of variants that differ in exactly one setting, in the order of the runs.
+    """The pairs of variants that differ in exactly one part, in the order of the runs.
 
-    `usual` is the default if one of the two variants has it, otherwise the smaller number or the first word. If more
-    than `ALL_PAIRED` variants differ in the same setting, each is paired only with the one that has the usual value.
+    `against` has more of the defaults, or else the smaller number or the first word. If more than `ALL_PAIRED` variants
+    differ in the same part, each is paired only with the most usual one.
     """
-    settings = without_tuned(studied_settings(runs), runs)
+    return list(runs.cached(switches, lambda: _find_switches(runs)))
+
+
+def _find_switches(runs: Runs) -> list[Switch]:
+    table = without_tuned(studied_settings(runs), runs)
+    variants = list(map(str, table))
+    settings = dict(zip(map(str, table.index), table.to_numpy(dtype=object).tolist(), strict=True))
+    parts = _group_into_parts(settings)
+    by_indices = {}
+    for part in parts:
+        alike: dict[tuple[str, ...], list[int]] = {}
+        for index in _sort_usual_first({key: settings[key] for key in part}):
+            alike.setdefault(tuple(settings[other[0]][index] for other in parts if other is not part), []).append(index)
+        for members in alike.values():
+            pairs = combinations(members, 2) if len(members) <= ALL_PAIRED else product(members[:1], members[1:])
+            for against, of in pairs:
+                changed = [Difference(key, settings[key][against], settings[key][of]) for key in part]
+                first, *together = known_differences(changed)
+                if first.first != first.second:
+                    by_indices[min(of, against), max(of, against)] = Switch(
+                        first.key, variants[of], variants[against], first.second, first.first, tuple(together)
+                    )
+    return [by_indices[indices] for indices in sorted(by_indices)]
+
+
+def _group_into_parts(settings: Mapping[str, Sequence[str]]) -> list[list[str]]:
+    """Groups the settings that divide the variants in the same way. settings: the value in each variant."""
+    parts: dict[tuple[int, ...], list[str]] = {}
+    for key, values in settings.items():
+        numbers = {value: number for number, value in enumerate(dict.fromkeys(values))}
+        if len(numbers) > 1:
+            parts.setdefault(tuple(numbers[value] for value in values), []).append(key)
+    return list(parts.values())
+
+
+def _sort_usual_first(part: Mapping[str, Sequence[str]]) -> list[int]:
+    """The indices of the variants, by how many of the part's settings depart from their defaults."""
     default = _written_defaults()
-    places = {str(variant): place for place, variant in enumerate(settings)}
-    changes = []
-    for key, members in _groups_by_setting(settings):
-        usual_first = sorted(members, key=lambda each: (each[1] != default.get(key), _order(each[1])))
-        pairs = (
-            combinations(usual_first, 2)
-            if len(members) <= ALL_PAIRED
-            else ((usual_first[0], each) for each in usual_first[1:])
-        )
-        changes += [Switch(key, of, against, value, usual) for (against, usual), (of, value) in pairs if value != usual]
-    return sorted(changes, key=lambda each: sorted((places[each.of], places[each.against])))
+    first_values = next(iter(part.values()))
+
+    def departure(index: int) -> tuple[int, tuple[float, str]]:
+        return sum(values[index] != default.get(key) for key, values in part.items()), _order(first_values[index])
+
+    return sorted(range(len(first_values)), key=departure)
 
 
 @cache
-def _written_defaults() -> pd.Series[str]:
-    return settings_as_written(pd.DataFrame([defaults()])).iloc[0]
-
-
-def _groups_by_setting(settings: pd.DataFrame) -> Iterator[tuple[str, list[tuple[str, str]]]]:
-    """Each setting with groups of variants that agree in all others, and their values of this setting."""
-    cells = settings.to_numpy(dtype=object)
-    varying = settings[(cells != cells[:, :1]).any(axis=1)]
-    values = {str(variant): tuple(varying[variant]) for variant in varying}
-    for place, key in enumerate(varying.index):
-        groups: dict[tuple[str, ...], list[tuple[str, str]]] = {}
-        for variant, row in values.items():
-            groups.setdefault((*row[:place], *row[place + 1 :]), []).append((variant, row[place]))
-        yield from ((str(key), members) for members in groups.values() if len(members) > 1)
+def _written_defaults() -> dict[str, str]:
+    return {key: as_written(value) for key, value in defaults().items()}
 
 
 def _order(value: str) -> tuple[float, str]:
@@ -114,11 +155,11 @@ def no_switch(runs: Runs) -> str | None:
     settings = without_tuned(studied_settings(runs), runs)
     if settings.shape[1] < 2:
         return f"it takes two variants, and all runs are of {settings.columns[0]}"
-    if any(len({value for _, value in members}) > 1 for _, members in _groups_by_setting(settings)):
+    if switches(runs):
         return None
     first, *others = map(str, settings)
     pairs = combinations((first, *others), 2) if len(others) < ALL_PAIRED else ((first, other) for other in others)
     differ = {pair: [each.key for each in differing(settings, *pair)] for pair in pairs}
     (first, second), keys = min(differ.items(), key=lambda item: len(item[1]) or len(settings))
     names = few(keys, MOST_NAMED) or "none"
-    return f"no two variants differ in one setting alone: {first} and {second} differ in {names}"
+    return f"no two variants differ in one part alone: {first} and {second} differ in {names}"

@@ -17,7 +17,7 @@ from minrl.dashboards.documents.session import Session
 # Only figures that show something else than curves, which have their own views.
 OFFERED = {
     "updates": "Which responses do the work",
-    "effects": "What one setting does",
+    "effects": "What one part does",
     "sensitivity": "Sensitivity to a setting",
     "difficulty": "Differences by difficulty",
     "frontier": "Accuracy for divergence",

@@ -9,6 +9,7 @@ from functools import lru_cache
 from typing import Any
 
 from minrl.analysis.claims.decision import ClaimStatus
+from minrl.analysis.compare.ablation import measure_ablation
 from minrl.analysis.compare.beside import MARKS, Column, beside, marks, not_shown, note, run_notes_of
 from minrl.analysis.compare.dependence import caveat
 from minrl.analysis.compare.difference import PairedDifference
@@ -46,6 +47,7 @@ def summary(shown: Session) -> dict[str, Any]:
     to do).
     findings: sentences, of which the first one belongs to the answer. mind: warnings.
     verdicts: statement, verdict and sentence of each tested claim.
+    parts: the ablation table, with title, head, rows and note; None unless the study changes one part at a time.
     beside: every variant minus the baseline, at the endpoints that have no picture. results: held-out accuracy at the
     end, by set. Both have head, rows (text) and note, or are None. not_shown: a line on the other metrics, or None.
     """
@@ -87,11 +89,20 @@ def _of(seen: Snapshot) -> dict[str, Any]:
         "answer": answer,
         "findings": list(_findings(columns, names, tested)),
         "mind": mind,
+        "parts": _parts(seen, columns),
         "beside": _beside(seen, names, pictured, answer["method"]),
         "not_shown": not_shown(seen.comparisons, [column.endpoint for column in columns], hint) if columns else None,
         "verdicts": sorted(tested, key=lambda claim: TESTED.index(claim["verdict"])),
         "results": _results(seen, columns, pictured),
     }
+
+
+def _parts(seen: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None:
+    ablation = measure_ablation(seen.comparisons, columns[0]) if columns else None
+    if ablation is None:
+        return None
+    table = ablation.table
+    return {"title": table.title, "head": table.head, "rows": table.rows, "note": " ".join(ablation.legend)}
 
 
 def _in_points(seen: Snapshot, result: Result) -> Result:

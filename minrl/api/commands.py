@@ -156,7 +156,7 @@ def run_compare(request: CompareRequest, notes: Notes) -> str | Gate | TableResu
     """Compares, and writes all files except the figure. They come first, because a closed pipe may end the output.
 
     Returns the text of a view or of a saved baseline, a gate, or a table. Without a baseline, the details are about
-    the pairs of variants that differ in one setting; it then returns their estimator.
+    the pairs of variants that differ in one part; it then returns their estimator.
     """
     request = request.with_baseline()
     request.check()

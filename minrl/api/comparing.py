@@ -23,6 +23,7 @@ from minrl.analysis.measures.x_axis import budget_named
 from minrl.analysis.publication.tables import views
 from minrl.analysis.publication.tables.benchmarks import benchmark_frame
 from minrl.analysis.runs import Runs, imported_plan, slices
+from minrl.analysis.runs.axis_labels import label_by_axes, names_axis_values, varies_only_axes
 from minrl.analysis.runs.drafts import settled
 from minrl.analysis.runs.tuning import tuned
 from minrl.api.arguments import PathLike, several
@@ -48,6 +49,7 @@ def compare(
     """The mean difference `of` minus `against`, with its 95% interval and p, in the endpoint's unit.
 
     of, against: a variant, or several for a contrast. A side is then their mean in each seed.
+    A label such as ``"grpo, n=8"`` names a variant at one value of an axis.
     endpoint: a name from `analysis.measures.endpoints.ENDPOINTS`, such as steady_score (held-out accuracy at the
     end, of the averaged weights if all runs have them), end_score (of the last policy), accuracy_late, entropy_late
     or kl_late (nats; tested as a ratio). Any other metric is compared by its mean over the last quarter of steps.
@@ -61,6 +63,7 @@ def compare(
     Raises `ConfigError` for an unknown variant or endpoint, if no runs can be compared, and for runs that differ in
     other settings.
     """
+    study = _with_axis_labels(study, of, against)
     sides = find_side(study._sources, of), find_side(study._sources, against)
     difference = compare_sides(study._sources, *sides, endpoint, at, accept_differences, budget_named(budget), unpaired)
     variants = [variant for side in sides for variant in variants_of(side)]
@@ -85,6 +88,7 @@ def table(
     against: by default grpo, or else the first variant of the sweep file. of: only this side; by default all variants.
     metrics: the main one first. The other arguments and the errors are as in `compare`.
     """
+    study = _with_axis_labels(study, of, against)
     side, baseline = _find_sides(study, of, against)
     if side is not None and baseline is None:
         baseline = reference(slices.at(study._pooled, at or {}))
@@ -160,6 +164,7 @@ def gate(
     The other arguments and the errors are as in `compare`.
     """
     parsed = [parse(each) for each in several(requirements)]
+    study = _with_axis_labels(study, of, against or _stated_baseline(study))
     side, baseline = _find_sides(study, of, against or _stated_baseline(study))
     if not parsed or baseline is None:
         raise ConfigError("name a requirement and a baseline, as in require('accuracy >= -0.01', against='grpo')")
@@ -267,6 +272,15 @@ def _note_scope(study: StudyRuns, runs: Runs) -> list[str]:
     for line in lines:
         study._notes.add(line)
     return lines
+
+
+def _with_axis_labels(study: StudyRuns, *sides: str | Sequence[str] | None) -> StudyRuns:
+    """The study with a variant for each value of its axes, if a side names one, or if nothing else varies."""
+    names = [name for side in sides if side for name in several(side)]
+    if not (names_axis_values(study._sources, names) if names else varies_only_axes(study._sources)):
+        return study
+    sources = list(map(label_by_axes, study._sources))
+    return StudyRuns(sources, study.reading, study.warnings, named=study._named, notes=study._notes, seeds=study._seeds)
 
 
 def _find_sides(

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 
 import pandas as pd
 
+from minrl.analysis.compare.ablation import Ablation, measure_ablation
 from minrl.analysis.compare.beside import Column, beside, beside_frame
 from minrl.analysis.compare.brief import Brief, brief
 from minrl.analysis.compare.comparisons import Comparisons, Side
@@ -51,6 +52,11 @@ class DifferenceTable:
     def brief(self) -> Brief:
         """The answer, its table, caveats and the next step."""
         return brief(self.comparisons, self.columns, are_named=bool(self.metrics))
+
+    @cached_property
+    def parts(self) -> Ablation | None:
+        """The effect and the cost of each part; None unless the study changes one part at a time."""
+        return measure_ablation(self.comparisons, self.columns[0])
 
     @cached_property
     def record(self) -> Record:

@@ -29,21 +29,21 @@ def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
     console = open_console()
     print_text = partial(console.print, soft_wrap=not console.is_terminal)
     print_text(brief.answer, style="bold")
-    print_text("\n".join(["", *brief.table, "", *brief.caveats]))
+    print_text("\n".join(["", *brief.body]))
     print_notes()
     next_step = f"Next: {brief.next_step} " if brief.next_step else ""
     print_text(f"{next_step}More: --details")
 
 
 def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
-    """The pairs of variants that differ in one setting, or `print_all` if there are none."""
+    """The pairs of variants that differ in one part, or `print_all` if there are none."""
     from minrl.analysis.compare.beside import beside
     from minrl.analysis.compare.contrast import narrow_switches_table, note, switched, switches_table
     from minrl.analysis.figures.differences import reference
     from minrl.analysis.measures.headlines import headlines, leading
     from minrl.analysis.measures.outcomes import has_single_runs
     from minrl.analysis.runs import is_imported
-    from minrl.analysis.runs.settings import no_switch
+    from minrl.analysis.runs.settings import no_switch, switches
     from minrl.core.terminal import open_console
 
     console = open_console()
@@ -55,8 +55,10 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
             console.print(f"{why}; so here is every variant minus one:\n")
         print_all(comparisons, beside(comparisons, reference(comparisons.runs), metrics), markdown, bool(metrics))
         return
+    if why is None and all(pair.together for pair in switches(comparisons.runs)):  # as with unrelated methods
+        print_all(comparisons, beside(comparisons, reference(comparisons.runs)), markdown, are_named=False)
     pairs, left_out = switched(comparisons)
-    console.print(f"Variants that differ in one setting, by {pairs[0][1].endpoint}:")
+    console.print(f"Variants that differ in one part, by {pairs[0][1].endpoint}:")
     table = switches_table(pairs)
     if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
         table = narrow_switches_table(pairs)
@@ -105,8 +107,17 @@ def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     if has_benchmarks and not is_first:
         _print_benchmarks(comparisons, against, markdown, columns)
     if is_plain:
+        _print_ablation(comparisons, columns[0], markdown)
         _by_value(comparisons, against, columns[0].endpoint, markdown)
         _print_noise(comparisons, [each.of for each in differences if each.is_tested], against)
+
+
+def _print_ablation(comparisons: Comparisons, main: Column, markdown: bool) -> None:
+    from minrl.analysis.compare.ablation import measure_ablation
+
+    if ablation := measure_ablation(comparisons, main):
+        _print(ablation.table, markdown)
+        _print_lines("\n".join([*ablation.legend, ""]), markdown)
 
 
 def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[Column]) -> None:

@@ -44,7 +44,7 @@ def conclude(
 
 
 def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
-    """The results of a sweep. None with a single variant, an axis with several values, or no held-out accuracy."""
+    """The results of a sweep. None if nothing varies, if both variants and axes do, or without held-out accuracy."""
     # Imported here, because this takes a second, and trials should not wait for it.
     from minrl.analysis.compare.beside import Column, beside, marks
     from minrl.analysis.compare.brief import brief
@@ -52,10 +52,13 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
     from minrl.analysis.compare.ranking import ranking
     from minrl.analysis.figures.differences import reference
     from minrl.analysis.measures.ends import EVALUATED_AFTER, STEADY
+    from minrl.analysis.runs.axis_labels import label_by_axes, varies_only_axes
     from minrl.analysis.runs.source import open_sources
 
     try:
         [runs] = open_sources([sweep], runs_dir, uri)
+        if varies_only_axes([runs]):
+            runs = label_by_axes(runs)
         variants = list(map(str, runs.runs["variant"].unique()))
         if len(variants) < 2 or len(runs.points) > len(variants):
             return None
@@ -72,7 +75,7 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
         against,
         {variant: [comparisons.level(variant, endpoint) for endpoint in shown] for variant in variants},
         found.answer,
-        [*found.table, "", *found.caveats],
+        found.body,
         all(each.difference.is_tested for each in ranked if each.difference.n),
         marks([column]),
         [name for name in variants if comparisons.endpoint(comparisons.endpoint(STEADY), name) in EVALUATED_AFTER],

@@ -17,6 +17,7 @@ from minrl.core.machine_check import Finding, raise_if_fatal
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.terminal import escape_all
 from minrl.sweeps.file.spec import SweepSpec
+from minrl.sweeps.planning.equal_tokens import warn_of_sparse_evaluations
 from minrl.sweeps.planning.estimate.needs import duration_here, warn
 from minrl.sweeps.planning.estimate.pace import at_once
 from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
@@ -226,6 +227,8 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
         if kind in to_run or data_parameters(trial.config.task.name):  # files of finished trials may have a leak
             kinds.setdefault(kind, trial)
     notes = list(evaluation_warnings(trials))
+    if to_run:
+        notes += warn_of_sparse_evaluations(trials)
     for kind, trial in kinds.items():
         try:
             with console.status("checking the data"):

@@ -32,6 +32,7 @@ def test_a_family_goes_the_whole_way(name, rank, minrl, write_spec, trained_here
     def succeed(*arguments):
         exit_code, printed = minrl(*arguments)
         assert exit_code == 0, printed
+        assert "continues without it" not in printed
         return printed
 
     for_gpu = write_spec(scale="one_gpu", overrides=[*settings, "rollout.sleep=false"], variants=variants)

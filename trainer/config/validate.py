@@ -477,7 +477,8 @@ def _zero_variance_errors(a: AlgorithmConfig) -> Iterator[str]:
     if (a.rejected is Rejected.resample) != (a.resample_rounds is not None):
         yield (
             "algorithm.resample_rounds belongs to algorithm.rejected=resample: "
-            "set both (algorithm=dapo does), or rejected=drop and resample_rounds=null"
+            "set both (algorithm=dapo does), or rejected=drop and resample_rounds=null. To switch dynamic sampling "
+            "off, also set keep_all_correct=true and keep_all_wrong=true"
         )
     if a.resample_rounds is not None and a.resample_rounds <= 0:
         yield "algorithm.resample_rounds must be above 0: 10 is usual"

@@ -26,6 +26,7 @@ export function show(place) {
       first ? picture(first, result.against_name, isDrawn ? fromAnswer(answer) : undefined) : "",
       finding ? h("p", { class: finding.length > LONG ? "finding long" : "finding" }, prose(finding)) : "",
       h("p", { class: "key faint" }, [first && result.key, ...(isDrawn ? [shared(answer), answer.method] : [])].filter(Boolean).map(sentence).join(" ")),
+      ...partEffects(summary.parts),
       mind.length ? h("div", { class: "concern" }, h("h3", {}, "Keep in mind"), h("ul", {}, mind.map((each) => h("li", {}, prose(each))))) : "",
     );
     refill(
@@ -66,6 +67,10 @@ function fromAnswer(answer) {
     const state = common(answer, "state") === undefined ? cells.at(-1).replace(/^\d+ runs? done(, |$)/, "") : row.mark; // the dots count these
     return { mean: row.mean === null ? cells[hasBefore ? 2 : 1] : row.mean_text, remark: [state, before].filter(Boolean).join("; ") };
   };
+}
+
+function partEffects(parts) {
+  return parts ? [h("h3", {}, parts.title), table(parts.head, parts.rows, []), h("p", { class: "key faint" }, parts.note)] : [];
 }
 
 function nextStep(next) {

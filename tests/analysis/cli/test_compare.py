@@ -145,7 +145,7 @@ def test_where_no_two_differ_in_one_setting_each_is_put_beside_one(
 ) -> None:
     assert compare(monkeypatch, "pair", "--runs-dir", str(store.runs_dir)) == 0
     told = capsys.readouterr().out
-    assert told.startswith("no two variants differ in one setting alone: grpo and raftpp differ in none")
+    assert told.startswith("no two variants differ in one part alone: grpo and raftpp differ in none")
     assert "minus grpo" in told
 
 

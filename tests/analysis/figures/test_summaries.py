@@ -141,7 +141,7 @@ def test_a_variant_of_a_presets_name_with_further_settings_is_no_known_effect(fi
 def test_variants_that_differ_by_no_single_switch_have_no_forest_plot(store: Store) -> None:
     pair = load(store.uri, "pair", METRIC_KEYS)
     assert SUMMARIES["effects"](pair) is None
-    reason = "no two variants differ in one setting alone: grpo and raftpp differ in none"
+    reason = "no two variants differ in one part alone: grpo and raftpp differ in none"
     assert SUMMARIES["effects"].missing(pair) == reason
 
 

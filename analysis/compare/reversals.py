@@ -1,0 +1,124 @@
+"""Finds differences whose sign changes along an axis, which their mean over that axis would hide.
+
+A slice is one value of an axis, or one combination of the values of several axes. There are two findings, each
+corrected for the number of slices (Bonferroni):
+
+- A reversal: in a slice, the difference is significant and opposite to the mean. A verdict must then also hold in the
+  slices with the lowest and the highest difference.
+- An uneven effect: a slice is opposite to the mean, but not significantly, and the slices clearly differ from each
+  other. This is only noted, because the method may just have no effect there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from statistics import fmean
+
+from minrl.analysis.compare.compared import Compared
+from minrl.analysis.compare.estimator import Alternative, two_sided
+from minrl.analysis.compare.notes import Note, NoteKind
+from minrl.analysis.compare.request import as_factor
+from minrl.analysis.compare.selection import Place
+from minrl.analysis.measures.endpoints import LOG_RATIO
+from minrl.analysis.runs.frames import plain_value
+from minrl.analysis.statistics.looks import ONE_LOOK
+from minrl.analysis.statistics.means import ALPHA, Estimate, as_float, estimate, subject
+from minrl.core.values import settings
+
+UNEVEN_ALPHA = 0.02  # with it, both findings together stay below 5% (`benchmarks/reversals.py`)
+MAX_NAMED_SLICES = 5
+
+Sides = Sequence[Mapping[Place, float]]  # the differences of pairs, or else the values of each side
+Reduce = Callable[[Sides], Alternative]  # averages each unit over the axes
+
+
+@dataclass(frozen=True)
+class SignChange:
+    """differences: by slice, such as ``lr=1e-05``. extremes: the slices that a verdict must withstand."""
+
+    differences: Mapping[str, float]
+    extremes: tuple[Alternative, ...] = ()
+
+    @property
+    def is_reversal(self) -> bool:
+        return bool(self.extremes)
+
+
+def find_sign_change(axes: Sequence[str], sides: Sides, reduce: Reduce) -> SignChange | None:
+    """The first reversal, or else the first uneven effect. `axes` name the values in each `Place`."""
+    slicings = list(_list_slicings(axes, sides))
+    if not slicings:
+        return None
+    tests = sum(map(len, slicings))
+    mean = as_float(_estimate(reduce(sides)).mean)
+    centred = list(map(_subtract_unit_means, sides))
+    uneven = None
+    for slices in slicings:
+        reduced = {name: reduce(_restrict(sides, places)) for name, places in slices.items()}
+        estimates = {name: _estimate(values) for name, values in reduced.items()}
+        differences = {name: as_float(estimated.mean) for name, estimated in estimates.items()}
+        lowest, *_, highest = sorted(differences, key=differences.__getitem__)
+        if not differences[lowest] < 0 < differences[highest]:
+            continue
+        if any(differences[name] * mean <= 0 and _is_significant(estimates[name], ALPHA / tests) for name in slices):
+            return SignChange(differences, (reduced[lowest], reduced[highest]))
+        departures = (_estimate(reduce(_restrict(centred, places))) for places in slices.values())
+        if uneven is None and any(_is_significant(departure, UNEVEN_ALPHA / tests) for departure in departures):
+            uneven = SignChange(differences)
+    return uneven
+
+
+def note_sign_change(runs: Compared, change: SignChange | None, unit: str) -> list[Note]:
+    """The difference in each slice. Of many slices, only the lowest and the highest are named."""
+    if change is None:
+        return []
+    differences = change.differences
+    lowest, *_, highest = sorted(differences, key=differences.__getitem__)
+    named = list(differences) if len(differences) <= MAX_NAMED_SLICES else [lowest, highest]
+    if unit == LOG_RATIO:
+        sizes = [as_factor(differences[name]) for name in named]
+    elif runs.is_accuracy and unit == runs.endpoint.unit:
+        sizes = [f"{100 * differences[name] / runs.top:+.1f} points" for name in named]
+    else:
+        sizes = [f"{differences[name]:+.3g}" for name in named]
+    listing = ", ".join(f"{size} at {name}" for size, name in zip(sizes, named, strict=True))
+    kind, verb = (NoteKind.reversal, "changes its sign") if change.is_reversal else (NoteKind.uneven, "is uneven")
+    return [Note(kind, runs.all_variants, f"{runs.names[0]} minus {runs.names[1]} {verb} ({listing})")]
+
+
+def _list_slicings(axes: Sequence[str], sides: Sides) -> Iterator[dict[str, set[Place]]]:
+    """The slices of each axis that varies, and then those of all of them together."""
+    places = [place for side in sides for place in side]
+    varying = [index for index in range(len(axes)) if len({place.axes[index] for place in places}) > 1]
+    combinations = [[index] for index in varying]
+    if len(varying) > 1:
+        combinations.append(varying)
+    for indices in combinations:
+        slices: dict[str, set[Place]] = {}
+        for place in places:
+            name = " and ".join(settings({axes[index]: plain_value(place.axes[index]) for index in indices}))
+            slices.setdefault(name, set()).add(place)
+        if len(slices) > 1:
+            yield slices
+
+
+def _restrict(sides: Sides, places: set[Place]) -> Sides:
+    return [{place: value for place, value in side.items() if place in places} for side in sides]
+
+
+def _subtract_unit_means(values: Mapping[Place, float]) -> dict[Place, float]:
+    by_unit: dict[tuple[int, int], list[float]] = {}
+    for place, value in values.items():
+        by_unit.setdefault(place.unit, []).append(value)
+    return {place: value - fmean(by_unit[place.unit]) for place, value in values.items()}
+
+
+def _estimate(values: Alternative) -> Estimate:
+    if values.samples is not None:
+        return values.samples.estimate(ONE_LOOK)
+    return estimate(values.values, values.bases, subject(values.bases))
+
+
+def _is_significant(estimated: Estimate, level: float) -> bool:
+    return estimated.is_shown and two_sided(estimated) < level

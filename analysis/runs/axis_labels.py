@@ -1,0 +1,78 @@
+"""Makes a variant of each label such as ``grpo, n=8``, so that the values of an axis can be compared."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from minrl.analysis.runs import Runs
+from minrl.analysis.runs.frames import point_name, point_names
+from minrl.analysis.runs.pool import metrics_of
+from minrl.analysis.runs.replicates import BASE_SEED
+
+_REPLICATES = ("seed", BASE_SEED)
+
+
+def label_by_axes(runs: Runs) -> Runs:
+    """The same runs, with the values of their axes as a part of each variant's name."""
+    axes = [axis for axis in runs.axes if axis not in _REPLICATES]
+    if not axes:
+        return runs
+    remaining = tuple(axis for axis in runs.axes if axis in _REPLICATES)
+    table = runs.runs.assign(variant=point_names(runs.runs, axes))
+    table["point"] = point_names(table, remaining)
+    plan = runs.plan
+    if plan is not None and "trials" in plan:
+        plan = {**plan, "trials": list(map(_label_trial, plan["trials"]))}
+    return replace(
+        runs,
+        runs=table,
+        metrics=metrics_of([runs], [table], table, remaining),
+        axes=remaining,
+        points=tuple(dict.fromkeys(table["point"])),
+        plan=plan,
+        known_missing=tuple(map(_label_trial, runs.missing)),
+        labelled_axes=tuple(axes),
+    )
+
+
+def varies_only_axes(sources: Sequence[Runs]) -> bool:
+    """Whether the study has one variant, at several values of its axes."""
+    if not any(runs.axes for runs in sources):
+        return False
+    planned = {trial["variant"] for runs in sources for trial in runs.missing}
+    if len(planned.union(*(runs.variants for runs in sources))) > 1:
+        return False
+    studied = [(runs, [axis for axis in runs.axes if axis not in _REPLICATES]) for runs in sources]
+    return len({label for runs, axes in studied for label in point_names(runs.runs, axes)}) > 1
+
+
+def names_axis_values(sources: Sequence[Runs], names: Iterable[str]) -> bool:
+    """Whether any of these names is meant as a label with the value of an axis."""
+    variants = {variant for runs in sources for variant in runs.variants}
+    return any(runs.axes for runs in sources) and any("=" in name and name not in variants for name in names)
+
+
+def find_label(name: str, labels: Iterable[str]) -> str:
+    """The only label with all parts of `name`, or else `name`. So ``lr=1e-5`` finds ``grpo, lr=1e-05``."""
+    matching = [label for label in labels if _split_label(name) <= _split_label(label)]
+    return matching[0] if len(matching) == 1 else name
+
+
+def _split_label(label: str) -> set[tuple[str, str | float]]:
+    parts: set[tuple[str, str | float]] = set()
+    for part in label.split(","):
+        key, _, value = map(str.strip, part.rpartition("="))
+        short_key = key.rpartition(".")[2]
+        try:
+            parts.add((short_key, float(value)))
+        except ValueError:
+            parts.add((short_key, value))
+    return parts
+
+
+def _label_trial(trial: Mapping[str, Any]) -> dict[str, Any]:
+    studied = {axis: value for axis, value in trial["axes"].items() if axis not in _REPLICATES}
+    remaining = {axis: value for axis, value in trial["axes"].items() if axis in _REPLICATES}
+    return {**trial, "variant": point_name(trial["variant"], studied), "axes": remaining}

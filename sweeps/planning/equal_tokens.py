@@ -1,0 +1,44 @@
+"""Finds out before training whether a sweep's evaluations allow a test at equal generated tokens."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from minrl.core.values import few
+from minrl.sweeps.planning.trials import Trial
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Rejected
+
+RESAMPLING_FACTOR = 4  # assumed for dynamic sampling: one group in four has both correct and wrong responses
+
+
+def warn_of_sparse_evaluations(trials: Sequence[Trial]) -> Iterator[str]:
+    """One line if a variant reaches the tokens of the cheapest one between evaluations that are too far apart."""
+    own = [trial for trial in trials if trial.config.program.command is None and not trial.config.evaluation.tuning]
+    responses = [_count_responses(trial.config) for trial in own]
+    fewest = min(responses, default=0)
+    if not 0 < fewest < max(responses, default=0):
+        return
+    from minrl.analysis.compare.cost_ratio import LARGE_RATIO  # only here, because they bring pandas
+    from minrl.analysis.measures.budget import WIDEST
+
+    ratios: dict[str, float] = {}
+    intervals = []
+    for trial, count in zip(own, responses, strict=True):
+        ratio, steps = count / fewest, trial.config.trainer.steps
+        widest = WIDEST * steps / ratio
+        if ratio >= LARGE_RATIO and trial.config.evaluation.every > max(1, widest):
+            ratios[trial.identity.variant] = max(ratio, ratios.get(trial.identity.variant, 0))
+            intervals.append(max(1, int(widest / 2)))
+    if ratios:
+        yield (
+            f"{few(list(ratios), 3)} may sample {max(ratios.values()):.3g} times as much as the cheapest trial, and "
+            f"the evaluations are then too sparse for a test at equal tokens: set evaluation.every={min(intervals)}"
+        )
+
+
+def _count_responses(config: TrialConfig) -> int:
+    responses = config.trainer.steps * config.rollout.prompts_per_step * config.rollout.n
+    if config.algorithm.rejected is Rejected.resample:
+        return responses * min(RESAMPLING_FACTOR, 1 + (config.algorithm.resample_rounds or 0))
+    return responses

@@ -1,0 +1,20 @@
+"""The dry run warns if a costly variant is evaluated too rarely for a test at equal tokens."""
+
+import re
+
+import pytest
+
+
+@pytest.mark.parametrize(
+    ("setting", "warns"), [("algorithm=dapo", True), ("rollout.n=16", True), ("algorithm=raft", False)]
+)
+def test_the_advised_interval_removes_the_warning(setting, warns, minrl, write_spec):
+    def advice(*overrides):
+        file = write_spec(overrides=list(overrides), variants={"grpo": ["algorithm=grpo"], "new": [setting]})
+        exit_code, printed = minrl("sweep", str(file), "--dry-run")
+        assert exit_code == 0, printed
+        return re.findall(r"equal tokens: set (evaluation.every=\d+)", " ".join(printed.split()))
+
+    advised = advice()
+    assert bool(advised) == warns
+    assert not advice(*advised)
