@@ -6,14 +6,16 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pandas as pd
 
+from minrl.analysis.compare.user_names import find_variant
 from minrl.analysis.imports.opening import Sources
 from minrl.analysis.measures.x_axis import budget_named
+from minrl.analysis.runs.axis_labels import label_by_axes, names_axis_values
 from minrl.analysis.runs.replicates import seed_range
 from minrl.api.arguments import PathLike, check_folder, optional_path
 from minrl.api.shown import Html
@@ -157,10 +159,15 @@ def _test(
     if not isinstance(claims, Catalogue):
         claims = load_claims(find_claims(claims, [source.sweep for source in study._sources]))
     catalogue = claims.at_budget(budget_named(budget))
+    sources = study._sources
+    if names_axis_values(sources, catalogue.roles.values()):
+        sources = tuple(map(label_by_axes, sources))
+        roles = {role: find_variant(sources, label) for role, label in catalogue.roles.items()}
+        catalogue = replace(catalogue, roles=roles)
     confirmed = None if confirm is None else tuple(confirm)
     arguments = catalogue, accept_differences, scope_named(about), confirmed, unpaired, is_thorough
     if study._last_verdicts is None or study._last_verdicts[0] != arguments:
-        study._last_verdicts = arguments, verdicts_on(study._sources, *arguments)
+        study._last_verdicts = arguments, verdicts_on(sources, *arguments)
     return ClaimResults(catalogue, study._last_verdicts[1], study._named)
 
 

@@ -40,6 +40,7 @@ TRIALS = {  # variants x axis values x seeds
     "mean_normalization": 3 * 1 * 10,
     "length_bias": 5 * 1 * 10,
     "dynamic_sampling": 5 * 1 * 10,
+    "dapo_parts": 6 * 1 * 5,
     "uniform_groups": 4 * 1 * 10,
     "staleness": 8 * 1 * 10,
     "gallery": 16 * 1 * 3,
@@ -52,7 +53,7 @@ TRIALS = {  # variants x axis values x seeds
     "minimal_rl": 6 * 3,
 }
 OTHER_TRAINERS = ("trl_normalization", "trl_calculator", "trl_parity", "verl_advantages", "minimal_rl")
-STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies", "tool_use")
+STUDIES = ("word_problems", "hard_word_problems", "out_of_reach", "remedies", "tool_use", "dapo_parts")
 FOR_ONE_SCALE = ("demo", "quickstart", "group_size", "lora", "gallery", *STUDIES, *OTHER_TRAINERS)
 AT_ANY_SCALE = {"evaluation.k=16", "model.base_seed=null", "evaluation.mean_of_sets=true"}
 

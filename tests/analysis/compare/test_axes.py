@@ -29,8 +29,10 @@ def scores(gains):
 
 
 def claim_verdict(study, folder, **test):
-    test = {"endpoint": "score", "of": "new", "against": "grpo", "relevant": 0.02} | test
-    (folder / "claims.yaml").write_text(yaml.safe_dump({"claims": [{"statement": "It holds.", "tests": [test]}]}))
+    test = {"endpoint": "score", "of": "new", "against": "grpo"} | test
+    relevant = {"score": {"difference": 0.02, "because": "two points"}}
+    content = {"relevant": relevant, "claims": [{"statement": "It holds.", "tests": [test]}]}
+    (folder / "claims.yaml").write_text(yaml.safe_dump(content))
     [verdict] = study.verdicts(claims=folder / "claims.yaml")["verdict"]
     return verdict
 
