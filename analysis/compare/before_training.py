@@ -5,6 +5,7 @@ This finds different evaluations whatever their cause, such as a parameter of a 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -131,10 +132,10 @@ def _has_other_copies(runs: Compared) -> bool:
 
 def _bases(runs: Compared) -> list[dict[str, float]]:
     """For each side, the share of its runs on each seed of the base model."""
-    table = runs.histories.runs.runs
-    if BASE_SEED not in table:
-        return [{}, {}]
-    return [dict(table.loc[table["run_id"].isin(side), BASE_SEED].value_counts(normalize=True)) for side in runs.sides]
+    pool = runs.histories.runs
+    seeds = dict(zip(pool.read_column("run_id"), pool.read_column(BASE_SEED), strict=True))
+    sides = [Counter(seeds[run] for run in set(side) if seeds[run] is not None) for side in runs.sides]
+    return [{seed: count / counts.total() for seed, count in counts.items()} for counts in sides]
 
 
 def _is_beyond_noise(runs: Compared, of: Array, against: Array) -> bool:

@@ -116,10 +116,12 @@ class Comparisons:
         runs = with_untrained(slices.at(pooled, at or {}), variants or ())
         present = list(map(str, runs.runs["variant"].unique()))
         if variants is not None:
-            runs.check([name for name in variants if name not in {*pooled.runs["variant"], *planned}])
+            runs.check([name for name in variants if name not in {*pooled.variants, *planned}])
             missing = tuple(trial for trial in runs.missing if trial["variant"] in variants)
             chosen = [name for name in present if name in variants]
-            runs = replace(runs.select(chosen or variants), known_missing=missing)
+            if chosen != present or missing != runs.missing or accept or warns:
+                # A copy has no cached results, so it also repeats the warnings about accepted differences.
+                runs = replace(runs.select(chosen or variants), known_missing=missing)
         runs = with_mean(runs)
         self.runs = runs
         self._checks = checks
@@ -337,8 +339,8 @@ class Comparisons:
     def seconds(self, *variants: str) -> float | None:
         """The time of one more seed of these variants together; None if it is not known for all of them."""
         for name in set(variants) - set(self._seconds):
-            sources = [each for each in self.sources if (each.runs["variant"] == name).any()]
-            among = self.runs.runs["run_id"][self.runs.runs["variant"] == name].tolist()
+            sources = [source for source in self.sources if name in source.variants]
+            among = select(self.runs, [name], ()).run_ids
             self._seconds[name] = training_seconds(sources[0], [name], among) if sources else 0.0
         trained = [name for name in variants if name != UNTRAINED]
         return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None

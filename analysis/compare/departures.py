@@ -69,5 +69,5 @@ def _starts(runs: Compared, side: Sequence[str]) -> list[str]:
     pool = runs.histories.runs
     if _START not in pool.runs:
         return []
-    by_run = pool.cached(_starts, lambda: pool.runs[["run_id", _START]].dropna().set_index("run_id")[_START].to_dict())
-    return sorted({by_run[run] for run in side if run in by_run})
+    by_run = pool.cached(_starts, lambda: dict(zip(pool.read_column("run_id"), pool.read_column(_START), strict=True)))
+    return sorted({by_run[run] for run in side if by_run.get(run) is not None})

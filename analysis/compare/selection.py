@@ -18,7 +18,7 @@ import pandas as pd
 from minrl.analysis.compare.accounts import Account
 from minrl.analysis.measures.statuses import Status, planned_point
 from minrl.analysis.runs import MARK, Runs, is_imported, without_seed
-from minrl.analysis.runs.comparability import check_comparable, may_mismatch, warn_of_cleaning
+from minrl.analysis.runs.comparability import check_comparable, find_varying_columns, may_mismatch, warn_of_cleaning
 from minrl.analysis.runs.frames import means
 from minrl.analysis.runs.replicates import BASE_SEED
 from minrl.analysis.runs.slices import would_be_at
@@ -122,7 +122,11 @@ class Selection:
 
     def base_name(self, base: int) -> str | None:
         """The base model in an `Account`: None if all runs have the same."""
-        return str(base) if len({place.base for place in self.grid}) > 1 else None
+        return str(base) if self._has_several_bases else None
+
+    @cached_property
+    def _has_several_bases(self) -> bool:
+        return len({place.base for place in self.grid}) > 1
 
     def gaps(self, pool: Runs) -> list[Account]:
         """The planned trials, and the other places at which only some of the variants have a run."""
@@ -222,8 +226,8 @@ def check_settings(pool: Runs, selection: Selection, may_differ: Collection[str]
         run_ids = [run.run_id for run in trained if run.variant in members]
 
         def check(run_ids: list[str] = run_ids, allowed: tuple[str, ...] = allowed) -> None:
-            table = pool.cached(_varying, lambda: _varying(pool.runs))
-            if may_mismatch(table.columns, allowed):
+            if may_mismatch(find_varying_columns(pool, run_ids), allowed):
+                table = pool.cached(_varying, lambda: _varying(pool.runs))
                 check_comparable(replace(pool, runs=table.loc[run_ids].reset_index()), allowed, accept)
 
         pool.cached((check_settings, accept, *run_ids, *allowed), check)  # many claims use the same runs

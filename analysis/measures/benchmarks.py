@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection
-from dataclasses import replace
 
 import numpy as np
 import pandas as pd
@@ -56,7 +55,7 @@ def mean_name(names: Collection[str]) -> str:
 def base_variant(runs: Runs) -> str | None:
     """The variant of an imported study that is the untrained model; None if these runs have none."""
     name = imported_plan(runs).get("base")
-    return str(name) if name in set(runs.runs["variant"]) else None
+    return str(name) if name in runs.variants else None
 
 
 def minor_metrics(runs: Runs) -> frozenset[str]:
@@ -73,15 +72,20 @@ def with_mean(runs: Runs) -> Runs:
     """Adds the metric `MEAN` at each step at which a run has all benchmarks. Each benchmark has the same weight."""
     if MEAN in runs.logged or not (parts := set(benchmarks(runs).values())):
         return runs
+    return runs.cached(with_mean, lambda: _add_mean(runs, parts))
+
+
+def _add_mean(runs: Runs, parts: Collection[str]) -> Runs:
     metrics = runs.metrics
     chosen = metrics[metrics["key"].isin(parts)]
-    by_step = chosen.assign(is_nan=chosen["value"].isna()).groupby(["run_id", "step"], observed=True)
-    value = np.where(by_step["is_nan"].transform("any"), np.nan, by_step["value"].transform("mean"))
-    is_complete = (by_step["value"].transform("size") == len(parts)) & (by_step.cumcount() == 0)
+    by_step = chosen.groupby(["run_id", "step"], observed=True, sort=False)["value"]
+    values = np.where(by_step.count().to_numpy() == len(parts), by_step.mean(), np.nan)
+    _, first_rows, sizes = np.unique(by_step.ngroup(), return_index=True, return_counts=True)
+    is_complete = sizes == len(parts)
     kind = pd.CategoricalDtype(sorted([*runs.logged, MEAN]))
-    means = chosen.assign(value=value, key=MEAN)[is_complete]
-    both = pd.concat([each.astype({"key": kind}) for each in (metrics, means)], ignore_index=True)
-    return replace(runs, metrics=both)
+    means = chosen.iloc[first_rows[is_complete]].assign(value=values[is_complete], key=MEAN)
+    both = pd.concat([rows.assign(key=rows["key"].astype(kind)) for rows in (metrics, means)], ignore_index=True)
+    return runs.replace_metrics(both)
 
 
 def _is_benchmark(name: str) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from itertools import compress
 
 import numpy as np
+import pandas as pd
 
 from minrl.analysis.measures.curves import by_cost
 from minrl.analysis.measures.endpoints import ENDPOINTS, WINDOW_SHARE, Curves, Endpoint, area, early, endpoint_of, late
@@ -49,14 +50,12 @@ class Budget:
     def __init__(self, histories: Histories, x: XAxis) -> None:
         """x: any but the step. Raises `ConfigError` if no run has logged it."""
         self._histories = histories
-        self._spent = histories.cached(
-            (Budget, x), lambda: spending(histories.runs, x).reindex(columns=histories.last.index)
-        )
+        self._spent = histories.runs.cached((Budget, x), lambda: _read_spending(histories.runs, x))
+        self._x = x
         shared = histories.after_stop, x  # all budgets of these runs share their intermediate results
         self._curves: dict[str, dict[str, Curve]] = histories.cached(("budget curves", *shared), dict)
-        self._splines: dict[tuple[str, str], Spline] = histories.cached(("budget splines", *shared), dict)
         self._amounts: dict[tuple[object, ...], float] = histories.cached(("budget amounts", *shared), dict)
-        if self._spent.empty:
+        if self._spent.empty or not histories.run_ids:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
         self._stopped, self._ended_early = (
             set(compress(histories.run_ids, flags)) for flags in (histories.stopped, histories.ended_early)
@@ -125,17 +124,23 @@ class Budget:
 
     def _curve(self, endpoint: Endpoint, run: str) -> Curve:
         if endpoint.key not in self._curves:
-            self._curves[endpoint.key] = by_cost(self._histories.curve(endpoint.key, whole=True).T, self._spent)
+            self._curves[endpoint.key] = self._read_curves(self._histories.resolve_key(endpoint.key))
         cost, values = self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
         if len(cost) and endpoint.is_share and self._histories.after_stop == "zero" and run in self._ended_early:
             return np.append(cost, np.nextafter(cost[-1], np.inf)), np.append(values, 0.0)
         return cost, values
 
+    def _read_curves(self, key: str) -> dict[str, Curve]:
+        """The curves of all runs of the study, so that its comparisons can share them."""
+        runs = self._histories.runs
+        return runs.cached(
+            (by_cost, key, self._x), lambda: by_cost(Histories(runs).curve(key, whole=True).T, self._spent)
+        )
+
     def _spline(self, endpoint: Endpoint, run: str) -> Spline:
         """For a run that has not stopped early."""
-        if (endpoint.key, run) not in self._splines:
-            self._splines[endpoint.key, run] = Spline(*self._curve(endpoint, run))
-        return self._splines[endpoint.key, run]
+        cache_key = Spline, self._histories.resolve_key(endpoint.key), self._x, run
+        return self._histories.runs.cached(cache_key, lambda: Spline(*self._curve(endpoint, run)))
 
     def _limit(self, endpoint: Endpoint, run: str, cost: Array) -> float:
         """The largest amount at which the run has a value."""
@@ -144,6 +149,11 @@ class Budget:
         if run in self._stopped:
             return float("inf") if endpoint.is_share else float("nan")
         return float(cost[-1])
+
+
+def _read_spending(runs: Runs, x: XAxis) -> pd.DataFrame:
+    """`spending` with a column for every run."""
+    return spending(runs, x).reindex(columns=Histories(runs).last.index)
 
 
 def has_logged(runs: Runs, x: XAxis) -> bool:

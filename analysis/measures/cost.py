@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection
 from dataclasses import dataclass
+from typing import NamedTuple
 
+import numpy as np
 import pandas as pd
 
 from minrl.analysis.measures.endpoints import FINAL
@@ -40,7 +42,7 @@ def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collec
     if not sequential:
         return Cost(training)
     problems, seconds = source.cached(response_seconds, lambda: (heldout_problems(source), response_seconds(source)))
-    response = seconds * problems * len(runs) / runs["seed"].nunique() * busy / sequential
+    response = seconds * problems * len(runs) / len({run.seed for run in runs}) * busy / sequential
     return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
 
 
@@ -51,34 +53,44 @@ def training_seconds(source: Runs, variants: Collection[str] | None = None, amon
     sequential = float(spans.sum())
     if not sequential:  # imported runs have no timestamps, but may have logged their time
         ends = source.cached(cost_of, lambda: by_step(source, keys.PERF_WALL_TIME).max())
-        logged = ends.reindex(runs["run_id"]).astype(float)
-        return float(logged.groupby(runs["point"].to_numpy()).mean().sum()) if logged.notna().all() else 0.0
+        logged = ends.reindex([run.run_id for run in runs]).astype(float)
+        points = np.array([run.point for run in runs])
+        return float(logged.groupby(points).mean().sum()) if logged.notna().all() else 0.0
     seconds_by_run = source.cached(training_seconds, lambda: spans.fillna(0.0).to_dict())
     seconds: defaultdict[str, float] = defaultdict(float)
     seeds: defaultdict[str, set[int]] = defaultdict(set)
-    for run, point, seed in zip(runs["run_id"], runs["point"], runs["seed"], strict=True):
+    for run, point, seed in runs:
         seconds[point] += seconds_by_run.get(run, 0.0)
         seeds[point].add(seed)
     return sum(seconds[point] / len(seeds[point]) for point in seconds) * busy / sequential
 
 
-def _chosen(source: Runs, variants: Collection[str] | None, among: Collection[str]) -> pd.DataFrame:
-    runs = source.cached(_chosen, lambda: source.runs[["run_id", "variant", "point", "seed"]])
-    if variants is not None:
-        runs = runs[runs["variant"].isin(variants)]
-    named = runs[runs["run_id"].isin(among)]
-    return named if len(named) else runs
+class _ChosenRun(NamedTuple):
+    run_id: str
+    point: str
+    seed: int
+
+
+def _chosen(source: Runs, variants: Collection[str] | None, among: Collection[str]) -> list[_ChosenRun]:
+    rows = zip(*map(source.read_column, ("variant", "run_id", "point", "seed")), strict=True)
+    runs = [
+        _ChosenRun(run, point, seed) for variant, run, point, seed in rows if variants is None or variant in variants
+    ]
+    named = set(among)
+    return [run for run in runs if run.run_id in named] or runs
 
 
 def _training_times(source: Runs) -> tuple[pd.Series[float], float]:
     """The seconds of training by run_id, and the seconds in which any trial was training."""
-    steps = source.metrics[source.metrics["key"] == keys.REWARD_ACCURACY]  # an evaluation may be days later
-    times = steps.groupby("run_id", observed=True)["timestamp"].agg(["min", "max"]).sort_values("min")
-    busy, until = 0.0, times["min"].min()
-    for begin, end in times.itertuples(index=False):
+    is_training = source.metrics["key"] == keys.REWARD_ACCURACY  # an evaluation may be days later
+    by_run = source.metrics["timestamp"][is_training].groupby(source.metrics["run_id"][is_training], observed=True)
+    begins = by_run.min().sort_values()
+    ends = by_run.max().reindex(begins.index)
+    busy, until = 0.0, begins.min()
+    for begin, end in zip(begins, ends, strict=True):
         busy += max(0.0, (end - max(begin, until)).total_seconds())
         until = max(until, end)
-    return (times["max"] - times["min"]).dt.total_seconds(), busy
+    return (ends - begins).dt.total_seconds(), busy
 
 
 def later_evaluation(source: Runs) -> tuple[int, int | None] | None:

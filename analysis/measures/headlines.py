@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from enum import IntEnum
+from functools import lru_cache
 from typing import Any
 
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks, filtered_metrics, minor_metrics
@@ -203,6 +204,7 @@ _BUILT_IN_MEANINGS = {
 }
 
 
+@lru_cache(10_000)
 def meaning(name: str) -> Meaning:
     """The meaning of a metric by the words in its name.
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping
-from functools import partial
-from typing import Any, Literal, NamedTuple, TypeVar
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import Any, Literal, TypeVar
 
 import numpy as np
 import numpy.typing as npt
@@ -24,7 +25,8 @@ Ints = npt.NDArray[np.int64]
 Mask = npt.NDArray[np.bool_]
 
 
-class Logged(NamedTuple):
+@dataclass(frozen=True)
+class Logged:
     """One metric. values: [runs, steps], NaN where none is logged. not_finite: the last step with NaN or infinity."""
 
     steps: Ints
@@ -37,7 +39,7 @@ class Logged(NamedTuple):
         columns = ~np.isnan(values).all(axis=0)
         return Logged(self.steps[columns], values[:, columns], self.not_finite[rows])
 
-    @property
+    @cached_property
     def ends(self) -> Array:
         """The last step of each run; -1 without a value."""
         return np.asarray(np.where(np.isnan(self.values), -1.0, self.steps).max(axis=1, initial=-1.0))
@@ -123,17 +125,28 @@ class Histories:
         """
         return self.cached((Logged, key, whole), lambda: self._whole(key) if whole else self._until_horizon(key))
 
-    def _whole(self, key: str) -> Logged:
+    def resolve_key(self, key: str) -> str:
         """For a prefix such as ``val/all/pass_at_``, the metric with the largest k that these runs have."""
-        names = [name for name in self.runs.logged if name.startswith(key)] if key.endswith("_at_") else []
-        for name in sorted(names, key=lambda name: -int(name.removeprefix(key))) or [key]:
-            metric = self.runs.cached((Logged, name), partial(_read, self.runs, name)).of(self._rows)
-            if len(metric.steps):
-                break
-        return metric
+
+        def find_largest() -> str:
+            names = [name for name in self.runs.logged if name.startswith(key)]
+            for name in sorted(names, key=lambda name: -int(name.removeprefix(key))) or [key]:
+                if not np.isnan(self._read_all_runs(name).values[self._rows]).all():
+                    break
+            return name
+
+        return self.cached((Histories.resolve_key, key), find_largest) if key.endswith("_at_") else key
+
+    def _whole(self, key: str) -> Logged:
+        return self._read_all_runs(self.resolve_key(key)).of(self._rows)
+
+    def _read_all_runs(self, key: str) -> Logged:
+        return self.runs.cached((Logged, key), partial(_read, self.runs, key))
 
     def _cut_at(self, key: str) -> Ints:
         """The horizon among the runs that have this metric."""
+        if not self._has_curves.any():
+            return self._horizon
         having = self._has_curves & (self.logged(key, whole=True).ends >= 0)
         return self._shortest(having) if having.any() else self._horizon
 
@@ -167,9 +180,9 @@ class Histories:
         If imported runs have all stopped logging it long before their end, this is the last step that all of them have.
         """
         horizon = self._cut_at(key)
-        ends = self.logged(key).ends
         if not self._are_imported.all():
             return horizon
+        ends = self.logged(key).ends
         complete = (ends > 0) & (self._last >= horizon)
         window = (1 - WINDOW_SHARE) * horizon
         if complete.any() and not (ends > window)[~self._is_untrained].any():
@@ -179,8 +192,8 @@ class Histories:
 
     def curve(self, key: str, whole: bool = False) -> pd.DataFrame:
         """`logged` with one row per run and one column per step. A metric that was never logged has no columns."""
-        steps, values, _ = self.logged(key, whole)
-        return pd.DataFrame(values, self._index, pd.Index(steps, name="step"))
+        logged = self.logged(key, whole)
+        return pd.DataFrame(logged.values, self._index, pd.Index(logged.steps, name="step"))
 
     def measure(self, endpoint: Endpoint) -> pd.Series[float]:
         """The endpoint of each run, by run_id; NaN if missing."""
@@ -222,7 +235,8 @@ class Histories:
         return [(rows, self._continued(endpoint, rows, horizon)) for horizon, rows in groups.items()]
 
     def _continued(self, endpoint: Endpoint, rows: npt.NDArray[np.intp], horizon: int) -> Curves:
-        steps, values, _ = self.logged(endpoint.key).of(rows)
+        logged = self.logged(endpoint.key).of(rows)
+        steps, values = logged.steps, logged.values
         last = self._last[rows]
         stopped = self._stopped[rows]
         if endpoint.is_share and stopped.any():
@@ -248,36 +262,38 @@ def _read(runs: Runs, key: str) -> Logged:
     broken = np.full(len(run_ids) + 1, np.nan)
     wide[run[finite], column] = value[finite]
     np.fmax.at(broken, run[~finite], step[~finite])
-    places = run_ids.get_indexer(pd.Index(runs.runs["run_id"]))
-    return Logged(steps, wide[places], broken[places])
+    return Logged(steps, wide[runs.logged_positions], broken[runs.logged_positions])
 
 
 def _facts(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
     """The run ids, and arrays with the properties of each run that do not depend on other variants."""
-    names = ["trial_id", "point", "state", "finish_reason", "trainer.steps", "program.command"]
-    table = runs.runs.filter(["run_id", *names]).set_index("run_id")
-    is_imported = table["trial_id"].isna() if "trial_id" in table else pd.Series(False, table.index)
-    table = table.reindex(columns=names)
-    is_custom = table["program.command"].notna() & ~is_imported
-    last = runs.last_steps.reindex(table.index)
-    state = table["state"].astype(object).fillna("")
-    planned = table["trainer.steps"].astype(float)
-    if is_custom.any():  # a custom trainer's variants may differ in length, so finished runs define it
-        has_done = (state == "done").groupby(table["point"]).transform("any")
-        longest = last.groupby(table["point"]).transform("max")
-        planned = planned.mask(is_custom & has_done & longest.notna(), longest)
-    facts = {
-        "state": state,
-        "point": table["point"].astype(object),
-        "last": last,
+    index = pd.Index(runs.runs["run_id"])
+    is_imported = pd.isna(_read_objects(runs, "trial_id")) & ("trial_id" in runs.runs)
+    is_custom = pd.notna(_read_objects(runs, "program.command")) & ~is_imported
+    states = np.array([state or "" for state in runs.read_column("state")], dtype=object)
+    points = _read_objects(runs, "point")
+    planned = np.array(runs.read_column("trainer.steps"), dtype=float)
+    for point in set(points[is_custom]):  # a custom trainer's variants may differ in length, so finished runs define it
+        in_point = points == point
+        longest = np.fmax.reduce(runs.last_steps[in_point])
+        if "done" in states[in_point] and not np.isnan(longest):
+            planned[in_point & is_custom] = longest
+    return index, {
+        "state": states,
+        "point": points,
+        "last": runs.last_steps,
         "planned": planned,
-        **{str(name): ends for name, ends in runs.step_ranges.reindex(table.index).astype(float).items()},
+        "min": runs.step_ranges[0],
+        "max": runs.step_ranges[1],
         "is_custom": is_custom,
         "is_imported": is_imported,
-        "is_untrained": is_untrained(table.index),
-        "has_reason": table["finish_reason"].notna() & ~table["finish_reason"].isin(["done"]),
+        "is_untrained": is_untrained(index),
+        "has_reason": np.array([reason not in (None, "done") for reason in runs.read_column("finish_reason")], bool),
     }
-    return table.index, {name: np.asarray(column) for name, column in facts.items()}
+
+
+def _read_objects(runs: Runs, name: str) -> npt.NDArray[np.object_]:
+    return np.array(runs.read_column(name), dtype=object)
 
 
 def full_key(key: str, logged: Iterable[str]) -> str:

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import reduce
+from math import isnan
 from typing import NamedTuple
 
 import numpy as np
 
 from minrl.analysis.measures.endpoints import WINDOWS, Curves, Endpoint
-from minrl.analysis.measures.histories import Histories
+from minrl.analysis.measures.histories import Histories, Mask
 from minrl.analysis.runs import MARK
 from minrl.analysis.statistics.means import Array
 
@@ -67,14 +68,14 @@ def _of_metric(histories: Histories, endpoint: Endpoint, groups: Sequence[Sequen
                 if omitted := len(separate[run].steps) - len(shared):
                     value, last = _measured_at(endpoint, *curves[run], shared)
                     measured[run] = Measurement(value, shared, omitted, last)
-    return {run: each for run, each in measured.items() if not np.isnan(each.value)}
+    return {run: each for run, each in measured.items() if not isnan(each.value)}
 
 
 def _measured_separately(
     histories: Histories, endpoint: Endpoint
 ) -> tuple[dict[str, Measurement], dict[str, tuple[Curves, int]]]:
     """The measurement of each run at all of its steps, and its curves with its row in them."""
-    values = histories.values(endpoint)
+    values = histories.values(endpoint).tolist()
     whole = histories.logged(endpoint.key, whole=True)
     is_single = ((~np.isnan(whole.values)).sum(axis=1) == 1) & ~histories.stopped.to_numpy()
     ends = whole.ends
@@ -82,14 +83,22 @@ def _measured_separately(
     places = {}
     for rows, curves in histories.curves(endpoint):
         used = ~np.isnan(curves.values) & (WINDOWS[endpoint.measure](curves) if endpoint.measure in WINDOWS else True)
-        for at, row in enumerate(rows):
-            if not np.isnan(values[row]):
+        last_values = _find_last_values(curves.values, used).tolist()
+        for at, row in enumerate(rows.tolist()):
+            if not isnan(values[row]):
                 steps = ends[[row]] if is_single[row] else curves.steps[used[at]]  # `Histories` moves final results
                 run = histories.run_ids[row]
-                last = float(curves.values[at, used[at]][-1]) if used[at].any() else np.nan
-                measured[run] = Measurement(float(values[row]), steps, 0, last)
+                measured[run] = Measurement(values[row], steps, 0, last_values[at])
                 places[run] = (curves, at)
     return measured, places
+
+
+def _find_last_values(values: Array, used: Mask) -> Array:
+    """The last used value in each row [runs]; NaN if none is used."""
+    is_last = used & (used.cumsum(axis=1) == used.sum(axis=1, keepdims=True))
+    last_values = np.full(len(values), np.nan)
+    last_values[used.any(axis=1)] = values[is_last]
+    return last_values
 
 
 def _measured_at(endpoint: Endpoint, curves: Curves, row: int, steps: Array) -> tuple[float, float]:

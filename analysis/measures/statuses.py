@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable
 from enum import StrEnum
+from math import isnan
 from typing import NamedTuple
 
 import numpy as np
@@ -57,6 +58,10 @@ class Ending(NamedTuple):
 
 def run_statuses(histories: Histories) -> dict[str, Status]:
     """The status of each run by run_id, as far as it does not depend on a metric."""
+    return dict(histories.cached(run_statuses, lambda: _find_statuses(histories)))
+
+
+def _find_statuses(histories: Histories) -> dict[str, Status]:
     state, last = histories.states, histories.last.to_numpy()
     has_ended = np.isin(state, ("done", "failed")) | histories.is_imported.to_numpy()
     rules = {
@@ -68,7 +73,7 @@ def run_statuses(histories: Histories) -> dict[str, Status]:
         Status.ended_early: (state != "done") | (last < histories.horizon.to_numpy()),
     }
     by_row = np.select([np.asarray(rule, dtype=bool) for rule in rules.values()], list(rules), Status.complete)
-    return dict(zip(histories.run_ids, map(Status, by_row), strict=True))
+    return dict(zip(histories.run_ids, map(Status, by_row.tolist()), strict=True))
 
 
 def statuses(histories: Histories, endpoint: Endpoint) -> dict[str, Status]:
@@ -109,19 +114,19 @@ def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict
         status[complete & where] = new
     step = np.where(complete & (last >= 0), last, histories.last.to_numpy())
     is_through = (step >= np.where(window, steps, 0.0).max(axis=1, initial=0.0)) & (last >= 0)
-    failed = np.isin(status, FAILED) & ~(is_through & (endpoint.measure is early and not everywhere))
+    failed = np.array([run_status in FAILED for run_status in status], dtype=bool)
+    failed &= ~(is_through & (endpoint.measure is early and not everywhere))
     gaps = complete & (lacking & window).any(axis=1)
-    return {
-        run: Ending(Status(status[row]), None if np.isnan(step[row]) else int(step[row]), *map(bool, flags))
-        for row, (run, *flags) in enumerate(zip(histories.run_ids, failed, gaps, strict=True))
-    }
+    last_steps = [None if isnan(number) else int(number) for number in step.tolist()]
+    by_row = map(Ending, map(Status, status), last_steps, failed.tolist(), gaps.tolist())
+    return dict(zip(histories.run_ids, by_row, strict=True))
 
 
 def _windows(endpoint: Endpoint, steps: Array, horizon: Ints, everywhere: bool) -> Mask:
     """The steps that the endpoint uses [runs, steps]."""
     mask = np.ones((len(horizon), len(steps)), dtype=bool)
     if endpoint.measure in WINDOWS and not everywhere:
-        for length in np.unique(horizon):
+        for length in set(horizon.tolist()):
             mask[horizon == length] = WINDOWS[endpoint.measure](Curves(steps, np.empty(0), np.empty(0), int(length)))
     return mask
 
@@ -133,6 +138,8 @@ def _lacking(histories: Histories, horizon: Ints, steps: Array, logged: Mask) ->
     of them has it at the last step, or if any run has it at a step that continues this run's own interval.
     """
     lacking = np.zeros_like(logged)
+    if logged.all():
+        return lacking
     points = histories.points
     anywhere = {length: logged[horizon == length].any(axis=0) for length in np.unique(horizon)}
     shares: dict[object, Array] = {}

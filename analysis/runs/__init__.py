@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import warnings
-from collections.abc import Callable, Collection, Hashable, Mapping
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -12,6 +12,7 @@ import numpy as np
 import numpy.typing as npt
 import pandas as pd
 
+from minrl.analysis.runs.columns import read_columns
 from minrl.core import keys
 from minrl.core.errors import ConfigError, nearest
 
@@ -117,6 +118,12 @@ class Runs:
             known_missing=tuple(trial for trial in self.missing if trial["variant"] in chosen),
         )
 
+    def replace_metrics(self, metrics: pd.DataFrame) -> Runs:
+        """The same runs with other metrics. Unlike `dataclasses.replace`, it keeps the columns of `read_column`."""
+        changed = replace(self, metrics=metrics)
+        changed._cache[read_columns] = self._read_columns()
+        return changed
+
     def check(self, variants: Collection[str]) -> None:
         """Raises `ConfigError` for a variant that the sweep does not have."""
         existing = self.variants
@@ -146,11 +153,38 @@ class Runs:
         """Copies and pickles have no cached results."""
         return {each.name: getattr(self, each.name) for each in fields(self)}
 
+    def read_column(self, name: str) -> Sequence[Any]:
+        """A column of `runs` as plain values, which are much faster to loop over. None for runs without a value."""
+        return self._read_columns().get(name) or [None] * len(self.runs)
+
+    def _read_columns(self) -> Mapping[str, Sequence[Any]]:
+        return self.cached(read_columns, lambda: read_columns(self.runs))
+
     def values_of(self, key: str) -> tuple[npt.NDArray[np.intp], npt.NDArray[np.int64], npt.NDArray[np.float64]]:
         """The values of one metric as three arrays: the index of the run in `logged_runs`, the step, and the value."""
-        rows = np.flatnonzero(self.metrics["key"].array == key)
-        step, value = (self.metrics[name].to_numpy()[rows] for name in ("step", "value"))
-        return self._run_ids.codes[rows].astype(np.intp), step, value
+        rows = np.flatnonzero(self._keys == key)
+        return self._run_ids.codes[rows].astype(np.intp), self._steps[rows], self._values[rows]
+
+    @cached_property
+    def logged_positions(self) -> npt.NDArray[np.intp]:
+        """For each row of `runs`, the index of the run in `logged_runs`; -1 if it is not there."""
+        positions = {run_id: index for index, run_id in enumerate(self.logged_runs)}
+        return np.array([positions.get(run_id, -1) for run_id in self.runs["run_id"].tolist()], dtype=np.intp)
+
+    def reduce_by_run(self, reduction: np.ufunc, values: npt.NDArray[Any]) -> npt.NDArray[np.float64]:
+        """Reduces a number for each row of `metrics` to one for each row of `runs`; NaN for a run without any.
+
+        reduction: `np.fmin` or `np.fmax`, which skip NaN.
+        """
+        starts = self._block_starts
+        by_run = np.full(len(self.logged_runs) + 1, np.nan)  # the last one is for position -1
+        reduction.at(by_run, self._run_ids.codes[starts], reduction.reduceat(values, starts))
+        return by_run[self.logged_positions]
+
+    @cached_property
+    def _block_starts(self) -> npt.NDArray[np.intp]:
+        """The rows of `metrics` at which the run changes. Added metrics give a run several blocks of rows."""
+        return np.flatnonzero(np.diff(self._run_ids.codes, prepend=np.int8(-1)))
 
     @cached_property
     def logged_runs(self) -> pd.Index[Any]:
@@ -163,6 +197,18 @@ class Runs:
         return pd.Categorical(self.metrics["run_id"])
 
     @cached_property
+    def _keys(self) -> pd.Categorical:
+        return pd.Categorical(self.metrics["key"])
+
+    @cached_property
+    def _steps(self) -> npt.NDArray[np.int64]:
+        return self.metrics["step"].to_numpy(dtype=np.int64)
+
+    @cached_property
+    def _values(self) -> npt.NDArray[np.float64]:
+        return self.metrics["value"].to_numpy(dtype=np.float64)
+
+    @cached_property
     def variants(self) -> tuple[str, ...]:
         """The variants that have a run, sorted."""
         return tuple(sorted(map(str, self.runs["variant"].unique())))
@@ -170,7 +216,7 @@ class Runs:
     @cached_property
     def logged(self) -> tuple[str, ...]:
         """The keys of all metrics, sorted."""
-        return tuple(sorted(map(str, self.metrics["key"].unique())))
+        return tuple(sorted(map(str, self._keys.unique().tolist())))
 
     @cached_property
     def missing(self) -> tuple[Mapping[str, Any], ...]:
@@ -178,21 +224,19 @@ class Runs:
         if self.known_missing is not None:
             return self.known_missing
         planned = (self.plan or {}).get("trials", ())
-        started = set(self.runs["trial_id"].dropna()) if planned else set()
+        started = set(self.runs["trial_id"].dropna().tolist()) if planned else set()
         return tuple(trial for trial in planned if trial["trial_id"] not in started)
 
     @cached_property
-    def last_steps(self) -> pd.Series[float]:
-        """The last step at which each run has logged a finite value, by run_id. Runs without one are left out."""
-        finite = self.metrics.loc[np.isfinite(self.metrics["value"]), ["run_id", "step"]]
-        last: pd.Series[float] = finite.groupby("run_id", observed=True)["step"].max()
-        return last.set_axis(last.index.astype(str)).astype(float)
+    def last_steps(self) -> npt.NDArray[np.float64]:
+        """For each row of `runs`, the last step with a finite value; NaN without one."""
+        is_finite = np.isfinite(self._values)
+        return self.reduce_by_run(np.fmax, self._steps if is_finite.all() else np.where(is_finite, self._steps, np.nan))
 
     @cached_property
-    def step_ranges(self) -> pd.DataFrame:
-        """The first (min) and last (max) step at which each run has logged anything, by run_id."""
-        ranges = self.metrics.groupby("run_id", observed=True)["step"].agg(["min", "max"])
-        return ranges.set_axis(ranges.index.astype(str))
+    def step_ranges(self) -> tuple[npt.NDArray[np.float64], npt.NDArray[np.float64]]:
+        """For each row of `runs`, the first and the last step with any value; NaN without one."""
+        return self.reduce_by_run(np.fmin, self._steps), self.reduce_by_run(np.fmax, self._steps)
 
     @cached_property
     def final_problems(self) -> pd.Series[float]:
@@ -204,7 +248,7 @@ class Runs:
     @cached_property
     def has_one_step(self) -> bool:
         """Whether all metrics are of the same step, as in a table of final scores."""
-        return bool(self.metrics["step"].nunique() == 1)
+        return bool(len(self._steps) and (self._steps == self._steps[0]).all())
 
     @cached_property
     def logged_once(self) -> frozenset[str]:
@@ -245,5 +289,5 @@ def without_seed(runs: Runs) -> set[str]:
     Copies of the untrained model are never among them, because its one result applies to every seed.
     """
     plan = imported_plan(runs)
-    run_ids = {run_id for run_id in map(str, runs.runs["run_id"]) if not run_id.endswith(MARK)}
+    run_ids = {run_id for run_id in map(str, runs.runs["run_id"].tolist()) if not run_id.endswith(MARK)}
     return run_ids & set(plan.get(WITHOUT_SEED, ())) if plan.get("has_seeds", True) else run_ids

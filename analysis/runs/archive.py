@@ -163,7 +163,9 @@ def _runs_frame(table: pa.Table, axes: tuple[str, ...]) -> pd.DataFrame:
     frame: pd.DataFrame = table.to_pandas(
         types_mapper={pa.string(): pd.StringDtype(), pa.large_string(): pd.StringDtype()}.get
     )
-    frame = frame.astype(dict.fromkeys(TEXT, "string") | {"seed": "int64", "started": "datetime64[ms, UTC]"})
+    for name, dtype in (dict.fromkeys(TEXT, "string") | {"seed": "int64", "started": "datetime64[ms, UTC]"}).items():
+        if frame[name].dtype != dtype:  # `DataFrame.astype` would take all columns apart
+            frame[name] = frame[name].astype(pd.api.types.pandas_dtype(dtype))
     values = pd.DataFrame([read_axes(row) for row in frame.pop(AXES)], index=frame.index)
     position = len(TEXT) + 3  # same order as in `run_table`: before the configuration
     for offset, name in enumerate(axes):

@@ -9,15 +9,16 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from itertools import chain
 from pathlib import PurePath
 from typing import Any
 
 import numpy as np
-import numpy.typing as npt
 import pandas as pd
 
 from minrl.analysis.runs import Runs, is_imported
+from minrl.analysis.runs.columns import read_columns
 from minrl.analysis.runs.frames import NOT_CONFIGURATION, as_written
 from minrl.analysis.runs.names import model_and_task
 from minrl.analysis.runs.stores.points import matches
@@ -95,6 +96,21 @@ def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False)
     return differing
 
 
+def find_varying_columns(runs: Runs, run_ids: Collection[str]) -> list[str]:
+    """The columns of the run table in which these runs differ. True and 1 differ, as they do in a sweep file."""
+
+    def varies(values: Sequence[Any]) -> bool:
+        return len(set(values)) > 1 or len(set(map(type, values))) > 1
+
+    def find_in_all_runs() -> dict[str, Sequence[Any]]:
+        return {name: column for name in runs.runs.columns.tolist() if varies(column := runs.read_column(name))}
+
+    chosen = set(run_ids)
+    rows = [row for row, run_id in enumerate(runs.read_column("run_id")) if run_id in chosen]
+    columns = runs.cached(find_varying_columns, find_in_all_runs)
+    return [name for name, column in columns.items() if varies([column[row] for row in rows])]
+
+
 def may_mismatch(varying: Iterable[str], allowed: Collection[str]) -> bool:
     """Whether `differences` can find anything in runs that differ only in these columns. This is much faster."""
     patterns = (*IGNORED, *allowed)
@@ -138,17 +154,19 @@ def known_differences(unequal: list[Difference]) -> list[Difference]:
 
 def settings_as_written(settings: pd.DataFrame) -> pd.DataFrame:
     """The settings as text, written as in a sweep file, so that values with the same meaning are equal."""
-    columns = {name: _as_written(column) for name, column in settings.items()}
-    return pd.DataFrame(columns, index=settings.index, dtype=object)
+    columns = [column_as_written(name, values) for name, values in read_columns(settings).items()]
+    cells = np.array(columns, dtype=object).reshape(len(columns), len(settings)).T
+    return pd.DataFrame(cells, settings.index, settings.columns, dtype=object)
 
 
-def _as_written(column: pd.Series[Any]) -> npt.NDArray[Any]:
-    """Converts each distinct value only once, because thousands of runs share most of them."""
-    to_text = _model_name if column.name == _MODEL else as_written
-    if column.dtype == object:  # here True equals 1, although they are written differently
-        return np.array(list(map(to_text, column)), dtype=object)
-    codes, distinct = pd.factorize(column, use_na_sentinel=False)
-    return np.array(list(map(to_text, distinct)), dtype=object)[codes]
+def column_as_written(name: str, values: Sequence[Any]) -> list[str]:
+    """`settings_as_written` for the values of one setting."""
+    texts = map(_cached_text, values)
+    # A model at another path is the same model. Trained models, all in policy/, stay different.
+    return list(map(model_name, texts) if name == _MODEL else texts)
+
+
+_cached_text = lru_cache(maxsize=4096, typed=True)(as_written)  # thousands of runs share most values
 
 
 def studied(sources: Sequence[Runs]) -> tuple[str, ...]:
@@ -212,8 +230,3 @@ def _warn_of_code(runs: Runs) -> None:
 
 def _name(row: pd.Series[Any]) -> str:
     return f"{row['point']} seed {row['seed']} of {row['sweep']}"
-
-
-def _model_name(value: Any) -> str:
-    """The model's name, because a model at another path is the same. Trained models, all in policy/, stay different."""
-    return model_name(as_written(value))

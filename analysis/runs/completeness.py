@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from enum import StrEnum
 from typing import Any
 
+import numpy as np
 import pandas as pd
 
 from minrl.analysis.runs import Runs
@@ -67,6 +68,9 @@ def incomplete(runs: Runs) -> str | None:
     Example: ``sweep s is incomplete: of 10 trials 2 missing (grpo seeds 3-4), 1 diverged (raft seed 0)``. For stopped
     trials, it includes the reasons.
     """
+    planned = {entry["trial_id"] for entry in (runs.plan or {}).get("trials", ())}
+    if planned <= set(runs.read_column("trial_id")) and set(runs.read_column("state")) == {RunState.done}:
+        return None  # the usual case needs no table
     table = completeness(runs)
     if (table["standing"] == RunState.done).all():
         return None
@@ -90,13 +94,12 @@ def _points_and_seeds(trials: pd.DataFrame) -> str:
 
 
 def _run_rows(runs: Runs) -> list[dict[str, Any]]:
-    logged = runs.metrics.groupby("run_id", observed=True).agg(step=("step", "max"), last_point=("timestamp", "max"))
-    # Only these, because the table has hundreds of columns.
-    columns = ["run_id", "trial_id", "variant", "point", "seed", "state", *runs.axes]
-    table = runs.runs[list(dict.fromkeys(columns))].assign(reason=runs.runs["finish_reason"]).set_index("run_id")
-    table["step"] = logged["step"].reindex(table.index).fillna(0)
-    table["last_point"] = logged["last_point"].reindex(table.index)
-    return [{str(name): value for name, value in row.items()} for row in table.to_dict("records")]
+    last_points = runs.metrics["timestamp"].groupby(runs.metrics["run_id"], observed=True).max().to_dict()
+    columns = {name: runs.read_column(name) for name in ("trial_id", "variant", "point", "seed", "state", *runs.axes)}
+    columns["reason"] = runs.read_column("finish_reason")
+    columns["step"] = np.nan_to_num(runs.step_ranges[1]).tolist()
+    columns["last_point"] = [last_points.get(run_id, pd.NaT) for run_id in runs.read_column("run_id")]
+    return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
 
 
 def _planned(entry: Mapping[str, Any], row: Mapping[str, Any] | None) -> dict[str, Any]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
+from itertools import chain
 from typing import Any
 
 import numpy as np
@@ -40,15 +41,22 @@ def run_table(runs: Sequence[StoredRun]) -> tuple[pd.DataFrame, tuple[str, ...]]
     """The data frame `Runs.runs`, and the sweep's axes."""
     axes_of = {run.run_id: read_axes(run.tags.get(keys.TAG_AXES)) for run in runs}
     axes = tuple(dict.fromkeys(name for values in axes_of.values() for name in values))
-    rows = pd.DataFrame([_run_row(run, axes_of[run.run_id]) for run in runs])
-    names = sorted({name for run in runs for name in run.params} - set(rows.columns))
+    rows = [_run_row(run, axes_of[run.run_id]) for run in runs]
+    columns = {name: _tag_column(rows, name) for name in dict.fromkeys(chain.from_iterable(rows))}
     default = defaults()  # for settings that were added after a run was made
-    params = {name: _column(runs, name, default.get(name)) for name in names}
-    table = pd.concat([rows, pd.DataFrame(params, index=rows.index)], axis=1)
-    table["started"] = pd.to_datetime(table["started"], unit="ms", utc=True).astype("datetime64[ms, UTC]")
-    table = with_names(table.astype(dict.fromkeys(TEXT, "string")))
+    for name in sorted(set(chain.from_iterable(run.params for run in runs)) - columns.keys()):
+        columns[name] = _column(runs, name, default.get(name))
+    table = with_names(pd.DataFrame(columns))
     order = [name for name in axes if pd.api.types.is_numeric_dtype(table[name])]
     return table.sort_values(["variant", *order, "point", "seed", "run_id"], ignore_index=True), axes
+
+
+def _tag_column(rows: Sequence[Mapping[str, Any]], name: str) -> Any:
+    """One entry of each `_run_row`, with the type of its column."""
+    values = [row.get(name, np.nan) for row in rows]
+    if name == "started":
+        return pd.to_datetime(values, unit="ms", utc=True).astype("datetime64[ms, UTC]")
+    return pd.array(values, dtype="string") if name in TEXT else values
 
 
 def metric_table(points: Points, runs: pd.DataFrame, axes: tuple[str, ...]) -> pd.DataFrame:
@@ -137,7 +145,7 @@ def plain_value(value: Any) -> Any:
 
 def point_names(table: pd.DataFrame, axes: Sequence[str]) -> pd.Series[Any]:
     """`point_name` for each row of a run table."""
-    rows = table[["variant", *axes]].itertuples(index=False)
+    rows = zip(*(table[name].tolist() for name in ("variant", *axes)), strict=True)
     names = [point_name(str(variant), dict(zip(axes, values, strict=True))) for variant, *values in rows]
     return pd.Series(names, index=table.index, dtype="string")
 
@@ -150,19 +158,25 @@ def _column(runs: Sequence[StoredRun], name: str, default: Any) -> Any:
     missing = None if default is None else str(default)
     texts = [run.params.get(name, missing) for run in runs]
     distinct = list(dict.fromkeys(texts))
+    if len(distinct) == 1:
+        return _repeat_value(distinct[0], len(runs)).copy()
     index_of = {text: index for index, text in enumerate(distinct)}
     quoted = kept_apart(list(filter(None, distinct)))
     distinct = [quoted.get(text or "", text) for text in distinct]
-    return _parse_distinct(tuple(distinct)).take(np.array([index_of[text] for text in texts]))
+    return _parse_distinct(distinct).take(np.array([index_of[text] for text in texts]))
 
 
 @lru_cache(256)  # many settings have the same value, such as null
-def _parse_distinct(written: tuple[str | None, ...]) -> Any:
-    texts = pd.array([None if text in _MISSING else text for text in written], dtype="string")
-    numbers = pd.to_numeric(pd.Series(texts, dtype="object"), errors="coerce")
-    if not texts.isna().all() and (numbers.isna() == texts.isna()).all():
-        return numbers.array
-    lowered = [None if text is pd.NA else text.lower() for text in texts]
+def _repeat_value(text: str | None, count: int) -> Any:
+    return _parse_distinct([text]).repeat(count)
+
+
+def _parse_distinct(written: Sequence[str | None]) -> Any:
+    texts = [None if text in _MISSING else text for text in written]
+    numbers = pd.to_numeric(np.array(texts, dtype=object), errors="coerce")
+    if any(texts) and pd.isna(numbers).sum() == texts.count(None):
+        return numbers
+    lowered = [str(text).lower() for text in texts]
     if set(lowered) <= {"true", "false"}:
-        return pd.array([text == "true" for text in lowered], dtype="bool")
-    return texts
+        return np.array([text == "true" for text in lowered])
+    return pd.array(texts, dtype="string")

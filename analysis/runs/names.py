@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any
 
 import pandas as pd
 
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.columns import read_columns
 from minrl.core import keys
 from minrl.trainer.config.names import Names, description_of, names_of
 
@@ -22,10 +23,11 @@ def with_names(table: pd.DataFrame) -> pd.DataFrame:
     model, task: string, NA if unknown. heldout: float64, the number of held-out problems that a run recorded, or the
     one in its configuration, or NaN.
     """
-    settings = table[[name for name in table if str(name).startswith(_DESCRIBING)]]
-    recorded = table["heldout"] if "heldout" in table else [None] * len(table)
-    rows = settings.to_dict("records") or [{}] * len(table)  # pandas 2 gives no rows for a table without columns
-    by_run = [_names(row, count) for row, count in zip(rows, recorded, strict=True)]
+    values = read_columns(table)
+    settings = {name: column for name, column in values.items() if str(name).startswith(_DESCRIBING)}
+    rows = list(zip(values.get("heldout", [None] * len(table)), *settings.values(), strict=True))
+    by_row = {row: names_of(dict(zip(settings, row[1:], strict=True)), _number(row[0])) for row in dict.fromkeys(rows)}
+    by_run = [by_row[row] for row in rows]
     columns: dict[str, Any] = {
         "model": pd.array([names.model for names in by_run], dtype="string"),
         "task": pd.array([names.task for names in by_run], dtype="string"),
@@ -86,11 +88,6 @@ def columns_of(descriptions: Sequence[Names], final: bool = False) -> dict[str, 
         "task": description_of(Names(task=names.task) for names in descriptions),
         "heldout_problems": " or ".join(map(str, counts)),
     }
-
-
-def _names(row: Mapping[Hashable, Any], recorded: Any) -> Names:
-    settings = {str(key): None if pd.isna(value) else value for key, value in row.items()}
-    return names_of(settings, _number(recorded))
 
 
 def _text(value: Any) -> str | None:

@@ -50,8 +50,14 @@ def pool(sources: Sequence[Runs], accept: bool = False) -> Runs:
     if not sources:
         raise ValueError("nothing to pool")
     sources = renumber_bases(sources)
-    if len(sources) == 1 and BASE_SEED not in sources[0].axes:
-        return with_one_seed(sources[0])
+    if len(sources) > 1:
+        return _merge_sources(sources, accept)
+    if BASE_SEED in sources[0].axes:
+        return sources[0].cached(pool, lambda: _merge_sources(sources, accept))
+    return with_one_seed(sources[0])
+
+
+def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
     sources = [_bases_as_replicates(source) for source in sources]
     _check_scales(sources)
     axes = tuple(dict.fromkeys(axis for source in sources for axis in source.axes))

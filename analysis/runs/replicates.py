@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import logging
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
-from typing import Any
+from typing import NamedTuple
 
 import pandas as pd
 
@@ -14,6 +15,7 @@ from minrl.analysis.runs import Runs
 from minrl.core import keys
 
 BASE_SEED = "model.base_seed"
+Identifiers = Sequence[str | None]  # of the base model of each run; None for a pretrained model
 
 log = logging.getLogger(__name__)
 
@@ -37,14 +39,14 @@ def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
     models keeps its seed. The next one gets a number that is 100 higher, or more if there are as many seeds, and a
     warning is logged. If the machines have only divided the runs among them, the copies count as one base model.
     """
-    if len(sources) == 1 and sources[0].cached(renumber_bases, lambda: _has_one_base_per_seed(sources[0].runs)):
+    if len(sources) == 1 and sources[0].cached(renumber_bases, lambda: _has_one_base_per_seed(sources[0])):
         return list(sources)
     seeds = [base for runs in sources for base in bases(runs)]
     offset = 10 ** max(2, len(str(max(seeds, default=0))))
     by_seed: dict[int, dict[str, int]] = {}
-    trained = _trained_bases([runs.runs for runs in sources])
+    trained = _trained_bases(sources)
     for runs, identifiers in zip(sources, trained, strict=True):
-        for seed, weights in _distinct_bases(runs.runs, identifiers):
+        for seed, weights in _distinct_bases(runs, identifiers):
             of_seed = by_seed.setdefault(seed, {})
             of_seed.setdefault(weights, seed + offset * len(of_seed))
     repeated = _with_repeated_runs(sources, trained)
@@ -67,28 +69,25 @@ def base_copies(runs: Runs) -> Mapping[str, str]:
     """By run_id, what identifies the weights of a base model that minrl has trained."""
 
     def find() -> dict[str, str]:
-        table = runs.runs[["run_id"]].assign(weights=_trained_bases([runs.runs])[0]).dropna()
-        return dict(zip(table["run_id"], table["weights"], strict=True))
+        rows = zip(runs.read_column("run_id"), _trained_bases([runs])[0], strict=True)
+        return {run_id: weights for run_id, weights in rows if weights is not None}
 
     return runs.cached(base_copies, find)
 
 
-def _with_repeated_runs(sources: Sequence[Runs], trained: Sequence[pd.Series[Any]]) -> set[int]:
+def _with_repeated_runs(sources: Sequence[Runs], trained: Sequence[Identifiers]) -> set[int]:
     """The seeds of the base models that have one variant and seed on several copies."""
     copies: dict[tuple[int, str, int], set[str]] = {}
     for runs, identifiers in zip(sources, trained, strict=True):
-        if BASE_SEED in runs.runs:
-            table = runs.runs[[BASE_SEED, "variant", "seed"]].assign(weights=identifiers).dropna()
-            for base, variant, seed, weights in table.itertuples(index=False):
+        columns = map(runs.read_column, (BASE_SEED, "variant", "seed"))
+        for base, variant, seed, weights in zip(*columns, identifiers, strict=True):
+            if base is not None and weights is not None:
                 copies.setdefault((int(base), variant, seed), set()).add(weights)
     return {base for (base, _, _), weights in copies.items() if len(weights) > 1}
 
 
-def _has_one_base_per_seed(table: pd.DataFrame) -> bool:
-    recorded = _recorded(table)
-    if recorded["weights"].isna().all() and recorded["processor"].nunique() < 2:  # such as all pretrained models
-        return True
-    seeds = [seed for seed, _ in _distinct_bases(table, _trained_bases([table])[0])]
+def _has_one_base_per_seed(runs: Runs) -> bool:
+    seeds = [seed for seed, _ in _distinct_bases(runs, _trained_bases([runs])[0])]
     return len(seeds) == len(set(seeds))
 
 
@@ -108,44 +107,53 @@ def _few(names: Iterable[str]) -> str:
     return f"{first}, {second} and {len(more)} more" if more else f"{first} and {second}"
 
 
-def _distinct_bases(table: pd.DataFrame, trained: pd.Series[Any]) -> Iterator[tuple[int, str]]:
+def _distinct_bases(runs: Runs, trained: Identifiers) -> list[tuple[int, str]]:
     """The seed and the weights of each trained base model."""
-    if BASE_SEED in table:
-        distinct = table[[BASE_SEED]].assign(weights=trained).dropna().drop_duplicates()
-        yield from ((int(seed), str(weights)) for seed, weights in distinct.itertuples(index=False))
+    distinct = dict.fromkeys(zip(runs.read_column(BASE_SEED), trained, strict=True))
+    return [(int(seed), weights) for seed, weights in distinct if seed is not None and weights is not None]
 
 
-def _renumbered(table: pd.DataFrame, trained: pd.Series[Any], numbers: Mapping[int, Mapping[str, int]]) -> pd.DataFrame:
+def _renumbered(table: pd.DataFrame, trained: Identifiers, numbers: Mapping[int, Mapping[str, int]]) -> pd.DataFrame:
     if BASE_SEED not in table:
         return table
     rows = zip(table[BASE_SEED], trained, strict=True)
-    return table.assign(**{BASE_SEED: [numbers.get(seed, {}).get(weights, seed) for seed, weights in rows]})
+    return table.assign(**{BASE_SEED: [numbers.get(seed, {}).get(weights or "", seed) for seed, weights in rows]})
 
 
-def _trained_bases(tables: Sequence[pd.DataFrame]) -> list[pd.Series[Any]]:
-    """An identifier for the base model of each run, for each run table; NA for runs of a pretrained model.
+def _trained_bases(sources: Sequence[Runs]) -> list[Identifiers]:
+    """An identifier for the base model of each run, for each source.
 
     It is the hash of the weights. Runs of earlier versions did not record one. They get the hash of the other runs with
     their seed and kind of processor if these all agree, and otherwise the name of the processor.
     """
-    records = pd.concat([_recorded(table) for table in tables], keys=range(len(tables)))
-    by_machine = records.dropna(subset=["weights"]).groupby(["seed", "processor"])["weights"].agg(["first", "nunique"])
-    hashes = by_machine.loc[by_machine["nunique"] == 1, "first"].rename("inferred")
-    inferred = records.join(hashes, on=["seed", "processor"])["inferred"]
-    weights = records["weights"].fillna(inferred).fillna(records["processor"])
-    return [weights.loc[number] for number in range(len(tables))]
+    by_source = [list(_read_base_records(runs)) for runs in sources]
+    hashes: dict[tuple[int | None, str | None], set[str]] = {}
+    for records in by_source:
+        for seed, weights, processor in records:
+            if seed is not None and weights is not None and processor is not None:
+                hashes.setdefault((seed, processor), set()).add(weights)
+    inferred = {machine: min(candidates) for machine, candidates in hashes.items() if len(candidates) == 1}
+    return [
+        [weights or inferred.get((seed, processor), processor) for seed, weights, processor in records]
+        for records in by_source
+    ]
 
 
-def _recorded(table: pd.DataFrame) -> pd.DataFrame:
-    """What each run recorded about its base model: seed, weights and processor (NA unless minrl trained it)."""
-    missing = pd.Series(pd.NA, index=table.index, dtype="string")
-    weights, hardware = (table.get(name, missing).astype("string") for name in (keys.PARAM_BASE_WEIGHTS, "hardware"))
-    # The number of cores does not matter, because base models are trained with their own number of threads.
-    processor = hardware.str.replace(r"^\d+ cores of ", "", regex=True)
-    is_external = [table[name].notna() for name in ("model.path", "model.fetched", "program.command") if name in table]
-    if is_external:
-        processor = processor.mask(pd.concat(is_external, axis=1).any(axis=1))
-    return pd.DataFrame({"seed": table.get(BASE_SEED, missing), "weights": weights, "processor": processor})
+class _BaseRecord(NamedTuple):
+    """What a run has recorded about its base model. processor: None unless minrl has trained the model."""
+
+    seed: int | None
+    weights: str | None
+    processor: str | None
+
+
+def _read_base_records(runs: Runs) -> Iterator[_BaseRecord]:
+    names = (BASE_SEED, keys.PARAM_BASE_WEIGHTS, "hardware", "model.path", "model.fetched", "program.command")
+    for seed, weights, hardware, *external in zip(*map(runs.read_column, names), strict=True):
+        has_processor = hardware is not None and all(value is None for value in external)
+        # The number of cores does not matter, because base models are trained with their own number of threads.
+        processor = re.sub(r"^\d+ cores of ", "", hardware) if has_processor else None
+        yield _BaseRecord(seed, None if weights is None else str(weights), processor)
 
 
 def seed_range(seeds: Iterable[int]) -> str:

@@ -49,8 +49,8 @@ class Shape(NamedTuple):
     is_far: bool
 
 
-def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
-    """curves: of one metric, each with at least `LEAST_VALUES` finite values.
+def shapes(curves: Sequence[Array], scale: Scale, smoothed: Sequence[Array] = ()) -> list[Shape]:
+    """curves: of one metric, each with at least `LEAST_VALUES` finite values. smoothed: their `running_means`.
 
     The end is the last running mean. A collapse in the very last value also counts, but it must exceed the larger noise
     of a single value, and the second half of the curve must have no earlier dip of this size.
@@ -60,10 +60,10 @@ def shapes(curves: Sequence[Array], scale: Scale) -> list[Shape]:
     """
     pooled = cache(lambda: np.concatenate([np.empty(0), *map(_bends_without_fall, curves)]))
     by_curve = []
-    for values in curves:
-        means = running_means(values)
+    for values, means in zip(curves, smoothed or map(running_means, curves), strict=True):
         width = len(values) - len(means) + 1
-        peak, at = float(means.max()), int(means.argmax()) + width // 2
+        highest = int(means.argmax())
+        peak, at = float(means[highest]), highest + width // 2
         if not scale.is_far(peak, min(means[-1], values[-1])):  # most runs need no estimate of their noise
             by_curve.append(Shape(peak, at, float(means[-1]), False))
             continue
@@ -100,7 +100,7 @@ def far_below(values: Array, scale: Scale) -> dict[int, float]:
     also works if most runs have collapsed.
     """
     quartile = float(np.sort(values)[ceil(0.75 * (len(values) - 1))])
-    is_low = np.array([scale.is_far(quartile, each) for each in values])
+    is_low = np.array([scale.is_far(quartile, value) for value in values.tolist()])
     if not is_low.any():
         return {}
     rest = values[~is_low]

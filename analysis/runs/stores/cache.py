@@ -78,7 +78,8 @@ def _completed(
 def _load(file: Path) -> tuple[Points | None, Mapping[str, str]]:
     """The cached points and stamps. Nothing if the file is missing or corrupted, because it is only a copy."""
     try:
-        table = pq.read_table(file, page_checksum_verification=True)
+        with pq.ParquetFile(file, page_checksum_verification=True) as parquet:
+            table = parquet.read(use_threads=False)
         stamps: dict[str, str] = json.loads((table.schema.metadata or {})[_STAMPS])
         return Points.from_arrow(table), stamps
     except (OSError, KeyError, ValueError, pa.ArrowException):

@@ -22,7 +22,7 @@ from minrl.core import keys
 from minrl.core.errors import DamagedError, damaged
 from minrl.trainer.config.compose import flatten_written
 from minrl.trainer.record import reevaluation
-from minrl.trainer.record.directory import MetricLine, State, TrialRecord, parse_config
+from minrl.trainer.record.directory import MetricLine, State, Status, TrialIdentity, TrialRecord, parse_config
 from minrl.trainer.record.plan import PLAN_FILE, read_plan
 from minrl.trainer.record.repair import faults
 from minrl.trainer.tracking.contents import end_of, end_tags, param_text, read_mark, settings_from, tags_from
@@ -95,7 +95,7 @@ def read_trials(folders: Sequence[Path]) -> list[StoredRun]:
     runs = []
     for folder in folders:
         try:
-            run = _run(TrialRecord(folder))
+            run = _run(_CachedRecord(folder))
         except (DamagedError, OSError) as error:
             warn_once(f"the folder of {folder.name} is not read, because {error}")
             continue
@@ -118,6 +118,35 @@ def newest_first(run: StoredRun) -> tuple[int, str]:
 def warn_once(text: str) -> None:
     """Logs a warning only once, because the dashboard reads a sweep every second."""
     log.warning("%s", text)
+
+
+class _CachedRecord(TrialRecord):
+    """Reads each small file of a trial once, although several checks ask for it."""
+
+    def __init__(self, path: Path) -> None:
+        super().__init__(path)
+        self._environment: dict[str, Any] | None = None
+        self._identity: TrialIdentity | None = None
+        self._config_text: bytes | None = None
+        self._status: Status | None = None
+
+    def environment(self) -> dict[str, Any]:
+        self._environment = self._environment or super().environment()
+        return self._environment
+
+    def identity(self) -> TrialIdentity:
+        self._identity = self._identity or super().identity()
+        return self._identity
+
+    def config_text(self) -> bytes:
+        self._config_text = self._config_text or super().config_text()
+        return self._config_text
+
+    def status(self) -> Status | None:
+        """A running trial is read again. If it has just ended, its old status would make it look killed."""
+        if self._status is None or self._status.state is State.running:
+            self._status = super().status()
+        return self._status
 
 
 def _run(record: TrialRecord) -> StoredRun | None:

@@ -7,13 +7,16 @@ import gc
 import weakref
 from dataclasses import replace
 
+import numpy as np
+import pandas as pd
 import pytest
 
-from minrl.analysis.compare.comparisons import compare
+from minrl.analysis.compare.comparisons import Comparisons, compare
 from minrl.analysis.measures.curves import curves
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.analysis.measures.histories import Histories
 from minrl.analysis.runs import Runs
+from minrl.analysis.runs.comparability import find_varying_columns
 from minrl.analysis.runs.completeness import completeness
 from tests.analysis.conftest import SCORE, Planted
 
@@ -58,3 +61,42 @@ def test_cached_results_do_not_keep_old_runs_in_memory(runs: Runs) -> None:
     alive = weakref.ref(fresh)
     del fresh
     assert alive() is None
+
+
+def test_comparisons_of_all_variants_share_their_results(runs: Runs) -> None:
+    first, second = (Comparisons([runs], ["grpo", "raftpp"]).attempt("raftpp", "grpo", "score") for _ in range(2))
+    assert first.accounts is second.accounts
+    first.units.loc[0, ["seed", "difference"]] = [99, 5.0]
+    assert compare([runs], "raftpp", "grpo", "score").units.iloc[0].tolist() == ["0", 0, pytest.approx(0.1)]
+
+
+def test_each_comparison_warns_of_accepted_differences(runs: Runs, caplog: pytest.LogCaptureFixture) -> None:
+    mixed = replace(runs, runs=runs.runs.assign(**{"optim.lr": [1e-3] * 4 + [1e-4] * 4}))
+    for _ in range(2):
+        caplog.clear()
+        compare([mixed], "raftpp", "grpo", accept=True)
+        assert "optim.lr" in caplog.text
+
+
+def test_columns_have_plain_values(runs: Runs) -> None:
+    table = runs.runs[:2].assign(
+        seed=[0, 1], text=pd.array(["a", None], dtype="string"), rate=[np.nan, 0.5], flag=[True, 1]
+    )
+    two_runs = replace(runs, runs=table)
+    columns = [two_runs.read_column(name) for name in ("seed", "text", "rate", "flag", "unknown")]
+    assert repr(columns) == "[[0, 1], ['a', None], [None, 0.5], [True, 1], [None, None]]"
+    assert {"seed", "text", "rate", "flag"} <= set(find_varying_columns(two_runs, table["run_id"].tolist()))
+    assert find_varying_columns(two_runs, table["run_id"].tolist()[:1]) == []
+
+
+@pytest.mark.parametrize("rows", [0, 3, 200])
+def test_steps_of_runs_agree_with_pandas_for_rows_in_any_order(runs: Runs, rows: int) -> None:
+    metrics = runs.metrics.sample(rows, random_state=0)
+    metrics["value"] = metrics["value"].mask(metrics["step"] % 2 == 0)
+    shuffled = runs.replace_metrics(metrics)
+
+    def reduce_steps(table: pd.DataFrame, reduction: str) -> pd.Series:
+        return table["step"].groupby(table["run_id"].astype(str)).agg(reduction).reindex(runs.runs["run_id"])
+
+    np.testing.assert_array_equal(shuffled.step_ranges, [reduce_steps(metrics, "min"), reduce_steps(metrics, "max")])
+    np.testing.assert_array_equal(shuffled.last_steps, reduce_steps(metrics.dropna(subset="value"), "max"))
