@@ -55,7 +55,7 @@ class Advice:
         if not any(each.absent for each in pairs) and not all(test.has_value for test in claim.tests):
             return "a comparison at equal steps"
         if not any(each.absent for each in pairs) and (failures := [each.failure for each in pairs if each.failure]):
-            if NOT_MOVED in failures:
+            if any(NOT_MOVED in values.conditions for values in pairs):
                 return "a sweep in which the model learns"
             is_sparse = failures[0].mark == TOO_FEW_EVALUATIONS
             return "a sweep with more evaluations" if is_sparse else "runs that can be compared"

@@ -241,7 +241,7 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
     @property
     def has_not_moved(self) -> bool:
         """Whether the claim is not tested because its variants are still like the base model."""
-        return any(finding.pairs.failure == NOT_MOVED for finding in self.findings)
+        return any(NOT_MOVED in finding.pairs.conditions for finding in self.findings)
 
     @property
     def note(self) -> str:

@@ -1,7 +1,8 @@
 """Stores the runs of a baseline in a small text file that can be committed, and reads it as an imported study.
 
 The variant has the name of the file, so that it differs from the new runs of the same sweep. The file also has what
-the conditions of a comparison need: the settings of the evaluation, and a hash of the ids of its problems.
+the conditions of a comparison need: the `Provenance` of each run, the metrics that they read, and hashes of the ids of
+its problems.
 """
 
 from __future__ import annotations
@@ -16,17 +17,28 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
+from minrl.analysis.compare.compared import records_training
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.provenance import problem_sets, provenance
-from minrl.analysis.compare.require import fit_for
+from minrl.analysis.compare.provenance import problem_ids, problem_sets, provenance
+from minrl.analysis.compare.require import find_other_benchmarks, fit_for
 from minrl.analysis.compare.reward_parts import parts_of
+from minrl.analysis.compare.same_measure import ACC_METRIC
+from minrl.analysis.compare.same_problems import MOST_UNSHARED
 from minrl.analysis.imports.baseline_file import DESCRIBED, FORMAT, VERSION, is_baseline
+from minrl.analysis.imports.words import is_result
 from minrl.analysis.measures.benchmarks import MEAN, benchmarks
-from minrl.analysis.measures.evaluation_words import counts_problems, counts_training, sets_evaluation
+from minrl.analysis.measures.evaluation_words import (
+    counts_problems,
+    counts_training,
+    limits_length,
+    sets_evaluation,
+    sets_sampling,
+)
 from minrl.analysis.measures.headlines import columns, is_shown_by, leading
+from minrl.analysis.measures.metric_words import imported_names
 from minrl.analysis.measures.numbers import number
 from minrl.analysis.measures.statuses import FAILED, Status, run_statuses
-from minrl.analysis.runs import Runs, imported_plan, is_imported, without_seed
+from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported, without_seed
 from minrl.analysis.runs.replicates import BASE_SEED, bases
 from minrl.analysis.statistics.means import LEAST
 from minrl.core import keys
@@ -35,6 +47,12 @@ from minrl.core.files import write_atomically
 from minrl.core.values import few, plural
 
 _STUDY_FILE_KEYS = ("study_files", "main", "stated")  # what a study file adds to the plan
+_CHECKED_METRICS = (
+    keys.final(keys.VAL_ALL, keys.PROBLEMS),  # this and the next decide which final score is compared
+    keys.AVERAGE_POWER,
+    keys.GROUP_OTHER_PROBLEMS,
+    ACC_METRIC,
+)
 _INCOMPLETE = "a baseline needs complete runs, and"
 
 
@@ -51,28 +69,71 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
     main = list(map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))]))
     for name in main:
         comparisons.measured(name)  # raises for an unknown metric
-    shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
-    sizes = (keys.final(keys.VAL_ALL, keys.PROBLEMS), keys.AVERAGE_POWER)  # they decide which final score is compared
-    needed = {key for key in runs.logged if is_shown_by(key, shown) or key in sizes or counts_problems(key)}
-    needed |= {key for key in runs.logged if sets_evaluation(key) or counts_training(key)}
-    if is_imported(runs):
-        needed |= {part for key in needed for part in parts_of(key, runs.logged)}
-    saved_keys = [key for key in runs.logged if key in needed and key != MEAN]
+    saved_keys = _choose_metrics(comparisons, runs, main)
+    first_run = provenance(runs)[runs.runs["run_id"].iloc[0]]
+    settings = _shared_settings(runs)
+    names = imported_names([source for source in comparisons.sources if variant in source.variants])
     content = {
         "format": FORMAT,
         "version": VERSION,
         "from": f"{variant} of {runs.sweep}",
         **{name: next(iter(runs.runs[name].dropna()), None) for name in DESCRIBED if name in runs.runs},
-        "names": {theirs: ours for theirs, ours in comparisons.names.items() if ours in saved_keys},
+        "names": {theirs: ours for theirs, ours in names.items() if ours in saved_keys},
         "benchmarks": imported_plan(runs).get("benchmarks", {}),
         **{key: value for key in _STUDY_FILE_KEYS if (value := imported_plan(runs).get(key))},
-        "settings": _shared_settings(runs),
-        "runs": [_run_record(row, runs, saved_keys) for row in runs.runs.to_dict("records")],
+        "only_benchmark": first_run.only_benchmark,
+        "had_training_logs": first_run.had_training_logs or records_training(runs),
+        "settings": settings,
+        "problem_ids": _problem_id_records(runs, saved_keys),
+        "runs": [_run_record(row, runs, saved_keys, settings) for row in runs.runs.to_dict("records")],
     }
     text = json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False)
     write_atomically(path, re.sub(r"\[\n[-\d\s,.e+nul]+\]", lambda it: json.dumps(json.loads(it[0])), text) + "\n")
     saved = f"Saved {plural(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}"
     return [f"{saved}: {few(saved_keys, 6)}.", *_margin_lines(comparisons, variant, main[0], len(runs.runs))]
+
+
+def _choose_metrics(comparisons: Comparisons, runs: Runs, main: Sequence[str]) -> list[str]:
+    """The metrics behind the endpoints `main`, and all that the conditions and the gate read."""
+    shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
+    if not comparisons.collapses.by_run.keys().isdisjoint(runs.runs["run_id"]):  # any score may show the collapse
+        shown += columns(runs)
+    needed = {key for key in runs.logged if is_shown_by(key, shown)}
+    if is_imported(runs) or is_custom(runs):
+        logged_as = {theirs for theirs, ours in comparisons.names.items() if ours in needed}
+        needed |= set(filter(is_result, find_other_benchmarks(needed | logged_as, runs.logged)))
+        needed |= {part for key in needed for part in parts_of(key, runs.logged)}
+        last_steps = runs.metrics.groupby("key", observed=True)["step"].max()
+        if last_steps[last_steps.index.isin(needed)].max() < last_steps.max():  # it shows the length of training
+            needed.add(str(last_steps.idxmax()))
+    needed.update(_CHECKED_METRICS)
+    tests = [counts_problems, counts_training, sets_evaluation, sets_sampling]
+    if runs.has_one_step:
+        tests.append(limits_length)
+    return [key for key in runs.logged if key != MEAN and (key in needed or any(test(key) for test in tests))]
+
+
+def _problem_id_records(runs: Runs, saved_keys: Sequence[str]) -> dict[str, dict[str, str]]:
+    """The hashed ids of each set of problems. A set that is ``like`` an earlier one lists only the ids that differ.
+
+    A set that is far from that of every last step is left out, because the checks allow only a few unshared problems.
+    """
+    records: dict[str, dict[str, str]] = {}
+    full_sets: dict[str, frozenset[str]] = {}
+    run_ids = set(runs.runs["run_id"])
+    for key in saved_keys:
+        names = problem_sets(runs, key)
+        for (run, step), ids in sorted(problem_ids(runs, key).items(), reverse=True):
+            name = names[run][step]
+            if name in records or run not in run_ids:
+                continue
+            similar = (other for other in full_sets if len(ids ^ full_sets[other]) <= 3 * MOST_UNSHARED * len(ids))
+            if like := next(similar, None):
+                records[name] = {"like": like, "ids": " ".join(sorted(ids ^ full_sets[like]))}
+            elif step == max(names[run]):
+                records[name] = {"ids": " ".join(sorted(ids))}
+                full_sets[name] = ids
+    return records
 
 
 def _check_runs(runs: Runs, statuses: Mapping[str, Status], variant: str) -> None:
@@ -94,7 +155,9 @@ def _shared_settings(runs: Runs) -> dict[str, str]:
     return {name: value for name, value in first.items() if all(each.get(name) == value for each in others)}
 
 
-def _run_record(row: Mapping[Any, Any], runs: Runs, saved_keys: Sequence[str]) -> dict[str, Any]:
+def _run_record(
+    row: Mapping[Any, Any], runs: Runs, saved_keys: Sequence[str], shared_settings: Mapping[str, str]
+) -> dict[str, Any]:
     rows = runs.metrics[(runs.metrics["run_id"] == row["run_id"]) & runs.metrics["key"].isin(saved_keys)]
     curves: dict[str, dict[str, Any]] = {
         str(key): {"steps": part["step"].tolist(), "values": [it if isfinite(it) else None for it in part["value"]]}
@@ -107,8 +170,10 @@ def _run_record(row: Mapping[Any, Any], runs: Runs, saved_keys: Sequence[str]) -
         if by_name:
             curve |= {"problems": by_name}
     base: dict[str, Any] = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
-    if reported := provenance(runs)[row["run_id"]].reported:
-        base |= {"status": reported}
+    recorded = provenance(runs)[row["run_id"]]
+    settings = {name: value for name, value in recorded.settings.items() if name not in shared_settings}
+    optional = {"status": recorded.reported, "averaged": recorded.is_averaged, "settings": settings}
+    base |= {name: value for name, value in optional.items() if value}
     return {"seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]), **base, "metrics": curves}
 
 

@@ -14,9 +14,11 @@ from minrl.analysis.measures.headlines import Meaning, direction, is_accuracy, m
 from minrl.analysis.measures.histories import Histories, full_key
 from minrl.analysis.measures.metric_words import words_of
 from minrl.analysis.measures.shared_steps import Measurement
+from minrl.analysis.runs import Runs
 from minrl.core.values import few
 from minrl.trainer.config.measurement import NOT_SET
 
+_MOST_SETTINGS = 6  # in a message, which counts the others
 _LARGEST_GROUP = 64  # responses to one problem
 _OF_TRAINING = {"loss", "lr", "learning", "kl", "grad", "train", "training", "epoch", "epochs"}
 
@@ -48,9 +50,9 @@ class Compared:
     def are_evaluations(self) -> bool:
         """Whether the files hold only results of finished models, and nothing about their training."""
         pool = self.histories.runs
-        if self.are_planned or self.are_minrls or not pool.has_one_step:
+        if self.are_planned or self.are_minrls or records_training(pool):
             return False
-        return not any(words_of(name) & _OF_TRAINING for name in (*pool.logged, *pool.runs.columns))
+        return not any(run.had_training_logs for side in (0, 1) for run in self.provenances(side))
 
     @cached_property
     def metrics(self) -> list[str]:
@@ -116,8 +118,9 @@ class Compared:
         return "; ".join(f"{name}: {text}" for name, text in zip(self.names, values, strict=True))
 
     def differing(self, is_chosen: Callable[[str], bool]) -> str | None:
-        """The first of the chosen settings that both sides record, with other values: ``shots (new: 5; old: 0)``."""
+        """The chosen settings that both sides record, with other values: ``shots (new: 5; old: 0)``."""
         sides = self.provenances(0), self.provenances(1)
+        texts = []
         for name in filter(is_chosen, self.varying_settings):
             absent = NOT_SET if self.are_minrls and name.startswith("task.params.") else ""
             of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
@@ -125,8 +128,8 @@ class Compared:
             is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
             is_name |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in it for it in (*of, *against))
             if of and against and not is_name and set(map(_normalised, of)) != set(map(_normalised, against)):
-                return f"{name} ({self.both(of, against)})"
-        return None
+                texts.append(f"{name} ({self.both(of, against)})")
+        return few(texts, _MOST_SETTINGS) or None
 
     @cached_property
     def varying_settings(self) -> list[str]:
@@ -141,12 +144,14 @@ class Compared:
 
     def differing_numbers(self, names: Iterable[str]) -> str | None:
         """Like `differing`, for settings that were imported as metrics because their columns hold numbers."""
+        texts = []
         for name in names:
             if name not in self.metrics:
                 last = {run: f"{values[-1]:g}" for run, values in self.curves(name).items()}
                 if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
-                    return f"{name} ({self.both(*([last[run] for run in side if run in last] for side in self.sides))})"
-        return None
+                    by_side = ([last[run] for run in side if run in last] for side in self.sides)
+                    texts.append(f"{name} ({self.both(*by_side)})")
+        return few(texts, _MOST_SETTINGS) or None
 
     @cached_property
     def are_planned(self) -> bool:
@@ -156,6 +161,11 @@ class Compared:
     @cached_property
     def are_minrls(self) -> bool:
         return all(each.is_minrls for side in (0, 1) for each in self.provenances(side))
+
+
+def records_training(runs: Runs) -> bool:
+    """Whether the runs have curves, or a metric or setting of training."""
+    return not runs.has_one_step or any(words_of(name) & _OF_TRAINING for name in (*runs.logged, *runs.runs.columns))
 
 
 def _normalised(value: str) -> str:

@@ -7,7 +7,7 @@ one fails, it has no interval, no star and no verdict, and the gate does not pas
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
 
@@ -15,9 +15,11 @@ import numpy as np
 
 from minrl.analysis.compare.compared import Compared
 from minrl.analysis.compare.provenance import Provenance, guessed_axes, provenance
+from minrl.analysis.imports.words import UNTRAINED, names_method
 from minrl.analysis.measures.evaluation_words import counts_training, names_model
 from minrl.analysis.measures.headlines import direction
 from minrl.analysis.measures.histories import CLOSE
+from minrl.analysis.measures.metric_words import words_of
 from minrl.analysis.runs import MARK, drafts
 from minrl.analysis.runs.frames import as_written
 from minrl.analysis.runs.slices import averaged_axes
@@ -28,6 +30,30 @@ MEASURE, PROBLEMS, STEPS = "same measure", "same problems", "same steps"
 READING = "one reading of the files"
 ONE_VALUE, ALL_RUNS = "one value for each run", "every run accounted for"
 TOO_FEW_EVALUATIONS = "too few evaluations"
+_OR_ACCEPT = ", or add --accept-differences"
+_START_MODEL = "model_name_or_path"
+# Words in the path of a model that training has saved.
+_OF_OUTPUT = frozenset(
+    (
+        "checkpoint",
+        "checkpoints",
+        "ckpt",
+        "ckpts",
+        "step",
+        "final",
+        "best",
+        "merged",
+        "adapter",
+        "lora",
+        "out",
+        "output",
+        "outputs",
+        "run",
+        "runs",
+        "results",
+        "saves",
+    )
+)
 _VARIED = 8  # curves with fewer different values may be equal by chance
 
 
@@ -65,7 +91,7 @@ class Condition:
 
 def mismatch(name: str, reason: str, remedy: str, mark: str) -> Condition:
     """A failed condition that the user may intend."""
-    return Condition(name, State.fails, reason, f"{remedy}, or add --accept-differences", mark, is_acceptable=True)
+    return Condition(name, State.fails, reason, remedy + _OR_ACCEPT, mark, is_acceptable=True)
 
 
 def no_draft(runs: Compared, names_metric: bool) -> list[Condition]:
@@ -107,6 +133,10 @@ def too_sparse(reason: str, remedy: str) -> Condition:
 
 def one_value_each(runs: Compared) -> Condition:
     """No value is a mean of several results of one run, and no run counts twice."""
+    return failing(_repeated_or_odd_values(runs)) or Condition(ONE_VALUE)
+
+
+def _repeated_or_odd_values(runs: Compared) -> Iterator[Condition]:
     pool = runs.histories.runs
     for axis in guessed_axes(pool):
         if axis in pool.axes:
@@ -114,19 +144,20 @@ def one_value_each(runs: Compared) -> Condition:
             if values := list(map(as_written, averaged_axes(replace(pool, runs=table)).get(axis, ()))):
                 reason = f"each seed has several values, for {axis} = {few(values, 4)}"
                 remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
-                return Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
+                yield Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
     for side, name in enumerate(runs.names):
         if runs.is_held_out and any(each.is_averaged for each in runs.provenances(side)):
             reason = f"runs of {name} have several different results at one step"
-            return mismatch(ONE_VALUE, reason, "keep one row for each", "several values")
+            yield mismatch(ONE_VALUE, reason, "keep one row for each", "several values")
         curves = {} if runs.are_planned else runs.curves(runs.metrics[0])
         varied = [tuple(curves[run]) for run in runs.sides[side] if len(set(curves.get(run, ()))) >= _VARIED]
         if len(set(varied)) < len(varied):
             reason = f"runs of {name} have identical curves, so they may be copies of one run"
-            return mismatch(ONE_VALUE, reason, "check that the seed is used", "copies")
+            yield mismatch(ONE_VALUE, reason, "check that the seed is used", "copies")
     if one_model := _one_model_twice(runs):
-        return mismatch(ONE_VALUE, one_model, "train a model for each seed", "one model")
-    return _plausible_values(runs) if runs.measurements and not runs.are_planned else Condition(ONE_VALUE)
+        yield mismatch(ONE_VALUE, one_model, "train a model for each seed", "one model")
+    if runs.measurements and not runs.are_planned:
+        yield from _implausible_values(runs)
 
 
 def _one_model_twice(runs: Compared) -> str | None:
@@ -136,7 +167,7 @@ def _one_model_twice(runs: Compared) -> str | None:
     """
     if not runs.are_evaluations:
         return None
-    of, against = ([_checkpoint(each) for each in runs.provenances(side)] for side in (0, 1))
+    of, against = ([_checkpoint(each, runs.all_variants) for each in runs.provenances(side)] for side in (0, 1))
     if not set(of).isdisjoint(against):
         return None
     seeds = dict(zip(runs.histories.runs.runs["run_id"], runs.histories.runs.runs["seed"], strict=True))
@@ -144,21 +175,34 @@ def _one_model_twice(runs: Compared) -> str | None:
         seeds_by_model: dict[str, set[int]] = {}
         for run in side:
             if not run.endswith(MARK):
-                seeds_by_model.setdefault(_checkpoint(provenance(runs.histories.runs)[run]), set()).add(seeds[run])
+                model = _checkpoint(provenance(runs.histories.runs)[run], runs.all_variants)
+                seeds_by_model.setdefault(model, set()).add(seeds[run])
         for model, its_seeds in seeds_by_model.items():
             if model and len(its_seeds) > 1:
                 return f"{len(its_seeds)} seeds of {name} evaluate one model ({model}), so only their sampling varies"
     return None
 
 
-def _checkpoint(run: Provenance) -> str:
+def is_start_model(setting: str, value: str, variants: Sequence[str]) -> bool:
+    """Whether it is TRL's setting for the model before training, and the value does not look like a trained one."""
+    if not setting.endswith(_START_MODEL) or value.rstrip("/").rpartition("/")[2] in variants:
+        return False
+    words = words_of(value) - UNTRAINED - {"sft"}
+    return not words & _OF_OUTPUT and not any(map(names_method, words))
+
+
+def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:
     """The settings that name the evaluated model. A column ``model`` may only name a base model, such as ``org/7b``."""
-    named = {name: value for name, value in run.settings.items() if names_model(name)}
+    named = {
+        name: value
+        for name, value in run.settings.items()
+        if names_model(name) and not is_start_model(name, value, variants)
+    }
     paths = {name: value for name, value in named.items() if name.lower() != "model" or value.count("/") > 1}
     return ", ".join(f"{name} {value}" for name, value in sorted(paths.items()))
 
 
-def _plausible_values(runs: Compared) -> Condition:
+def _implausible_values(runs: Compared) -> Iterator[Condition]:
     """Fails for -1 as a placeholder of a missing result, and if all runs of each side have the same value."""
     sides = [
         [runs.measurements[run].value for run in side if run in runs.measurements and not run.endswith(MARK)]
@@ -173,11 +217,10 @@ def _plausible_values(runs: Compared) -> Condition:
         and "reward" not in runs.endpoint.key
     ):
         reason = "a run has the value -1, which may stand for a missing result"
-        return mismatch(ONE_VALUE, reason, "leave its cell empty", "a value of -1")
+        yield mismatch(ONE_VALUE, reason, "leave its cell empty", "a value of -1")
     if all(len(side) >= LEAST and len(set(side)) == 1 for side in sides):
         reason = "all runs of each side have the same value, so they may be copies, or the evaluation may be broken"
-        return mismatch(ONE_VALUE, reason, "check that the seed is used", "copies")
-    return Condition(ONE_VALUE)
+        yield mismatch(ONE_VALUE, reason, "check that the seed is used", "copies")
 
 
 def not_positive() -> Condition:
@@ -199,8 +242,16 @@ def all_runs(is_counted: bool, flaws: Sequence[str] = ()) -> Condition:
 
 
 def failing(conditions: Iterable[Condition]) -> Condition | None:
-    """The first condition that fails."""
-    return next((each for each in conditions if each.state is State.fails), None)
+    """All conditions that fail, as one with every reason and remedy. It has the name of the first."""
+    failed = [condition for condition in conditions if condition.state is State.fails]
+    if len(failed) < 2:
+        return next(iter(failed), None)
+    reason = "; and ".join(dict.fromkeys(condition.reason for condition in failed))
+    remedy = "; ".join(dict.fromkeys(condition.remedy.removesuffix(_OR_ACCEPT) for condition in failed))
+    mark = ", ".join(dict.fromkeys(condition.mark for condition in failed))
+    if all(condition.is_acceptable for condition in failed):
+        return mismatch(failed[0].name, reason, remedy, mark)
+    return Condition(failed[0].name, State.fails, reason, remedy, mark)
 
 
 def unchecked(conditions: Iterable[Condition]) -> str:

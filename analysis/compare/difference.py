@@ -169,7 +169,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
 
     @property
     def failure(self) -> Condition | None:
-        """The first of `conditions` that fails; None if none does."""
+        """All `conditions` that fail, as one with the name of the first; None if none does."""
         return failing(self.conditions)
 
     @property
@@ -381,7 +381,7 @@ def paired_difference(
         has_pairs=bool(values.weights),
         units=pd.DataFrame({"base": list(values.bases), "seed": list(values.seeds), "difference": values.values}),
         left_out=(*values.lost, *accounts.thin(values.accounts)),
-        notes=_notes([*of, *against], values),
+        notes=(*_notes([*of, *against], values), *_further_doubts([*of, *against], test)),
         without_collapsed=without_collapsed,
         accounts=values.accounts,
         by_run=values.by_run,
@@ -403,6 +403,7 @@ class _Test(NamedTuple):
     p: float = 1.0
     unchecked: float = 1.0
     doubt: Doubt | None = None
+    all_doubts: Sequence[str] = ()
 
 
 def _test(estimated: Estimate | None, of_logs: Estimate | None) -> _Test:
@@ -420,6 +421,7 @@ def _test(estimated: Estimate | None, of_logs: Estimate | None) -> _Test:
         p=two_sided(tested),
         unchecked=two_sided(tested.unchecked),
         doubt=Doubt.reversal if has_reversal else doubt_of(tested, two_sided),
+        all_doubts=tested.list_doubts(two_sided),
     )
 
 
@@ -462,6 +464,11 @@ def _notes(variants: Sequence[str], values: Values) -> tuple[Note, ...]:
     if not notes and values.missing is not None:
         return (Note(NoteKind.not_compared, variants, values.missing, "not compared"),)
     return notes
+
+
+def _further_doubts(variants: Sequence[str], test: _Test) -> list[Note]:
+    doubts = [doubt for doubt in test.all_doubts if doubt != test.doubt]
+    return [Note(NoteKind.further_doubts, variants, str(doubt), "the difference also depends on") for doubt in doubts]
 
 
 def side_name(variants: Sequence[str]) -> str:

@@ -75,10 +75,9 @@ class Gate:
 def _notes(tested: RequirementResult) -> list[str]:
     """The notes of a comparison, except those that its answer states."""
     difference = tested.difference
+    notes = other_than(difference.notes, NoteKind.not_tested, NoteKind.further_doubts)
     if tested.collapses:
-        notes = [it for it in difference.notes if it.kind is not NoteKind.collapsed or difference.of not in it.variants]
-    else:
-        notes = other_than(difference.notes, NoteKind.not_tested)
+        notes = [note for note in notes if note.kind is not NoteKind.collapsed or difference.of not in note.variants]
     return [*notes, *collapse_lines([difference])]
 
 

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 import pandas as pd
 
+from minrl.analysis.imports.metric_names import find_held_out_set
 from minrl.analysis.measures.evaluation_words import is_part_of_score
 from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
 from minrl.analysis.runs.comparability import settings_as_written
@@ -27,6 +28,8 @@ class Provenance(NamedTuple):
     logged_as: another tool's name for each of minrl's metrics.
     reported: a status such as "failed" that its files give it, although it has all steps.
     is_averaged: an evaluation has several values at one step, whose mean counts.
+    only_benchmark: the name of the benchmark, if the files have only one, so that the names of metrics lack it.
+    had_training_logs: it is from a baseline file, whose logs had more than the results of finished models.
     """
 
     settings: Mapping[str, str]
@@ -34,6 +37,12 @@ class Provenance(NamedTuple):
     logged_as: Mapping[str, str]
     reported: str = ""
     is_averaged: bool = False
+    only_benchmark: str = ""
+    had_training_logs: bool = False
+
+    def find_benchmark(self, key: str) -> str:
+        """The benchmark on which this metric was measured; "" if the files do not name it."""
+        return find_held_out_set(self.logged_as.get(key, "")) or self.only_benchmark
 
     @property
     def is_minrls(self) -> bool:
@@ -64,6 +73,8 @@ def _of_source(source: Runs) -> dict[str, Provenance]:
             not is_imported(source),
             logged_as,
             *flags,
+            only_benchmark=plan.get("only_benchmark", ""),
+            had_training_logs=plan.get("had_training_logs", False),
         )
     return by_run
 
@@ -92,18 +103,34 @@ def problem_sets(pool: Runs, key: str) -> Mapping[str, Mapping[int, str]]:
             for run, by_key in imported_plan(source).get("problem_sets", {}).items()
             if key in by_key
         }
-        for (run, step), ids in problem_ids(pool, key).items():
+        for (run, step), ids in _logged_ids(pool, key).items():
             unique = sorted(ids)
-            digest = hashlib.sha256("\n".join(unique).encode(errors="replace")).hexdigest()
-            by_run.setdefault(run, {})[step] = f"{len(unique)}:{digest[:8]}"
+            digest = _hash_text("\n".join(unique))
+            by_run.setdefault(run, {})[step] = f"{len(unique)}:{digest}"
         return by_run
 
     return pool.cached((problem_sets, key), read) if is_imported(pool) else {}
 
 
 def problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
-    """The ids behind `problem_sets`, by run_id and step. A baseline file has only their hash."""
+    """A hash of each id behind `problem_sets`, by run_id and step. Baseline files of earlier releases have none."""
 
+    def read() -> dict[tuple[str, int], frozenset[str]]:
+        sets = problem_sets(pool, key)
+        plans = map(imported_plan, pool.pooled_from or (pool,))
+        by_name = {name: frozenset(ids) for plan in plans for name, ids in plan.get("problem_ids", {}).items()}
+        logged = {sets[run][step]: ids for (run, step), ids in _logged_ids(pool, key).items()}
+        by_name |= {name: frozenset(map(_hash_text, ids)) for name, ids in logged.items()}
+        return {(run, step): by_name[name] for run in sets for step, name in sets[run].items() if name in by_name}
+
+    return pool.cached((problem_ids, key), read) if is_imported(pool) else {}
+
+
+def _hash_text(text: str) -> str:
+    return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:8]
+
+
+def _logged_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
     def read() -> dict[tuple[str, int], frozenset[str]]:
         rows = pool.cached(PROBLEMS, lambda: _problems(pool))
         distinct: dict[frozenset[str], frozenset[str]] = {}  # most evaluations can share one set in memory
@@ -113,7 +140,7 @@ def problem_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]
             by_place[str(run), int(str(step))] = distinct.setdefault(ids, ids)
         return by_place
 
-    return pool.cached((problem_ids, key), read)
+    return pool.cached((_logged_ids, key), read)
 
 
 def _problems(pool: Runs) -> pd.DataFrame:

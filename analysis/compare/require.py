@@ -8,13 +8,14 @@ With one or two runs on a side, the opposite is tested with the spread of the ot
 the new runs may vary more than the baseline's, so they can never pass.
 
 A requirement holds only on positive evidence: no condition of the comparison fails, all runs of the new variant are in
-the test, none of them has failed, and they collapse no more often than the baseline's.
+the test, none of them has failed, and they collapse no more often than the baseline's. A run that still ends
+ahead of every run of the baseline does not count as a collapse.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import IntEnum
 
@@ -23,11 +24,12 @@ import numpy as np
 from minrl.analysis.compare.accounts import NO_PARTNER, Account, collapsed, collapses_of, described
 from minrl.analysis.compare.advice import ALONE, Action, NextStep, repeats_needed
 from minrl.analysis.compare.comparisons import Comparisons
-from minrl.analysis.compare.conditions import ALL_RUNS, all_runs
+from minrl.analysis.compare.conditions import ALL_RUNS, all_runs, failing
 from minrl.analysis.compare.difference import PairedDifference, interval_text, spread, written
 from minrl.analysis.compare.estimator import Doubt, Method, doubt_of, is_interim
 from minrl.analysis.compare.more_seeds import WORTH, NewSeeds, design, forecast, is_narrower, most_seeds
 from minrl.analysis.compare.points import per_point
+from minrl.analysis.measures.collapses import Collapses
 from minrl.analysis.measures.endpoints import METRIC, endpoint_of
 from minrl.analysis.measures.ends import EVALUATED_AFTER
 from minrl.analysis.measures.histories import CLOSE, full_key
@@ -89,7 +91,7 @@ class RequirementResult:
     Otherwise they form a new comparison.
     flaws: the runs of the new variant that have failed or are missing. collapses: those that have collapsed.
     cautions: warnings about a margin that is probably a mistake.
-    doubt: what keeps it undecided, although the interval would decide it.
+    doubt: what keeps it undecided, although the interval would decide it. It is the largest of `all_doubts`.
     alarm: without a test, the difference beyond which the answer is `opposite`; None if the spread is not known.
     fit: how the margin suits the baseline. is_counted: whether the number of new runs is known in advance.
     """
@@ -106,6 +108,7 @@ class RequirementResult:
     is_counted: bool = True
     collapses: tuple[str, ...] = ()
     cautions: tuple[str, ...] = ()
+    all_doubts: tuple[str, ...] = ()
 
 
 def parse(text: str) -> Requirement:
@@ -143,7 +146,7 @@ def judge(
         others = (it for it in difference.conditions if it.name != ALL_RUNS)
         conditions = (*others, all_runs(is_counted, flaws))
         tested = RequirementResult(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
-        tested = replace(tested, collapses=_new_collapses(difference), is_counted=is_counted)
+        tested = replace(tested, collapses=_new_collapses(comparisons, difference), is_counted=is_counted)
         if not tested.collapses and tested.difference.failure is None:
             tested = decided(each, tested.difference, len(requirements))
             tested = _with_chances(tested, len(requirements), comparisons.seconds(of, against))
@@ -158,13 +161,24 @@ def _new_runs(difference: PairedDifference) -> list[Account]:
     return [each for each in difference.accounts if each.variant == difference.of]
 
 
-def _new_collapses(difference: PairedDifference) -> tuple[str, ...]:
+def _new_collapses(comparisons: Comparisons, difference: PairedDifference) -> tuple[str, ...]:
     """The collapsed runs of the new variant, unless as large a share of the baseline's has collapsed."""
     new, new_runs = collapses_of(difference.accounts, difference.of)
+    new -= sum(_stays_ahead(comparisons, difference, run) for run in _new_runs(difference))
     old, old_runs = collapses_of(difference.accounts, difference.against)
-    if old and new * old_runs <= old * new_runs:
+    if not new or (old and new * old_runs <= old * new_runs):
         return ()
     return collapsed(_new_runs(difference))
+
+
+def _stays_ahead(comparisons: Comparisons, difference: PairedDifference, run: Account) -> bool:
+    """Whether a run has collapsed, and still ends ahead of every run of the baseline."""
+    if run.collapse is None:
+        return False
+    run_ids = [account.run_id for account in difference.accounts if account.run_id]
+    baseline = [old.run_id for old in difference.accounts if old.variant == difference.against and old.run_id]
+    collapses = Collapses(comparisons.histories.among(run_ids))
+    return collapses.ends_ahead(run.collapse, baseline, difference.definition)
 
 
 def _value_range(difference: PairedDifference) -> float | None:
@@ -247,11 +261,9 @@ def _lacking(comparisons: Comparisons, difference: PairedDifference) -> dict[str
     reasons: dict[str | None, str] = {}
     parts = {full_key(part.key, comparisons.runs.logged) for part in endpoint.each_part}
     logged_as = {theirs for theirs, ours in comparisons.names.items() if ours in parts}
-    kinds = {key.rpartition("/")[2] for key in parts | logged_as}
+    benchmarks = find_other_benchmarks(parts | logged_as, comparisons.runs.logged)
     for key in comparisons.runs.logged:
-        is_benchmark = (
-            "/" in key and key.rpartition("/")[2] in kinds and difference.metric not in comparisons.benchmarks.values()
-        )
+        is_benchmark = key in benchmarks and difference.metric not in comparisons.benchmarks.values()
         if is_benchmark or _TRAINING_METRIC.fullmatch(key):
             status = statuses(histories, endpoint_of(METRIC + key))
             broken = [Status.ended_early, Status.diverged]
@@ -259,6 +271,12 @@ def _lacking(comparisons: Comparisons, difference: PairedDifference) -> dict[str
                 broken.append(Status.no_value)
             reasons |= {run: f"{key} is missing or ends early" for run in new if status[run] in broken}
     return reasons
+
+
+def find_other_benchmarks(metrics: Iterable[str], logged: Iterable[str]) -> list[str]:
+    """The logged metrics whose names end like one of these: ``aime/acc`` for ``math/acc``."""
+    kinds = {key.rpartition("/")[2] for key in metrics}
+    return [key for key in logged if "/" in key and key.rpartition("/")[2] in kinds]
 
 
 def _without_final(comparisons: Comparisons, difference: PairedDifference, metric: str) -> set[str | None]:
@@ -298,7 +316,7 @@ def decided(requirement: Requirement, difference: PairedDifference, several: int
         if p_value(on_average if answer is Answer.opposite else estimate) <= ALPHA:
             return replace(tested, answer=answer)
         if p_value(estimate.unchecked) <= ALPHA:
-            return replace(tested, doubt=doubt_of(estimate, p_value))
+            return replace(tested, doubt=doubt_of(estimate, p_value), all_doubts=tuple(estimate.list_doubts(p_value)))
     return tested
 
 
@@ -353,15 +371,12 @@ def lines(tested: RequirementResult) -> list[str]:
     of = difference.of
     against = difference.against
     heading = f"{tested.requirement}{difference.budget.at_equal}"
-    if tested.flaws:
-        texts = [f"{heading}: failed, because runs of {of} are not complete", *(f"  {flaw}" for flaw in tested.flaws)]
-        if any(run.condition is Status.not_run for run in _new_runs(difference)):
-            texts.append(f"  If {of} is meant to have fewer runs than {against}, give --expect-runs.")
+    texts: list[str] = []
+    for reason, details in _describe_failures(tested):
+        texts.append(f"Also, {reason}" if texts else f"{heading}: failed, because {reason}")
+        texts += [f"  {line}" for line in details]
+    if texts:
         return texts
-    if tested.collapses:
-        return [f"{heading}: failed, because runs of {of} have collapsed", *(f"  {run}" for run in tested.collapses)]
-    if difference.failure is not None:
-        return [f"{heading}: failed, because {difference.failure}."]
     size = f"{of} - {against} = {written(difference, difference.effect)} {difference.unit}".rstrip()
     interval = f"95% interval {interval_text(difference)}" if difference.is_tested else spread(difference, 4)
     is_paired = difference.method is Method.paired
@@ -380,11 +395,26 @@ def lines(tested: RequirementResult) -> list[str]:
     return [*texts, *(f"  warning: {line}" for line in warnings(tested))]
 
 
+def _describe_failures(tested: RequirementResult) -> Iterator[tuple[str, Sequence[str]]]:
+    """Every reason why the requirement fails without a test, with its details."""
+    difference = tested.difference
+    of = difference.of
+    if tested.flaws:
+        details = list(tested.flaws)
+        if any(run.condition is Status.not_run for run in _new_runs(difference)):
+            details.append(f"If {of} is meant to have fewer runs than {difference.against}, give --expect-runs.")
+        yield f"runs of {of} are not complete", details
+    if tested.collapses:
+        yield f"runs of {of} have collapsed", tested.collapses
+    if failure := failing(condition for condition in difference.conditions if condition.name != ALL_RUNS):
+        yield f"{failure}.", ()
+
+
 def _answer(tested: RequirementResult) -> str:
     if tested.alarm is not None:
         return "alarm" if tested.answer is Answer.opposite else "undecided, no alarm"
     if tested.doubt is not None:
-        return f"undecided, because it depends on {tested.doubt}"
+        return f"undecided, because it depends on {' and on '.join(tested.all_doubts)}"
     return "the opposite is shown" if tested.answer is Answer.opposite else tested.answer.name
 
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 
 import numpy as np
 
 from minrl.analysis.compare.compared import Compared
-from minrl.analysis.compare.conditions import MEASURE, Condition, State, mismatch
+from minrl.analysis.compare.conditions import MEASURE, Condition, State, failing, is_start_model, mismatch
 from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.provenance import provenance
 from minrl.analysis.compare.reward_parts import other_rewards
@@ -25,19 +25,26 @@ from minrl.core import keys
 from minrl.trainer.config.measurement import NOT_SET, QUANTITIES, TEMPERATURE, Role, role_of, sampling_of
 
 DIFFERENTLY = "measured differently"
+_NEAR = 1.25  # a factor between scores of one variant
 
 
 def same_measure(runs: Compared) -> Condition:
     """Both sides define the metric in the same way, and log it in the same unit."""
-    if failure := _other_sampling(runs):
-        return failure
+    definition = _same_definition(runs)
+    return failing([*_other_sampling(runs), *_other_measures(runs), definition]) or definition
+
+
+def _other_measures(runs: Compared) -> Iterator[Condition]:
     numbers = [name for name in runs.histories.runs.logged if _sets_score(runs, name)]
-    if setting := runs.differing(lambda name: _defines(runs, name)) or runs.differing_numbers(numbers):
-        return mismatch(MEASURE, f"the runs were measured with another {setting}", "measure both alike", DIFFERENTLY)
+    for setting in filter(None, (runs.differing(lambda name: _defines(runs, name)), runs.differing_numbers(numbers))):
+        yield mismatch(MEASURE, f"the runs were measured with another {setting}", "measure both alike", DIFFERENTLY)
     if rewards := other_rewards(runs):
-        return mismatch(MEASURE, rewards.reason, rewards.remedy, DIFFERENTLY)
+        yield mismatch(MEASURE, rewards.reason, rewards.remedy, DIFFERENTLY)
     if mixed := next(filter(None, (_mixed_units(runs, key) for key in runs.metrics)), None):
-        return mismatch(MEASURE, mixed, "write all in one unit", "other unit")
+        yield mismatch(MEASURE, mixed, "write all in one unit", "other unit")
+
+
+def _same_definition(runs: Compared) -> Condition:
     if runs.are_minrls:
         return _same_correctness(runs) if direction(runs.endpoint) else Condition(MEASURE)
     sides = runs.provenances(0), runs.provenances(1)
@@ -47,10 +54,10 @@ def same_measure(runs: Compared) -> Condition:
     return Condition(MEASURE, State.unknown, "the files do not define the metric", is_unrecorded=True)
 
 
-def _other_sampling(runs: Compared) -> Condition | None:
+def _other_sampling(runs: Compared) -> Iterator[Condition]:
     """Compares the temperature, top-p and length limit that were in effect for a score of minrl's trainer."""
     if not runs.are_minrls or not direction(runs.endpoint):
-        return None
+        return
     sides = [[sampling_of(each.settings, runs.is_held_out) for each in runs.provenances(side)] for side in (0, 1)]
     for quantity in QUANTITIES:
         of, against = (sorted({run[quantity] for run in side if quantity in run}) for side in sides)
@@ -59,8 +66,7 @@ def _other_sampling(runs: Compared) -> Condition | None:
             remedy = (
                 f"run all with {quantity.remedy(of + against)}" if runs.is_held_out else "compare held-out accuracy"
             )
-            return mismatch(MEASURE, reason, remedy, DIFFERENTLY)
-    return None
+            yield mismatch(MEASURE, reason, remedy, DIFFERENTLY)
 
 
 def _defines(runs: Compared, name: str) -> bool:
@@ -94,18 +100,24 @@ def assumptions(runs: Compared) -> Iterator[Note]:
     sampling = runs.differing(lambda name: sets_sampling(name) and not _defines(runs, name))
     for setting in filter(None, (sizes or runs.differing(runs.is_group_size), sampling)):
         yield Note(NoteKind.assumed, runs.all_variants, setting, "read as a setting of training, not of the evaluation")
+    if runs.are_evaluations:
+        recorded = (item for side in (0, 1) for run in runs.provenances(side) for item in run.settings.items())
+        starts = {name for name, value in recorded if is_start_model(name, value, runs.all_variants)}
+        if model := runs.differing(starts.__contains__):
+            label = "read as the model before training, so a difference may have been there from the start"
+            yield Note(NoteKind.assumed, runs.all_variants, model, label)
 
 
 # The settings that define a correct response in minrl's trainer, and the built-in values of `task.correct_by`.
 _REWARD, _REWARD_WEIGHTS, _REWARD_PARAMS = "task.reward", "task.reward_weights", "task.reward_params"
 _CORRECT_BY, _CORRECT_FROM = "task.correct_by", "task.correct_from"
 _BY_SCORE, _BY_ACC = keys.SCORE, "acc"
-_ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function returns `acc`
+ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function returns `acc`
 
 
 def _same_correctness(runs: Compared) -> Condition:
     """Both sides count the same responses as correct, whatever rewards they are trained on."""
-    with_acc = runs.curves(_ACC_METRIC) if _ACC_METRIC in runs.histories.runs.logged else {}
+    with_acc = runs.curves(ACC_METRIC) if ACC_METRIC in runs.histories.runs.logged else {}
     provenances = provenance(runs.histories.runs)
     of, against = (
         sorted({_correct_by(provenances[run].settings, run in with_acc) for run in side if run in provenances})
@@ -150,6 +162,18 @@ def _perhaps_defining(correct_by: str) -> tuple[str, ...]:
     return (_REWARD_PARAMS,) if ":" in correct_by else (_REWARD_PARAMS, _REWARD)
 
 
+def _is_low_percentage(value: float, peers: Sequence[float]) -> bool:
+    """Whether a value below 1 is that of a collapsed run. peers: the percentages of the other runs of its side.
+
+    A share would be near its peers when multiplied by 100, and would have two more decimals than they have.
+    """
+    if not peers:
+        return False
+    is_near = min(peers) / _NEAR <= 100 * value <= max(peers) * _NEAR
+    lacks_decimals = round(value, 1) == value and any(round(peer) != peer for peer in peers)
+    return lacks_decimals or not is_near
+
+
 def _mixed_units(runs: Compared, key: str) -> str | None:
     """The reason, if some runs seem to log shares and others percentages.
 
@@ -158,6 +182,9 @@ def _mixed_units(runs: Compared, key: str) -> str | None:
     tops = {run: max(map(abs, values)) for run, values in runs.curves(key).items()}
     low, high = ([run for run, top in tops.items() if a < top <= b] for a, b in ((0, 1), (1, 100)))
     if not low or not high or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}:
+        return None
+    peers = {run: [tops[other] for other in side if other in high] for side in runs.sides for run in side}
+    if all(_is_low_percentage(tops[run], peers[run]) for run in low):
         return None
     factor = np.median([tops[run] for run in high]) / np.median([tops[run] for run in low])
     are_sides = all(set(low).isdisjoint(side) or set(high).isdisjoint(side) for side in runs.sides)

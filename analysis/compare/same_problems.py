@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import numpy as np
 
 from minrl.analysis.compare.compared import Compared
-from minrl.analysis.compare.conditions import PROBLEMS, Condition, State, mismatch
+from minrl.analysis.compare.conditions import PROBLEMS, Condition, State, failing, mismatch
 from minrl.analysis.compare.notes import Note, NoteKind
 from minrl.analysis.compare.provenance import problem_ids, problem_sets
+from minrl.analysis.imports.words import BENCHMARK
 from minrl.analysis.measures.benchmarks import MEAN_OF_SETS
 from minrl.analysis.measures.evaluation_words import (
     OF_PROBLEMS,
@@ -86,30 +88,55 @@ def same_problems(runs: Compared, are_few_unshared: bool) -> Condition:
 
     are_few_unshared: ids or counts differ, but only by `few_unshared`.
     """
-
-    def failure(evidence: str) -> Condition:
+    failures = []
+    if evidence := "; ".join(filter(None, _other_problems(runs, are_few_unshared))):
         reason = f"the runs were evaluated on different problems: {evidence}"
-        return mismatch(PROBLEMS, reason, "evaluate all on the same ones", "other problems")
+        failures.append(mismatch(PROBLEMS, reason, "evaluate all on the same ones", "other problems"))
+    is_score = bool(direction(runs.endpoint))
+    if is_score and not runs.is_held_out and _step_chose_problems(runs):
+        reason = "a step function chose the problems behind this training score"
+        failures.append(mismatch(PROBLEMS, reason, "compare held-out accuracy", "other problems"))
+    if failure := failing(failures):
+        return failure
+    if is_score and runs.are_minrls and (setting := runs.differing(lambda name: name.startswith("task.params."))):
+        return Condition(PROBLEMS, State.unknown, f"{setting} may change the held-out problems")
+    have_ids = all(_problem_sets_of(runs, runs.metrics[-1], run) for side in runs.sides for run in side)
+    return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
 
-    have_ids = False
+
+def _other_problems(runs: Compared, are_few_unshared: bool) -> Iterator[str | None]:
+    """Each kind of evidence that the problems differ; None for a kind that shows no difference."""
+    if not are_few_unshared:
+        yield _other_ids(runs)
+    if not direction(runs.endpoint):
+        return
+    if not are_few_unshared:
+        yield _other_counts(runs)
+    yield runs.differing(lambda name: _chooses_problems(runs, name)) or _other_benchmark(runs)
+
+
+def _other_ids(runs: Compared) -> str | None:
     for key in runs.metrics:
         sets = {run: _problem_sets_of(runs, key, run) for side in runs.sides for run in side}
-        if not are_few_unshared and any(len({sets[run] for run in group} - {frozenset()}) > 1 for group in runs.groups):
-            sizes = ([each.partition(":")[0] for run in side for each in sorted(sets[run])] for side in runs.sides)
-            return failure(f"results for other ids, or empty ones ({runs.both(*sizes)} problems)")
-        have_ids = all(sets.values())
-    if not direction(runs.endpoint):
-        return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
-    if not runs.is_held_out and _step_chose_problems(runs):
-        reason = "a step function chose the problems behind this training score"
-        return mismatch(PROBLEMS, reason, "compare held-out accuracy", "other problems")
-    if not are_few_unshared and (evidence := _other_counts(runs)):
-        return failure(evidence)
-    if evidence := runs.differing(lambda name: _chooses_problems(runs, name)):
-        return failure(evidence)
-    if runs.are_minrls and (setting := runs.differing(lambda name: name.startswith("task.params."))):
-        return Condition(PROBLEMS, State.unknown, f"{setting} may change the held-out problems")
-    return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
+        if any(len({sets[run] for run in group} - {frozenset()}) > 1 for group in runs.groups):
+            sizes = ([name.partition(":")[0] for run in side for name in sorted(sets[run])] for side in runs.sides)
+            return f"results for other ids, or empty ones ({runs.both(*sizes)} problems)"
+    return None
+
+
+def _other_benchmark(runs: Compared) -> str | None:
+    """For sources that were read separately: each calls its only benchmark "all", so their metrics look the same."""
+    for key in runs.metrics if runs.is_held_out else ():
+        of, against = (sorted({run.find_benchmark(key) for run in runs.provenances(side)} - {""}) for side in (0, 1))
+        if of and against and set(map(_benchmark_key, of)) != set(map(_benchmark_key, against)):
+            return f"benchmark ({runs.both(of, against)})"
+    return None
+
+
+def _benchmark_key(name: str) -> str:
+    """The same for ``openai/gsm8k`` and ``GSM8K``."""
+    without_owner = name.rpartition("/")[2]
+    return (without_owner if BENCHMARK.fullmatch(without_owner) else name).casefold()
 
 
 _NO_IDS = Condition(PROBLEMS, State.unknown, "the files do not name the problems", is_unrecorded=True)

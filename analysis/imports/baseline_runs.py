@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -38,13 +38,7 @@ def read_baseline(path: Path) -> Runs:
             key: {"unit": str(metric["unit"]), "better": int(metric["better"])}
             for key, metric in content.get("stated", {}).items()
         }
-        plan["settings"] = {str(name): str(value) for name, value in content.get("settings", {}).items()}
-        plan["reported"] = {
-            cell.run_id: str(run.get("status", "")) for cell, run in zip(cells, content["runs"], strict=True)
-        }
-        plan["problem_sets"] = {
-            cell.run_id: _problem_sets(run) for cell, run in zip(cells, content["runs"], strict=True)
-        }
+        plan |= _read_evidence(content, [cell.run_id for cell in cells])
     except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         raise ConfigError(f"the baseline {path} is corrupted ({cause}): restore it, or save it again") from error
@@ -53,6 +47,30 @@ def read_baseline(path: Path) -> Runs:
         **{name: pd.array([text] * len(cells), dtype="string") for name, text in described.items()}
     )
     return replace(runs, runs=table)
+
+
+def _read_evidence(content: Mapping[str, Any], run_ids: Sequence[str]) -> dict[str, Any]:
+    """The entries of the plan that the conditions of a comparison read. Files of earlier releases lack some."""
+    runs = dict(zip(run_ids, content["runs"], strict=True))
+    id_records = content.get("problem_ids", {})
+    listed_ids = {name: set(record["ids"].split()) for name, record in id_records.items()}
+    return {
+        "settings": _read_settings(content),
+        "evaluations": {run_id: _read_settings(run) for run_id, run in runs.items()},
+        "reported": {run_id: str(run.get("status", "")) for run_id, run in runs.items()},
+        "averaged": [run_id for run_id, run in runs.items() if run.get("averaged")],
+        "only_benchmark": str(content.get("only_benchmark", "")),
+        "had_training_logs": bool(content.get("had_training_logs")),
+        "problem_sets": {run_id: _problem_sets(run) for run_id, run in runs.items()},
+        "problem_ids": {
+            name: sorted(listed_ids[name] ^ (listed_ids[record["like"]] if "like" in record else set()))
+            for name, record in id_records.items()
+        },
+    }
+
+
+def _read_settings(stored: Mapping[str, Any]) -> dict[str, str]:
+    return {str(name): str(value) for name, value in stored.get("settings", {}).items()}
 
 
 def _problem_sets(stored: Mapping[str, Any]) -> dict[str, dict[str, list[int]]]:

@@ -114,6 +114,12 @@ def our_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
     return names
 
 
+def find_held_out_set(metric: str) -> str:
+    """The held-out set in another tool's name of a metric, such as ``gsm8k``; "" if it names none."""
+    match = next(filter(None, (form.fullmatch(metric) for form in _HELD_OUT)), None)
+    return (match.groupdict().get("set") or "") if match else ""
+
+
 def with_token_entropy(run: LoggedRun, arguments: Sequence[str]) -> LoggedRun:
     """A run of verl with the `loss_agg_mode` of its command line, which its file logger leaves out.
 

@@ -172,6 +172,7 @@ class Family:
     """Parts of the same form, such as the training logs of all runs.
 
     used_options: those that have had an effect. in_order: the variants whose repeats are numbered by their order.
+    only_benchmark: the benchmark of its evaluations, if all have the same. The names of metrics then lack it.
     """
 
     parts: Sequence[Part]
@@ -180,6 +181,7 @@ class Family:
     used_options: set[str] = field(default_factory=set)
     in_order: set[str] = field(default_factory=set)
     doubts: list[ReadingDoubt] = field(default_factory=list)
+    only_benchmark: str = ""
 
     @property
     def variants(self) -> list[str]:

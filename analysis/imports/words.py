@@ -50,6 +50,8 @@ SETTING = re.compile(
     r"|^(\w*config\w*|cfg|args|params|parameters|hparams|hyperparam\w*|settings|meta|metadata)[./]",
     re.IGNORECASE,
 )
+# A hash or a UUID, whose letters may spell ``acc`` by chance.
+_HASH = re.compile(r"(?=.*\d[a-f])[\da-f]{7,}|[\da-f]{16,}|[\da-f]{8}(-[\da-f]{4,12}){4}", re.IGNORECASE)
 _MEASURES = frozenset((
     "acc", "accuracy", "reward", "rewards", "score", "scores", "loss", "losses", "kl", "entropy", "length", "len",
     "tokens", "pass", "rate", "correct", "em", "f1", "norm", "mean", "avg", "std", "value", "time", "pct", "count",
@@ -90,7 +92,7 @@ def is_measure(word: str) -> bool:
 @lru_cache(10_000)
 def names_measure(name: str) -> bool:
     """Whether a name is that of a metric."""
-    return any(map(is_measure, words_of(name))) or is_result(name)
+    return not _HASH.fullmatch(name) and (any(map(is_measure, words_of(name))) or is_result(name))
 
 
 def is_result(name: str) -> bool:

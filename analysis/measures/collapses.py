@@ -85,6 +85,14 @@ class Collapses:
             return self.by_run
         return self._once(endpoint, lambda: self._collapsed([endpoint], dict(self._falls(endpoint))) | self.by_run)
 
+    def ends_ahead(self, collapse: Collapse, others: Sequence[str], endpoint: Endpoint) -> bool:
+        """Whether a collapse of `including(endpoint)` ends at a better score than all of these other runs have."""
+        scores = [score for score in (*self._scores, ENDPOINTS["score"], endpoint) if _name(score) == collapse.metric]
+        is_other = np.isin(self._histories.run_ids, others)
+        ends = np.array([self._histories.values(score)[is_other] for score in scores])
+        leads = (collapse.end - ends[~np.isnan(ends)]) * np.sign(collapse.high - collapse.end)
+        return bool(len(leads) and (leads > 0).all())
+
     def _risen(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
         """For a positive metric such as a loss: the complete runs that end at twice their lowest level, or above."""
         logged = self._histories.logged(endpoint.key, whole=True)

@@ -12,6 +12,7 @@ from minrl.analysis.compare.difference import PLUS_MINUS, PairedDifference, spre
 from minrl.analysis.compare.estimator import Method
 from minrl.analysis.compare.gate import Gate
 from minrl.analysis.compare.methods import collapse_lines, method_lines
+from minrl.analysis.compare.notes import NoteKind
 from minrl.analysis.compare.record import Record
 from minrl.analysis.compare.require import parse
 from minrl.analysis.measures.x_axis import XAxis
@@ -68,6 +69,12 @@ def gate_summary(gate: Gate) -> str:
     compared = [difference for entry, difference in pairs if not entry["incomplete"]]
     notes = [
         *(f"not complete: {line}" for entry, _ in pairs for line in entry["incomplete"]),
+        *(
+            note
+            for entry, difference in pairs
+            for note in difference.notes
+            if entry["incomplete"] and note.kind in (NoteKind.not_tested, NoteKind.collapsed)
+        ),
         *(line for difference in compared for line in (*difference.notes, *collapse_lines([difference]))),
         *(f"cannot be checked: {line}" for difference in compared if (line := unchecked(difference.conditions))),
         *(_alarm(entry, difference) for entry, difference in pairs),

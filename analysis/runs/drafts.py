@@ -56,8 +56,14 @@ def choices(sources: Sequence[Runs]) -> list[dict[str, Any]]:
 
 def heading(sources: Sequence[Runs]) -> list[str]:
     """The first lines of a draft; none for other runs."""
-    unanswered = questions(sources)
-    return [f"{'Also' if at else 'Draft'}: {question}" for at, question in enumerate(unanswered[:_MOST])]
+    return [f"{'Also' if at else 'Draft'}: {question}" for at, question in enumerate(_shorten(questions(sources)))]
+
+
+def _shorten(unanswered: Sequence[str]) -> Sequence[str]:
+    """Each file of a folder may raise a question, so a long list ends with a count."""
+    if len(unanswered) <= _MOST + 1:
+        return unanswered
+    return [*unanswered[:_MOST], f"{len(unanswered) - _MOST} more questions, which `minrl describe` lists."]
 
 
 def descriptions(sources: Sequence[Runs]) -> list[str]:
@@ -95,7 +101,8 @@ def settled(
     else:
         unanswered = [doubt["question"] for doubt in _doubts(sources, variants) if _prevents(doubt, metrics)]
     if unanswered:
-        raise ConfigError(f"{what} cannot rest on a draft: {unanswered[0]} To settle this, {advice(sources)}")
+        listed = " Also: ".join(_shorten(unanswered))
+        raise ConfigError(f"{what} cannot rest on a draft: {listed} To settle this, {advice(sources)}")
     return [_without_draft(each) if _drafts([each]) else each for each in sources]
 
 

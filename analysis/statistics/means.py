@@ -8,7 +8,8 @@ All functions work on the last axis, so that simulations with thousands of studi
 
 Degenerate input has defined results, never NaN. Without degrees of freedom no test can reject: p is 1 and the interval
 is infinite. If all differences are equal, there is no spread for a t test. The exact sign-flip p is used instead: 2^-n
-on the side of the differences, and 1 on the other. The interval is then a single point.
+on the side of the differences, and 1 on the other. The interval is then a single point. Coarse scores
+tie by chance, so comparisons give them a spread first (`Estimate.with_resolution`).
 """
 
 from __future__ import annotations
@@ -85,6 +86,19 @@ class Estimate:
         """The doubt of the check that raises this p-value most; None if none raises it."""
         raised = {as_float(p_value(replace(self, checks=(each,)))): each.doubt for each in self.checks}
         return raised[max(raised)] if raised and max(raised) > p_value(self.unchecked) else None
+
+    def list_doubts(self, p_value: Callable[[Estimate], float | Array]) -> list[str]:
+        """The doubts of all checks that raise this p-value from at most `ALPHA` to above it."""
+        if p_value(self.unchecked) > ALPHA:
+            return []
+        blocking = (check for check in self.checks if p_value(replace(self, checks=(check,))) > ALPHA)
+        return list(dict.fromkeys(check.doubt for check in blocking))
+
+    def with_resolution(self, resolution: float) -> Estimate:
+        """Gives equal differences the standard error that they would have if one of them were off by `resolution`."""
+        if not resolution or not self.df:
+            return self
+        return replace(self, se=np.where(self.se > 0, self.se, resolution / self.n))
 
     @property
     def is_shown(self) -> bool:

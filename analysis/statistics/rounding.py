@@ -8,10 +8,27 @@ from __future__ import annotations
 
 import numpy as np
 
-from minrl.analysis.statistics.means import ALPHA, Array
+from minrl.analysis.statistics.means import ALPHA, SAME, Array
 
 _MOST_DECIMALS = 6  # further ones may be the noise of 32-bit numbers
 _MOST_PROBLEMS = 5000
+
+
+def resolution_of_ties(of: Array, against: Array) -> float:
+    """The smallest gap between these scores [pairs], if they vary and all pairs have the same gain or loss; else 0.
+
+    On 30 problems, scores move in steps of 1/30, so three seeds often have the same difference by chance.
+    """
+    values, differences = np.concatenate([of, against]), of - against
+    rounding = SAME * max(1.0, float(np.abs(values).max()))
+    if np.ptp(differences) > rounding and not are_equal_fractions(of, against):
+        return 0.0
+    rounding += float(np.ptp(differences))
+    gaps = np.diff(np.sort(values))
+    gaps = gaps[gaps > rounding]
+    if not len(gaps) or abs(differences.mean()) <= rounding or np.ptp(against) <= rounding:
+        return 0.0
+    return float(gaps.min())
 
 
 def are_equal_fractions(of: Array, against: Array) -> bool:

@@ -11,6 +11,7 @@ import numpy as np
 
 from minrl.analysis.imports import Series
 from minrl.analysis.imports.cells import axis_name
+from minrl.analysis.imports.formats import inspect_ai, lighteval, lm_eval
 from minrl.analysis.imports.groups import lists_by_key, sets_by_key
 from minrl.analysis.imports.pieces import Family, Note, Placed, ReadingDoubt
 from minrl.analysis.imports.scores import agree
@@ -25,6 +26,7 @@ from minrl.analysis.imports.words import (
 )
 from minrl.core.values import few
 
+_EVALUATION_TOOLS = (lm_eval.FORMAT.kind, lighteval.FORMAT.kind, inspect_ai.FORMAT.kind)
 # Settings that differ between any two runs, and so do not describe a variant.
 PER_RUN_SETTING = re.compile(
     r"(^|[._/])(id|name|dir|path|time|date|timestamp|notes|status|state|created|host\w*)$", re.I
@@ -199,7 +201,11 @@ def only_real_benchmarks(families: Sequence[Family]) -> None:
             by_family[at, entry.variant, entry.seed, *entry.axes.items()].add(entry.benchmark)
     if all(len(benchmarks) < 2 for benchmarks in (*by_run.values(), *by_family.values())):
         for family in families:
-            sets = {entry.benchmark or "none": entry.variant for entry in family.placed if entry.piece.problems}
+            is_of_tool = family.parts[0].kind in _EVALUATION_TOOLS
+            evaluations = [entry for entry in family.placed if entry.piece.problems or is_of_tool]
+            sets = {entry.benchmark or "none": entry.variant for entry in evaluations}
+            if len(sets) == 1:
+                family.only_benchmark = evaluations[0].benchmark
             if len(sets) > 1:
                 tasks = few([f"{variant}: {name}" for name, variant in sets.items()], 3, "; ")
                 question = f"the files name different tasks ({tasks}). Are the problems the same?"

@@ -51,6 +51,8 @@ def read_study(
     notes = all_notes(choice, notes)
     if choices := as_choices(notes, choice):
         study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "choices": choices}})
+    if benchmark := next((family.only_benchmark for family in choice.used if family.only_benchmark), None):
+        study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "only_benchmark": benchmark}})
     lines = account(study, contents, choice, notes, [command, *sources], options)
     doubts = doubts_of(study, contents, choice, notes, options)
     return Reading(study, lines, warnings, doubts, choice.used, contents.root)

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 import pandas as pd
 
 from minrl.analysis.imports.detection.columns import Frame
 from minrl.analysis.imports.pieces import Edits
-from minrl.analysis.imports.words import SETTING, are_benchmarks, are_splits, is_result, names_measure
+from minrl.analysis.imports.words import SETTING, are_benchmarks, are_splits, is_accuracy, is_result, names_measure
 from minrl.analysis.runs.stores.points import Floats, Ints
 from minrl.core.tables import name_key
 
@@ -20,6 +20,7 @@ OF_ANSWER = re.compile(
     r"^(ground_?truth|truth|gt|gold|target|label|reference|expected|solution|pred\w*|\w*answer|extracted|\w*_(id|idx))$"
 )
 MOST_VALUES = 30  # of a column of numbers that tells runs apart
+_MOST_SWITCH_VALUES = 8
 
 
 @dataclass
@@ -110,6 +111,41 @@ def find_dimensions(frame: Frame, roles: Roles) -> None:
             roles.split = name
         else:
             roles.dimensions.append(name)
+
+
+def ask_about_switches(frame: Frame, roles: Roles) -> None:
+    """Makes the reading a draft if only columns that are named like metrics, such as ``use_kl``, tell rows apart.
+
+    The draft reads them as settings, so that it neither drops nor averages rows.
+    """
+    if not conflicts(frame, roles):
+        return
+    keys = _row_keys(frame, roles)
+    unused = [name for name in frame.names if name not in roles.used]
+    switches = [name for name in unused if names_measure(name) and _may_be_switch(frame, name, keys)]
+    if not switches or set(roles.metrics) <= set(switches):
+        return
+    others, left = _fewest_columns(
+        frame, replace(roles, dimensions=[*roles.dimensions, *switches]), conflicts(frame, roles, switches)
+    )
+    if left:
+        return
+    roles.dimensions += [*switches, *others]
+    roles.has_problems = roles.problem is not None
+    roles.doubts += [f"rows of one run differ in {name}. Is it a setting (--axis {name})?" for name in switches]
+
+
+def _may_be_switch(frame: Frame, name: str, keys: Ints) -> bool:
+    """Whether a column has a few numbers, and all of them occur wherever rows have the same key."""
+    numbers = frame.numbers(name)
+    if numbers is None or np.isnan(numbers).any() or is_accuracy(name):
+        return False
+    values = len(np.unique(numbers))
+    if not 1 < values <= _MOST_SWITCH_VALUES:
+        return False
+    values_by_key = pd.Series(numbers).groupby(keys).agg(["size", "nunique"])
+    in_conflicts = values_by_key["nunique"][values_by_key["size"] > 1]
+    return len(in_conflicts) > 1 and bool((in_conflicts == values).all())
 
 
 def _fewest_columns(frame: Frame, roles: Roles, left: int) -> tuple[list[str], int]:

@@ -24,11 +24,11 @@ from minrl.analysis.imports.detection.sources import SourceContents
 from minrl.analysis.imports.detection.splits import other_split
 from minrl.analysis.imports.detection.tables import NoNumbersError
 from minrl.analysis.imports.formats.sheet import shown
-from minrl.analysis.imports.groups import lists_by_key, sets_by_key
+from minrl.analysis.imports.groups import lists_by_key, sets_by_key, shared_length
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.pieces import Family, Note, Part, ReadingDoubt
 from minrl.analysis.imports.scores import agree
-from minrl.analysis.imports.study import Imported
+from minrl.analysis.imports.study import Imported, StudyCell
 from minrl.analysis.imports.words import HELD_OUT, has_word, is_result, rank
 from minrl.analysis.measures.headlines import are_rivals
 from minrl.analysis.runs import IMPORTED
@@ -50,6 +50,8 @@ def doubts_of(
     doubts += _unreadable_results(contents)
     if options.variant is None and options.pattern is None:
         doubts += _of_names(study, choice.used[0])
+    if options.pattern is None:
+        doubts += _of_second_logs(study)
     if not options.metrics:
         doubts += _of_headline(study, choice.used[0])
     for axis in study.plan[IMPORTED].get("guessed_axes", ()):
@@ -121,6 +123,38 @@ def _of_names(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
         yield ReadingDoubt(f"the path of {odd[0]} has another form than the others. Is it a variant like them?", odd)
     if doubt := other_split(seeds):
         yield doubt
+
+
+def _of_second_logs(study: Imported) -> Iterator[ReadingDoubt]:
+    """Asks about a variant whose runs may all be the second logs of runs that have stopped."""
+    trained = [cell for cell in study.cells if cell.run.metrics and not cell.is_reference]
+    interrupted = [cell for cell in trained if cell.state == "interrupted"]
+    for variant, cells in lists_by_key((cell.variant, cell) for cell in trained).items():
+        first_logs = list(filter(None, (_find_first_log(cell, trained, interrupted) for cell in cells)))
+        if len(first_logs) == len(cells):
+            first = first_logs[0]
+            question = f"{first.label if first.has_seed else first.point} ends at step {first.run.last_step}."
+            concerned = tuple(dict.fromkeys([variant, *(cell.variant for cell in first_logs)]))
+            yield ReadingDoubt(f"{question} Does {variant} resume this run, or is it another variant?", concerned)
+
+
+def _find_first_log(
+    second: StudyCell, trained: Sequence[StudyCell], interrupted: Sequence[StudyCell]
+) -> StudyCell | None:
+    """A run that ends early, if `second` extends its name or lacks the steps that it has."""
+    candidates = [cell for cell in interrupted if cell.variant in second.variant]
+    steps = max((steps for steps, _ in second.run.metrics.values()), key=len)
+    start, end = second.run.first_step, second.run.last_step
+    if len(steps) > 1 and start > steps[1] - steps[0] + 1:
+        candidates += [
+            cell for cell in trained if cell.run.first_step < start and cell.run.last_step < end and cell.run.has_curves
+        ]
+    candidates = [
+        cell
+        for cell in candidates
+        if cell.variant != second.variant and (cell.seed == second.seed or not (cell.has_seed and second.has_seed))
+    ]
+    return max(candidates, key=lambda cell: shared_length([cell.variant, second.variant]), default=None)
 
 
 def _of_headline(study: Imported, main: Family) -> Iterator[ReadingDoubt]:

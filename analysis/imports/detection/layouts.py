@@ -100,7 +100,7 @@ def _spreads(frame: Frame, name: str) -> bool:
 def _of_variants(frame: Frame) -> Moved:
     """Columns such as ``grpo`` or ``base_accuracy``."""
     numeric = [name for name in frame.names if frame.holds_numbers(name) and name_key(name) not in (*STEPS, "seed")]
-    numeric = [name for name in numeric if not _SUMMARY.fullmatch(name)]
+    numeric = [name for name in numeric if not _SUMMARY.fullmatch(name) and not name.startswith("_")]
     if _is_transposed(frame, numeric):
         return {name: (name, VALUE) for name in numeric}
     moved = {name: _variant_and_metric(name) for name in numeric}

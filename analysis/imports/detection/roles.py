@@ -10,7 +10,14 @@ import numpy as np
 import pandas as pd
 
 from minrl.analysis.imports.detection.columns import Frame
-from minrl.analysis.imports.detection.dimensions import OF_ANSWER, Roles, count, find_dimensions, is_benchmark
+from minrl.analysis.imports.detection.dimensions import (
+    OF_ANSWER,
+    Roles,
+    ask_about_switches,
+    count,
+    find_dimensions,
+    is_benchmark,
+)
 from minrl.analysis.imports.numbers import may_group_thousands
 from minrl.analysis.imports.options import ROW, ReadOptions
 from minrl.analysis.imports.words import (
@@ -91,7 +98,7 @@ _NOT_OF_RESULTS = {*NUMBERED, *_PROBLEMS, *_RESPONSES}
 
 def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
     """The roles of the columns. Options for columns that the table lacks have no effect."""
-    roles = Roles(has_problems=_has_problems(frame))
+    roles = Roles(has_problems=_has_problems(frame, options.axes))
     if (key := frame.first(_KEYS)) and (value := frame.first(_VALUES)):
         roles.key, roles.value = key, value
     _find_runs(frame, roles, options)
@@ -109,6 +116,7 @@ def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
             roles.benchmark = name
             break
     find_dimensions(frame, roles)
+    ask_about_switches(frame, roles)
     roles.metrics = [name for name in roles.metrics if name not in roles.used or name == roles.value]
     return roles
 
@@ -118,7 +126,7 @@ def _present(frame: Frame, names: Sequence[str], roles: Roles) -> list[str]:
     return [name for name in columns if name and name not in roles.used and frame.has_values(name)]
 
 
-def _has_problems(frame: Frame) -> bool:
+def _has_problems(frame: Frame, axes: Sequence[str]) -> bool:
     """Whether rows are problems or responses: they have such a text or id, or many results that are 0 or 1."""
     named = [name for usual in (*_PROBLEMS, *_RESPONSES) if (name := frame.first((usual,)))]
     if any(_names_problems(frame, name) for name in named):
@@ -127,7 +135,8 @@ def _has_problems(frame: Frame) -> bool:
         return False
     if frame.first(STEPS) is None and _has_ids(frame):
         return True
-    results = [numbers for name in frame.names if is_result(name) and (numbers := frame.numbers(name)) is not None]
+    names = [name for name in frame.names if is_result(name) and name not in axes]
+    results = [numbers for name in names if (numbers := frame.numbers(name)) is not None]
     return any(np.isin(values[~np.isnan(values)], (0, 1)).all() and np.nansum(values) > 0 for values in results)
 
 

@@ -183,9 +183,11 @@ def _stated_metrics(description: Description, loaded: Loaded, named: Mapping[Met
     by_name = {name: stated(loaded.metrics[key.name]) for key, name in named.items()}
     if len(main) > 1:
         by_name[MEAN] = stated(loaded.metrics[first])
-    chosen = (
+    chosen: dict[str, Any] = (
         {"benchmarks": {escape_all(k): v for k, v in main.items()}} if len(main) > 1 else {"main": min(main.values())}
     )
+    if len(main) == 1 and min(main):
+        chosen["only_benchmark"] = escape_all(min(main))
     return chosen | {"stated": {name: about for name, about in by_name.items() if any(about.values())}}
 
 
