@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import lru_cache
 from math import exp, inf, isfinite, nan
 from typing import NamedTuple
 
@@ -379,13 +380,18 @@ def paired_difference(
         n=values.n,
         counts=values.counts,
         has_pairs=bool(values.weights),
-        units=pd.DataFrame({"base": list(values.bases), "seed": list(values.seeds), "difference": values.values}),
+        units=_make_unit_table(tuple(values.bases), tuple(values.seeds)).assign(difference=values.values),
         left_out=(*values.lost, *accounts.thin(values.accounts)),
         notes=(*_notes([*of, *against], values), *_further_doubts([*of, *against], test)),
         without_collapsed=without_collapsed,
         accounts=values.accounts,
         by_run=values.by_run,
     )
+
+
+@lru_cache(64)  # most comparisons of a study have the same units
+def _make_unit_table(bases: tuple[str, ...], seeds: tuple[int, ...]) -> pd.DataFrame:
+    return pd.DataFrame({"base": list(bases), "seed": list(seeds), "difference": nan})
 
 
 def _estimate_of_logs(endpoint: Endpoint, values: Values, estimated: Estimate | None, looks: Looks) -> Estimate | None:

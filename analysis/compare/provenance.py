@@ -11,7 +11,7 @@ import pandas as pd
 from minrl.analysis.imports.metric_names import find_held_out_set
 from minrl.analysis.measures.evaluation_words import is_part_of_score
 from minrl.analysis.runs import Runs, imported_plan, is_custom, is_imported
-from minrl.analysis.runs.comparability import settings_as_written
+from minrl.analysis.runs.comparability import column_as_written
 from minrl.analysis.runs.frames import NOT_CONFIGURATION
 from minrl.analysis.runs.problems import PROBLEMS
 from minrl.analysis.runs.recorded import recorded_table
@@ -61,11 +61,11 @@ def _of_source(source: Runs) -> dict[str, Provenance]:
     is_minrls = not is_imported(source) and not is_custom(source)
     names = [name for name in source.runs.columns if (_may_change_scores(name) if is_minrls else _is_described(name))]
     logged_as = {ours: theirs for theirs, ours in plan.get("names", {}).items()}
-    rows = zip(source.runs["run_id"], settings_as_written(source.runs[names]).to_numpy().tolist(), strict=True)
+    columns = [column_as_written(name, source.read_column(name)) for name in names]
     # Runs from before these settings existed have sampled with their defaults.
     before = {"rollout.temperature": "1", "evaluation.top_p": "1"} if is_minrls and "task.name" in names else {}
     by_run = {}
-    for run, values in rows:
+    for run, *values in zip(source.read_column("run_id"), *columns, strict=True):
         settings = {name: value for name, value in zip(names, values, strict=True) if is_minrls or value != NOT_SET}
         flags = plan.get("reported", {}).get(run, ""), run in plan.get("averaged", ())
         by_run[run] = Provenance(
@@ -133,6 +133,8 @@ def _hash_text(text: str) -> str:
 def _logged_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]]:
     def read() -> dict[tuple[str, int], frozenset[str]]:
         rows = pool.cached(PROBLEMS, lambda: _problems(pool))
+        if rows.empty:
+            return {}
         distinct: dict[frozenset[str], frozenset[str]] = {}  # most evaluations can share one set in memory
         by_place = {}
         for (run, step), column in rows[rows["key"] == key].groupby(["run_id", "step"])["problem_id"]:

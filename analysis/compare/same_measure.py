@@ -179,7 +179,9 @@ def _mixed_units(runs: Compared, key: str) -> str | None:
 
     A score other than an accuracy can exceed 1, so its values must differ by a factor of 20.
     """
-    tops = {run: max(map(abs, values)) for run, values in runs.curves(key).items()}
+    largest = np.fmax.reduce(np.abs(runs.histories.logged(key, whole=True).values), axis=1, initial=-1.0)
+    by_run = dict(zip(runs.histories.run_ids, largest.tolist(), strict=True))
+    tops = {run: by_run[run] for side in runs.sides for run in side if by_run[run] >= 0}
     low, high = ([run for run, top in tops.items() if a < top <= b] for a, b in ((0, 1), (1, 100)))
     if not low or not high or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}:
         return None

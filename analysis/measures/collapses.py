@@ -168,18 +168,20 @@ class Collapses:
         steps = reduce(np.intersect1d, (part.steps for part in parts))
         wide = np.mean([part.values[:, np.isin(part.steps, steps)] for part in parts], axis=0)
         rows = {
-            run: (steps[np.isfinite(row)], row[np.isfinite(row)])
-            for run, row in zip(self._histories.run_ids, wide, strict=True)
-            if np.isfinite(row).sum() >= LEAST_VALUES
+            run: (steps[is_finite], row[is_finite])
+            for run, row, is_finite in zip(self._histories.run_ids, wide, np.isfinite(wide), strict=True)
+            if np.count_nonzero(is_finite) >= LEAST_VALUES
         }
         curves = [values for _, values in rows.values()]
-        ends = [float(value) for means in map(running_means, curves) for value in (means.max(), means[-1])]
+        smoothed = list(map(running_means, curves))
+        ends = [float(value) for means in smoothed for value in (means.max(), means[-1])]
         scale, size = _scales(endpoint, ends)
-        for (run, (run_steps, curve)), each in zip(rows.items(), shapes(curves, scale), strict=True):
+        name = _name(endpoint)
+        for (run, (run_steps, curve)), each in zip(rows.items(), shapes(curves, scale, smoothed), strict=True):
             is_far = each.is_far
             if is_far and (responses := self._responses(endpoint, scale)):
                 is_far = falls_beyond_noise(curve / scale.top, each.at, responses)
-            yield run, Fall(_name(endpoint), each.peak, int(run_steps[each.at]), each.end, size, is_far)
+            yield run, Fall(name, each.peak, int(run_steps[each.at]), each.end, size, is_far)
 
     def _responses(self, endpoint: Endpoint, scale: Scale) -> float | None:
         """The number of responses behind each value of a score, if its values show that."""
