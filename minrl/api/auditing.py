@@ -33,7 +33,7 @@ def audit(
     JSON file of an earlier audit. sweep: a new sweep file to write, which tests the differences. timeout: in seconds.
     Raises `ConfigError` for a mistake, and if the command crashes, hangs or never updates.
     """
-    require_full("minrl.audit")
+    require_full("minrl.audit", in_new_environment=True)
     from minrl.sweeps.studies.audit import run  # only here, because it brings PyTorch
 
     try:

@@ -29,6 +29,7 @@ def audit_command(
     [bold]minrl audit -- python train.py[/]                 name each part of its formula
     [bold]minrl audit --expect grpo -- python train.py[/]   list how it differs from GRPO
 
+    For a script in another environment, give the path of that environment's python.
     Your script trains a tiny model for a few updates, on a CPU.
     After `import minrl_probe as probe`, it takes:
 

@@ -84,7 +84,7 @@ class LazyGroup(Group):
         if name in COMMANDS and name not in ON_RESULTS and not set(HELP_FLAGS) & set(rest):
             from minrl.core.installation import require_full  # here, as packages are imported when a command runs
 
-            require_full(f"minrl {name}")
+            require_full(f"minrl {name}", in_new_environment=name == "audit")
         return name, (_load(name) if name in COMMANDS else listed), rest
 
     def make_context(self, *arguments: Any, **options: Any) -> Any:

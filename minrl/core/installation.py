@@ -38,13 +38,20 @@ def installed_version() -> str | None:
     return None if found is None else found.version
 
 
-def require_full(what: str) -> None:
+def require_full(what: str, in_new_environment: bool = False) -> None:
     """Raises `MissingError` in the small installation, with the command that adds the rest.
 
-    what: the subject of the message, such as "minrl sweep".
+    what: the subject of the message, such as "minrl sweep". in_new_environment: the packages of this environment
+    must stay as they are, so the command creates another one.
     """
     if _is_small():
         where = "" if sys.platform == "linux" else ", which runs only on Linux"
+        if in_new_environment:
+            source = shlex.join(_same_source(_distribution(), FULL) or ["PATH_OF_MINRL"])
+            raise MissingError(
+                f"{what} needs the full installation{where}. Run it from a new environment, so that your trainer keeps "
+                f"its packages: {shlex.quote(sys.executable)} -m venv minrl-env && minrl-env/bin/pip install {source}"
+            )
         raise MissingError(f"{what} needs the full installation{where}: {install_extra(FULL)}")
 
 

@@ -9,7 +9,7 @@ import psutil
 import pytest
 
 import minrl
-from minrl.core.errors import ConfigError
+from minrl.core.errors import ConfigError, MissingError
 from tests.in_process import run_minrl
 
 LOOP = str(Path(__file__).with_name("plain_loop.py"))
@@ -84,3 +84,13 @@ def test_a_mistake_exits_with_2(tmp_path, arguments, cause):
 
     assert done.returncode == 2
     assert cause in done.stderr
+
+
+def test_the_small_installation_advises_a_new_environment(tmp_path, monkeypatch):
+    monkeypatch.setattr("minrl.core.installation._is_small", lambda: True)
+
+    with pytest.raises(MissingError, match="-m venv"):
+        minrl.audit("python train.py")
+    done = run_minrl(["audit", "--", "true"], tmp_path, dict(os.environ))
+    assert (done.returncode, "-m venv" in done.stderr) == (2, True)
+    assert "-m venv" not in run_minrl(["sweep", "demo"], tmp_path, dict(os.environ)).stderr
