@@ -117,6 +117,8 @@ def _other_problems(runs: Compared, are_few_unshared: bool) -> Iterator[str | No
 
 def _other_ids(runs: Compared) -> str | None:
     for key in runs.metrics:
+        if not problem_sets(runs.histories.runs, key):
+            continue
         sets = {run: _problem_sets_of(runs, key, run) for side in runs.sides for run in side}
         if any(len({sets[run] for run in group} - {frozenset()}) > 1 for group in runs.groups):
             sizes = ([name.partition(":")[0] for run in side for name in sorted(sets[run])] for side in runs.sides)
