@@ -33,6 +33,7 @@ T = TypeVar("T")
 
 NO_SCORES = "its task returns only verdicts: set algorithm.reward=pm1, or give a custom task a `threshold` for scores"
 VARIANCE_EPSILON = 1e-8
+_ROUNDING = 1e-7  # rewards that cancel may leave a mean of this size
 STD_EPSILON = AlgorithmConfig.std_epsilon  # as in the released code; a group of equal rewards gets 0 / (0 + eps) = 0
 
 
@@ -161,6 +162,8 @@ def _assign(groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int, pena
         advantages = [[reward - mean for reward in group] for group in rewards]
     if algorithm.normalize is Normalize.whiten and algorithm.baseline is not Baseline.critic:
         advantages = _whiten(groups, advantages, passes)
+    if algorithm.normalize is Normalize.group_mean:
+        _check_positive_means(list(compress(groups, passes)), list(compress(rewards, passes)))
     scales = divisors(rewards, advantages, passes, algorithm.normalize, algorithm.std_epsilon)
     return [
         replace(
@@ -261,6 +264,16 @@ def divisors(
             return [_spread(_flat(advantages, passes)) + epsilon] * len(rewards)
         case Normalize.reward_std:
             return [_spread(_flat(rewards, passes)) + epsilon] * len(rewards)
+
+
+def _check_positive_means(groups: Sequence[Group], rewards: Sequence[Sequence[float]]) -> None:
+    """Raises `ConfigError` if dividing by a group's mean would reverse its advantages, or divide them by zero."""
+    for group, group_rewards in zip(groups, rewards, strict=True):
+        if min(group_rewards) < 0 and fmean(group_rewards) < _ROUNDING:
+            raise ConfigError(
+                f"algorithm.normalize=group_mean needs a positive mean reward, but problem {group.problem.id!r} has "
+                f"{fmean(group_rewards):.3g}. Use rewards that are not negative, or set algorithm.normalize=group_std"
+            )
 
 
 def _whiten(

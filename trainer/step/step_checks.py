@@ -6,7 +6,6 @@ The results go to the trial's `Effects`. The built-in step has no audit.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from statistics import fmean
 from typing import Any
 
 import torch
@@ -254,11 +253,6 @@ def _reward_faults(kept: Sequence[Response], algorithm: AlgorithmConfig) -> Iter
             )
     place = written(changed[0], ["reward", "verdict"])[0].place
     rewards = [float(each.reward) for each in kept]
-    if algorithm.normalize is Normalize.group_mean and any(rewards) and fmean(rewards) <= 0:
-        yield (
-            f"{place} gives a group a mean reward of 0 or less, by which algorithm.normalize=group_mean divides. "
-            "Use rewards that are not negative"
-        )
     divides_by_spread = algorithm.normalize is Normalize.group_std and algorithm.baseline not in GROUP_BASELINES
     if divides_by_spread and algorithm.sign is Sign.both and min(rewards) == max(rewards) and kept[0].advantage:
         yield (

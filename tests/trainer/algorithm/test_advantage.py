@@ -383,3 +383,12 @@ def test_filters_and_baselines_see_the_random_rewards(make_group: MakeGroup) -> 
         [of_grpo] = assign([make_group(0)], algorithm("algorithm=random_reward"), seed)
         assert agree(sorted(of_grpo.advantages, reverse=True), expected(GRPO[k], k))  # type: ignore[arg-type]
     assert seen == {0, 1, 2, 3, 4}
+
+
+@pytest.mark.parametrize("rewards", [(-0.05, 0, 0, 0), (-0.3, 0.1, 0.2, 0), (-1, -1, -1, 1)])
+def test_maxrl_rejects_a_mean_reward_that_is_not_positive(make_group: MakeGroup, rewards: tuple[float, ...]) -> None:
+    maxrl = algorithm("algorithm=maxrl")
+    with pytest.raises(ConfigError, match="group_mean"):
+        assign([replace(make_group(0), rewards=rewards)], maxrl, 0)
+    [credit] = assign([replace(make_group(0), rewards=(*rewards[:3], 4))], maxrl, 0)
+    assert credit.advantages[0] < 0 < credit.advantages[3]

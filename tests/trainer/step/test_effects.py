@@ -67,7 +67,6 @@ METHODS = {
     "changed batch": ("grpo", "step.batch.pop()" + HERE, ASSIGN, UPDATE),
     "groups of one": ("grpo", "groups = step.sample(n=1)", ASSIGN + HERE, UPDATE),
     "equal responses": ("grpo", "step.sample(n=2, temperature=0)" + HERE),
-    "negative divisor": ("maxrl", PENALTY + HERE, ASSIGN, UPDATE),
     "no learning rate": ("grpo", ASSIGN, "step.update(groups, lr_scale=0)" + HERE),
     "reward for a later step": (
         "grpo",
