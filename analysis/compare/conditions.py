@@ -7,6 +7,7 @@ one fails, it has no interval, no star and no verdict, and the gate does not pas
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -31,7 +32,8 @@ READING = "one reading of the files"
 ONE_VALUE, ALL_RUNS = "one value for each run", "every run accounted for"
 TOO_FEW_EVALUATIONS = "too few evaluations"
 _OR_ACCEPT = ", or add --accept-differences"
-_START_MODEL = "model_name_or_path"
+_START_MODEL = ("model_name_or_path", "model.path")  # detection renames the first to the second
+_PUBLIC_MODEL = re.compile(r"\d[bm](?![a-z\d])|qwen|llama|gemma|mistral|smollm|olmo|phi-|gpt|base", re.IGNORECASE)
 # Words in the path of a model that training has saved.
 _OF_OUTPUT = frozenset(
     (
@@ -184,11 +186,11 @@ def _one_model_twice(runs: Compared) -> str | None:
 
 
 def is_start_model(setting: str, value: str, variants: Sequence[str]) -> bool:
-    """Whether it is TRL's setting for the model before training, and the value does not look like a trained one."""
+    """Whether the setting can name the model before training, and its value is a public model and no trained one."""
     if not setting.endswith(_START_MODEL) or value.rstrip("/").rpartition("/")[2] in variants:
         return False
     words = words_of(value) - UNTRAINED - {"sft"}
-    return not words & _OF_OUTPUT and not any(map(names_method, words))
+    return bool(_PUBLIC_MODEL.search(value)) and not words & _OF_OUTPUT and not any(map(names_method, words))
 
 
 def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:

@@ -6,6 +6,7 @@ import os
 import shlex
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
 
@@ -14,7 +15,14 @@ import numpy as np
 from minrl.analysis.imports import Progress
 from minrl.analysis.imports.detection.account import headline_keys
 from minrl.analysis.imports.detection.detect import read_study
-from minrl.analysis.imports.detection.proposal import as_short_yaml, as_yaml, main_keys, propose
+from minrl.analysis.imports.detection.proposal import (
+    Keys,
+    as_short_yaml,
+    as_yaml,
+    list_alternatives,
+    main_keys,
+    propose,
+)
 from minrl.analysis.imports.formats.sheet import shown
 from minrl.analysis.imports.options import ReadOptions
 from minrl.analysis.imports.study import Imported, Reading
@@ -71,7 +79,8 @@ def describe(
 ) -> tuple[Path, list[str]]:
     """Saves how minrl reads these files as a study file, by default in their folder. Returns it, and lines to show.
 
-    Raises `ConfigError` if the files form no study, and if the study file exists and `force` is not set.
+    Raises `ConfigError` if the files form no study, if no study file for them loads, and if the study file exists and
+    `force` is not set.
     """
     detected = read_study(sources, options, "study", "describe")
     if out is None:
@@ -85,23 +94,55 @@ def describe(
         raise ConfigError(f"{target} {cause}")
     if not (content := propose(detected, Path(os.path.abspath(target.parent)))):
         raise ConfigError("a study file names only files: use `minrl import` for a server")
-    text = "".join(f"# {escape_all(doubt.question)}\n" for doubt in detected.doubts) + as_yaml(content)
-    write_atomically(target, text)
-    return target, [*text.splitlines(), "", f"Saved as {target}. {_round_trip_message(target, detected)}"]
-
-
-def _round_trip_message(file: Path, detected: Reading) -> str:
-    """Reads the saved study file, and reports whether it gives the same results as detection."""
-    then = f"`minrl compare {shlex.quote(str(file))}`"
-    try:
-        described = read_described(load_description([file], ReadOptions()), "study")
-    except ConfigError as error:
-        return f"It needs an edit before {then}: {str(error).removeprefix(f'{file}: ')}."
-    expected = _main_curves(detected.study, main_keys(detected))
-    if _agree(expected, _main_curves(described.study, headline_keys(described.study))):
+    content, described = _choose_loadable(content, detected, target)
+    comments = [escape_all(doubt.question) for doubt in detected.doubts]
+    then = f"`minrl compare {shlex.quote(str(target))}`"
+    if _has_same_results(detected, described):
         left_out = _left_out(detected, described)
-        return f"It gives the same results as minrl's own reading. {left_out}Check it, then run {then}."
-    return f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {then}."
+        message = f"It gives the same results as minrl's own reading. {left_out}Check it, then run {then}."
+    else:
+        comments.append("Check this file: its results differ from those of minrl's own reading.")
+        message = (
+            f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {then}."
+        )
+    text = "".join(f"# {comment}\n" for comment in comments) + as_yaml(content)
+    write_atomically(target, text)
+    return target, [*text.splitlines(), "", f"Saved as {target}. {message}"]
+
+
+def _choose_loadable(content: Keys, detected: Reading, target: Path) -> tuple[Keys, Reading]:
+    """The proposal, or else an alternative that loads, with its reading. Raises `ConfigError` if none loads."""
+    try:
+        return content, _read_proposal(content, target)
+    except ConfigError as error:
+        cause = error
+    loadable = None
+    for alternative in list_alternatives(content, detected, Path(os.path.abspath(target.parent))):
+        with suppress(ConfigError):
+            described = _read_proposal(alternative, target)
+            if _has_same_results(detected, described):
+                return alternative, described
+            loadable = loadable or (alternative, described)
+    if loadable is None:
+        raise ConfigError(f"{target} was not saved, because it would not load: {cause}. Write this study file yourself")
+    return loadable
+
+
+def _read_proposal(content: Keys, target: Path) -> Reading:
+    """Reads it from a hidden file next to `target`, so that a failure replaces no study file."""
+    hidden = target.with_name(f".{os.getpid()}.{target.name}")
+    write_atomically(hidden, as_yaml(content))
+    try:
+        return read_described(load_description([hidden], ReadOptions()), "study")
+    except ConfigError as error:
+        raise ConfigError(str(error).removeprefix(f"{hidden}: ")) from error
+    finally:
+        hidden.unlink()
+
+
+def _has_same_results(detected: Reading, described: Reading) -> bool:
+    expected = _main_curves(detected.study, main_keys(detected))
+    return _agree(expected, _main_curves(described.study, headline_keys(described.study)))
 
 
 def _left_out(detected: Reading, described: Reading) -> str:

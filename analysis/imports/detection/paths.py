@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.analysis.imports.detection.placing import SHARD
-from minrl.analysis.imports.groups import shared_length
+from minrl.analysis.imports.groups import lists_by_key, shared_length
 from minrl.analysis.imports.pieces import Placed
 from minrl.analysis.imports.study_file.templates import NAME, PATH, filled, pattern
 from minrl.analysis.imports.words import END, START
@@ -51,6 +51,30 @@ def sources(placed: Sequence[Placed], folder: Path, is_in_content: bool, last_st
         if overlaps:
             entry |= {"ignore": overlaps}
     return entries[0] if len(entries) == 1 else {"sources": entries}
+
+
+def list_single_files(placed: Sequence[Placed], folder: Path) -> list[dict[str, Any]]:
+    """An entry of ``sources`` for each file, which states its run. Empty if a file holds several variants."""
+    unpaired = {entry.variant for entry in placed if entry.is_numbered or entry.seed is None}
+    entries = []
+    for file, pieces in lists_by_key((entry.file, entry) for entry in placed).items():
+        if len({entry.variant for entry in pieces}) > 1:
+            return []
+        first, *others = (_stated_roles(entry, entry.variant in unpaired) for entry in pieces)
+        stated = {role: text for role, text in first.items() if all(other.get(role) == text for other in others)}
+        source: dict[str, Any] = {"files": os.path.relpath(str(file), folder), "set": stated}
+        if "repeat" in stated:
+            source |= {"repeat": "repeat", "seed": None}
+        if pieces[0].axes:
+            source["axis"] = list(pieces[0].axes)
+        entries.append(source)
+    return entries
+
+
+def _stated_roles(entry: Placed, is_unpaired: bool) -> dict[str, str]:
+    run = {"repeat": "unnumbered" if entry.seed is None else entry.seed} if is_unpaired else {"seed": entry.seed}
+    roles = {"variant": entry.variant, **run, "step": entry.step, "benchmark": entry.benchmark or None, **entry.axes}
+    return {role: str(value) for role, value in roles.items() if value is not None}
 
 
 def of_column(column: str, written: Sequence[tuple[str, Placed]], has_column: Collection[str]) -> dict[str, Any]:

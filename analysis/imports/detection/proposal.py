@@ -37,6 +37,16 @@ _REPAIRS: Mapping[str, Keys] = {
     Repair.AVERAGED: {"repeats": "mean"},
     Repair.COUNTED: {"step": ROW},
 }
+# For columns with empty cells, and for rows that nothing tells apart.
+_REMEDIES: Sequence[Keys] = (
+    {"step": None},
+    {"benchmark": None},
+    {"repeat": ROW},
+    {"exclude": {"step": None}},
+    {"repeats": "last"},
+    {"repeats": "first"},
+)
+_OF_PATHS = ("files", "sources", "ignore", "set", "parse", "rename", "variant", "seed", "repeat", "axis")
 _MOST_LINES, _WIDEST = 8, 116  # of the description in a draft
 _LONGEST = 5_000  # bytes of a line that are searched
 
@@ -65,6 +75,18 @@ def propose(reading: Reading, folder: Path) -> Keys:
         content["ignore"] = others
     base = reading.study.plan["imported"].get("base")
     return content | ({"untrained": base} if any(entry.variant == base for entry in placed) else {})
+
+
+def list_alternatives(content: Keys, reading: Reading, folder: Path) -> list[Keys]:
+    """Other forms of a proposal that does not load. Those that keep every row come first."""
+    family, metric, key = _headline(reading)
+    placed = _main_pieces(family, metric, key, main_keys(reading))
+    forms = [content]
+    if sources := paths.list_single_files(placed, folder):
+        shared = {name: value for name, value in content.items() if name not in _OF_PATHS}
+        renames = {name: values for name, values in content.get("rename", {}).items() if name not in _OF_PATHS}
+        forms.append({"sources": sources} | shared | ({"rename": renames} if renames else {}))
+    return [*forms[1:], *(_merged(form, remedy) for remedy in _REMEDIES for form in forms)]
 
 
 def main_keys(reading: Reading) -> list[str]:
@@ -154,7 +176,8 @@ def _pieces_with(family: Family, metric: str, key: str) -> list[Placed]:
 
 
 def _with_unit(accuracy: str | Keys, placed: Sequence[Placed], metric: str) -> str | Keys:
-    if not any(np.any(entry.run.metrics[metric][1] > 1) for entry in placed if metric in entry.run.metrics):
+    curves = (entry.run.metrics[metric][1] for entry in placed if metric in entry.run.metrics)
+    if not any(np.any(np.isfinite(values) & (values > 1)) for values in curves):
         return accuracy
     return ({"from": accuracy} if isinstance(accuracy, str) else accuracy) | {"unit": PERCENT}
 
@@ -273,12 +296,15 @@ def _variant_keys(part: Part, placed: Sequence[Placed], columns: Mapping[str, st
     has_variants = len({entry.piece.variant for entry in placed}) > 1 or "run" not in columns
     role = "variant" if "variant" in columns and has_variants else "run"
     named = set[str]().union(*(entry.axes for entry in placed))
-    axes = {name for entry in placed for name in entry.run.settings if {name, axis_name(name)} & named}
+    # A dimension has the name of its column, while the same setting may have been renamed.
+    by_axis = {axis_name(name): name for entry in placed for name in (*entry.run.settings, *entry.piece.dimensions)}
+    axes = {name for axis, name in by_axis.items() if {name, axis} & named}
     dimensions = dict.fromkeys(name for piece in part.pieces for name in piece.dimensions if name not in axes)
     naming = {part.columns[role]: columns[role]} if role in columns else {}
     naming = naming | {name: columns.get(name, name) for name in dimensions} or {"run": "run"}
     of_axes = {"axis": sorted(axes)} if axes else {}
-    written = [(" ".join(entry.run.settings.get(name, entry.run.name) for name in naming), entry) for entry in placed]
+    cells = [({**entry.run.settings, **entry.piece.dimensions}, entry) for entry in placed]
+    written = [(" ".join(row.get(name, entry.run.name) for name in naming), entry) for row, entry in cells]
     if len(naming) > 1:
         return {"variant": " ".join(f"{{{name}}}" for name in naming.values())} | paths.renamed(written) | of_axes
     return paths.of_column(min(naming.values()), written, columns.keys()) | of_axes

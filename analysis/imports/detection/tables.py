@@ -63,6 +63,7 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
         frame, edits.moved = long_form(frame, by_columns=options.variant == COLUMNS)
     if ATTEMPT in (options.variant, options.seed) and frame.first((ATTEMPT,)) is None:
         frame = _with_attempts(frame, roles_of(frame, options, sheet.is_log))
+        _record_attempts(frame, options, edits)
     roles = roles_of(frame, replace(options, variant="name") if options.variant == COLUMNS else options, sheet.is_log)
     if not roles.metrics:
         raise NoNumbersError(
@@ -118,6 +119,10 @@ def _record_spellings(frame: Frame, roles: Roles) -> None:
         roles.edits.add("rename", "step", by_text(roles.step, np.nan_to_num(roles.steps, nan=after_last)))
     for name in frame.in_words:
         roles.edits.add("rename", name, by_text(name, frame.floats(name)))
+    for name in filter(is_result, roles.metrics):  # cells such as ``OOM`` give no value
+        if frame.numbers(name) is None or np.isinf(frame.floats(name)).any():
+            numbers = by_text(name, np.where(np.isfinite(frame.floats(name)), 0, np.nan))
+            roles.edits.add("rename", name, {text: number for text, number in numbers.items() if number == "nan"})
 
 
 def _frame(rows: Sequence[Mapping[str, Any]]) -> pd.DataFrame:
@@ -141,6 +146,15 @@ def _with_attempts(frame: Frame, roles: Roles) -> Frame:
     starts = steps.groupby(runs).ffill().groupby(runs).diff().lt(0) & steps.le(steps.groupby(runs).transform("max") / 4)
     numbers = starts.groupby(runs).cumsum().to_numpy() + 1
     return frame.with_table(frame.table.assign(**{ATTEMPT: [f"run{number}" for number in numbers]}))
+
+
+def _record_attempts(frame: Frame, options: ReadOptions, edits: Edits) -> None:
+    """A study file has no column of attempts. It numbers the rows of each step instead."""
+    if options.variant != ATTEMPT:
+        edits.keys["repeat"] = ROW
+    elif ATTEMPT in frame.names:
+        edits.keys["variant"] = ROW
+        edits.add("rename", "variant", {name.removeprefix("run"): name for name in frame.distinct(ATTEMPT)})
 
 
 def _without_headers(table: pd.DataFrame, edits: Edits) -> pd.DataFrame:

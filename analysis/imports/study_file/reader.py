@@ -361,7 +361,8 @@ def _roles(source: Source, rows: Rows) -> dict[str, TextColumn]:
         filters = [rows.cells(name, "where") for metric in source.metrics for name in metric.where]
         groups, _ = rows.groups([*by_role.values(), *filters])
         numbers = positions_in_group(groups)
-        by_role[role] = TextColumn(numbers, [str(at + 1) for at in range(int(numbers.max()) + 1)])
+        texts = [str(at + 1) for at in range(int(numbers.max()) + 1)]
+        by_role[role] = TextColumn(numbers, texts).renamed(source.rename.get(role, {}))
     return by_role
 
 

@@ -157,6 +157,8 @@ def _frame(rows: Sequence[tuple[int, Row]]) -> pd.DataFrame:
 def _of_lines(file: Path, template: str | None, ledger: Ledger) -> pd.DataFrame:
     if template is None:
         raise ConfigError('the format text needs lines: add a line such as `lines: "step {step} acc={acc}"`')
+    if file.suffix.lower() == ".gz":
+        raise ConfigError(f"lines: {shown(file)} is compressed: unpack it first")
     form = pattern(template, LINE, before=r".*?(?<![^\W\d_](?=\w))", after=".*")
     lines = decoded(b"".join(lines_of(file))).splitlines()
     matches = (

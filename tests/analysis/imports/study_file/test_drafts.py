@@ -1,5 +1,7 @@
 """A reading that is in doubt gives no test, and one command saves it for editing."""
 
+import contextlib
+import itertools
 import json
 import textwrap
 
@@ -25,6 +27,22 @@ def opened(root, **options):
 
 def seeded(level):
     return "".join(f"{name},{seed},{at + seed**2 / 100 * at}\n" for name, at in level.items() for seed in range(3))
+
+
+def with_switch(column, values=(False, True), step=""):
+    runs = itertools.product(("old", "new"), values, range(4))
+    rows = [f"{name},{value},{seed},{0.3 + at**2 / 999},{step}" for at, (name, value, seed) in enumerate(runs)]
+    return "\n".join([f"method,{column},seed,accuracy,step", *rows])
+
+
+def with_second_log(name, steps):
+    """Seed 0 of new stops at step 6 of 10."""
+    logs = {f"{variant}_seed{seed}": range(1, 11) for variant in ("old", "new") for seed in range(3)}
+    logs |= {"new_seed0": range(1, 7), name: steps}
+    return {
+        f"{run}.csv": "step,accuracy\n" + "".join(f"{step},{0.5 + step * at / 999}\n" for step in logs[run])
+        for at, run in enumerate(logs)
+    }
 
 
 TIDY = "variant,seed,accuracy\n" + seeded({"old": 0.5, "new": 0.6})
@@ -56,6 +74,11 @@ DOUBTFUL = {
     },
     "each attempt": {"a.csv": "step,reward\n" + "".join(f"{step},0.{step + n}\n" for n in (1, 2) for step in range(6))},
     "cannot be read": {"a.csv": TIDY, "gsm8k_accuracy.json": "{'accuracy': 0.3"},
+    "--axis use_kl": {"a.csv": with_switch("use_kl")},
+    "model_name": {"a.csv": with_switch("model", ("qwen", "llama"))},
+    "new-resume": with_second_log("new_seed0_resume", range(6, 11)),
+    "new_retry": with_second_log("new_retry_seed0", range(1, 11)),
+    "continued": with_second_log("continued_seed0", range(7, 11)),
     "differ in size": {"a.csv": "method,size,accuracy\na,s,0.1\na,l,0.2\nb,m,0.3\n"},
 }
 
@@ -153,6 +176,62 @@ def test_a_saved_description_gives_the_same_differences(tmp_path, name):
     assert after.compare_all()["effect"][0] == pytest.approx(before.compare_all()["effect"][0])
     with pytest.raises(ConfigError, match="--force"):
         describe([str(root)], ReadOptions())
+
+
+IRREGULAR = {
+    "a text in a result": {"a.csv": TIDY + "new,3,OOM\n"},
+    "repeats next to seeds": {
+        f"{name}.csv": CURVE.format(at + 2) for at, name in enumerate(("x_run1", "x_run2", "y_seed0", "y_seed1"))
+    },
+    "models of some methods": {"a.csv": "method,model,seed,accuracy\nx,a,0,0.1\nx,b,0,0.2\ny,a,0,0.3\n"},
+}
+
+
+@pytest.mark.parametrize("name", [*DOUBTFUL, *IRREGULAR])
+def test_a_saved_draft_loads(tmp_path, name):
+    root = write(tmp_path / "files", (DOUBTFUL | IRREGULAR)[name])
+    detected = opened(root).runs
+    describe([str(root)], ReadOptions())
+    assert {*opened(root).runs["point"].str.lower()} <= {*detected["point"].str.lower()}
+
+
+def test_a_description_that_does_not_load_replaces_no_file(tmp_path):
+    root = write(tmp_path / "files", {"a.csv": TIDY.replace("accuracy", "loss\x1b"), "mine.yaml": "kept"})
+    with pytest.raises(ConfigError, match="loss"):
+        describe([str(root / "a.csv")], ReadOptions(), root / "mine.yaml", force=True)
+    assert (len(list(root.iterdir())), (root / "mine.yaml").read_text()) == (2, "kept")
+
+
+@pytest.mark.parametrize(
+    "switch", [("token_loss", (0, 1), 100), ("length_penalty", (0, 0.1, 0.5)), ("scale_rewards", (False, True))]
+)
+def test_a_switch_that_is_named_like_a_metric_loses_no_run(tmp_path, switch):
+    root = write(tmp_path / "files", {"a.csv": with_switch(*switch)})
+    draft, answered = opened(root, newest=True), opened(root, axis=[switch[0]])
+    assert f"--axis {switch[0]}" in draft.brief().answer
+    assert answered.compare("new", "old").is_tested
+    assert len(draft.runs) == len(answered.runs) == 8 * len(switch[1])
+
+
+def test_a_second_log_can_be_joined_and_another_variant_is_no_second_log(tmp_path):
+    resumed = write(tmp_path / "resumed", DOUBTFUL["new-resume"])
+    (resumed / "study.yaml").write_text('files: "{variant}_seed{seed}*.csv"\nrepeats: last\nmetrics: [accuracy]\n')
+    assert opened(resumed).compare("new", "old").n == 3
+    other = write(tmp_path / "other", with_second_log("third_seed0", range(1, 11)))
+    assert "Draft" not in str(opened(other).brief())
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        {"_fingerprint": "x1acc2", "_split": None, "_output_all_columns": False},
+        {"hash": "e41f07acc2d9a35e", "shards": 1, "rows": 3},
+    ],
+)
+def test_a_hash_is_no_metric(tmp_path, content):
+    with contextlib.suppress(ConfigError):
+        study = opened(write(tmp_path / "files", {"a/state.json": content, "b/state.json": content}))
+        assert set(study.metrics["key"]) <= content.keys()
 
 
 def test_the_choices_of_a_reading_stay_with_the_study(tmp_path):
