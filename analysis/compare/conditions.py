@@ -106,12 +106,14 @@ def no_draft(runs: Compared, names_metric: bool) -> list[Condition]:
 
 def same_steps(runs: Compared) -> Condition:
     """The values are from the same steps, unless a sweep file has planned different lengths."""
-    if runs.are_planned and not runs.histories.is_custom.any() and len(set(runs.histories.length)) > 1:
+    if runs.are_planned and len(set(runs.histories.length)) > 1 and not runs.histories.is_custom.any():
         return Condition(STEPS)
     steps = {run: each.steps for run, each in runs.measurements.items() if not run.endswith(MARK)}
     for group in runs.groups:
+        if len({steps[run].tobytes() for run in group if run in steps}) < 2:
+            continue
         middles = [steps[run].mean() for run in group if run in steps]
-        if middles and np.ptp(middles) > CLOSE * max(middles):
+        if np.ptp(middles) > CLOSE * max(middles):
             spans = ([_span(steps[run]) for run in side if run in group and run in steps] for side in runs.sides)
             reason = f"the runs were evaluated at different steps ({runs.both(*spans)})"
             return mismatch(STEPS, reason, "evaluate all at the same step", "other steps")
