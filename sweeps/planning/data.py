@@ -196,7 +196,7 @@ def _open_checked(needed: NeededSet) -> Source:
     """Opens the source. Raises `ConfigError` if it cannot be read, or lacks the columns of the set."""
     described = data_set(needed.kind, NOT_OWN)
     try:
-        source = open_source(needed.source, described, needed.split, if_any=True)
+        source = open_source(needed.source, described, needed.split, if_any=True, has_header=needed.settings.has_header)
     except ConfigError as error:
         name = needed.folder.name
         cause = str(error).removeprefix("--source ").replace("--split", f"task.data.{name}.split")

@@ -27,10 +27,14 @@ class Take(StrEnum):
 
 
 class Checker(StrEnum):
-    """Which checker compares an answer with its reference: minrl's, or Math-Verify alone, as in most other tools."""
+    """Which checker compares an answer with its reference: minrl's, or Math-Verify alone, as in most other tools.
+
+    With `exact`, both must be the same text.
+    """
 
     minrl = "minrl"
     math_verify = "math_verify"
+    exact = "exact"
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,7 +21,7 @@ from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.policy.prompts import encode_prompt
 from minrl.trainer.prepare.rows import Reading, Unusable, choose_columns, problem_of
 from minrl.trainer.prepare.sets import DATA_SETS, NOT_OWN, OWN, DataSet, OwnColumns, data_set
-from minrl.trainer.prepare.source_columns import SourceColumns, apply_settings
+from minrl.trainer.prepare.source_columns import SourceColumns, apply_settings, reject_missing_header
 from minrl.trainer.prepare.sources import Row, Source, open_source
 from minrl.trainer.rollout import Problem
 from minrl.trainer.tasks.cleaning.counts import MOST_LOST, Counts, Ledger
@@ -37,7 +37,7 @@ from minrl.trainer.tasks.cleaning.matching import describe_lookalikes, whole_tex
 from minrl.trainer.tasks.columns import ColumnSettings
 from minrl.trainer.tasks.data_files import is_raw, read_data_file
 from minrl.trainer.tasks.finished_prompts import is_finished_prompt
-from minrl.trainer.tasks.layouts import mostly_decimal_commas, report_total
+from minrl.trainer.tasks.layouts import describe_unpacked, is_unpacked, mostly_decimal_commas, report_total
 from minrl.trainer.tasks.math import INSTRUCTION
 from minrl.trainer.tasks.prepared import (
     MANIFEST,
@@ -93,7 +93,9 @@ def prepare(
     evaluation = {folder.name: _held_out(folder, request.own.settings) for folder in request.exclude}
     if len(evaluation) < len(request.exclude):
         raise ConfigError("two folders of --exclude have the same name, under which the manifest would count them")
-    source = open_source(request.source, described, request.split, request.split_if_any)
+    source = open_source(
+        request.source, described, request.split, request.split_if_any, request.own.settings.has_header
+    )
     name, columns = find_columns(request.name, described, source, request.own)
     if name != request.name:
         described = DATA_SETS[name]
@@ -129,6 +131,11 @@ def prepare(
     if note := frequent_words(kept):
         hint(f"in {source.name}, {note}")
     source = _with_known_split(source, described, request, ledger.counts.read)
+    if described.is_own and ledger.has_many_unreadable(ledger.counts.read):
+        hint(
+            f"many answers of {source.name} are not readable: for multiple choice, add --choices. For other texts, "
+            "train on the file itself, with task.params.checker=exact or a reward function (task.reward)"
+        )
     ledger.refuse_if_lost(request.allow_loss, source.name)
     manifest = {**_origin(request, described, source, columns.reading), **ledger.told(), **_composition(kept)}
     manifest |= {
@@ -149,7 +156,12 @@ def find_columns(name: str, described: DataSet, source: Source, own: OwnColumns)
     """`recognize_set`, unless the user has given settings for the columns."""
     if own.settings.given:
         return name, apply_settings(source, own)
-    name, reading = recognize_set(name, described, source)
+    try:
+        name, reading = recognize_set(name, described, source)
+    except ConfigError:
+        if described.is_own:
+            reject_missing_header(source, own)
+        raise
     return name, SourceColumns(source, reading)
 
 
@@ -193,20 +205,27 @@ def _problems(
     """The rows as problems. Values of a wrong type raise `ConfigError` in a benchmark, or if too many rows have one."""
     source, reading = columns.source, columns.reading
     first_error, malformed = "", 0
+    unpack_lists = columns.reader is None or columns.reader.has_list_answers()
+    reports_lists = unpack_lists and described.is_own and described.pattern is None
+    unpacked = {}
     for number, (place, row) in enumerate(columns.read_rows()):
         ledger.counts.read += 1
         on_row(ledger.counts)
         try:
-            problem = problem_of(row, reading, described, request.name, number)
+            problem = problem_of(row, reading, described, request.name, number, unpack_lists)
         except TypeError as error:
             if not first_error:
                 first_error = f"{source.name}, {place}: {error} in one of {', '.join(reading.columns)}"
             malformed += 1
             problem = _describe_malformed(row, reading, f"{request.name}-{number}")
+        if reports_lists and is_unpacked(answer := row.get(str(reading.answer))):
+            unpacked[place] = answer
         if isinstance(problem, Unusable):
             ledger.name(problem.why, problem.id, problem.answer, place)
         else:
             yield problem
+    if unpacked:
+        hint(f"{source.name}: {describe_unpacked(unpacked)}")
     allowed = 0 if described.keep_all or request.keep_all else request.allow_loss * ledger.counts.read
     if malformed > allowed:
         remedy = ". For lists and nested columns, use --choices, or a template in --question"

@@ -11,6 +11,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.answers.boxed import last_boxed
 from minrl.trainer.prepare.sets import OWN, DataSet
 from minrl.trainer.tasks.layouts import (
+    ANSWER_KEYS,
     ANSWERS,
     GROUND_TRUTH,
     QUESTIONS,
@@ -79,7 +80,8 @@ def choose_columns(name: str, described: DataSet, columns: Sequence[str], where:
     if described.is_own and not described.question[0]:
         question = (_usual("question", QUESTIONS, columns, where, shown),)
     if described.is_own and not described.answer:
-        answer = _usual("answer", ANSWERS, [each for each in columns if each not in (question or ())], where, shown)
+        others = [column for column in columns if column not in (question or ())]
+        answer = _usual("answer", (*ANSWERS, ANSWER_KEYS), others, where, shown)
     hint = "name one of these" if name == OWN else "is it another set?"
     found = f"{where} has {', '.join(columns) or 'no columns'}: {hint}"
     if question is None:
@@ -116,7 +118,7 @@ def _usual(what: str, groups: Sequence[Sequence[str]], columns: Sequence[str], w
 
 
 def problem_of(
-    row: Mapping[str, Any], reading: Reading, described: DataSet, name: str, number: int
+    row: Mapping[str, Any], reading: Reading, described: DataSet, name: str, number: int, unpack_lists: bool = True
 ) -> PreparedProblem | Unusable:
     """The problem in a row, or why there is none. `number` is the row's, and gives an id if the set has none.
 
@@ -128,7 +130,7 @@ def problem_of(
     if any(chat.turns or chat.system != chats[0].system for chat in chats[1:]):
         raise TypeError("a conversation instead of a further part of the question")
     parts = [without_frame(chat.question) for chat in chats]
-    told, reference = _reference(row, reading, described)
+    told, reference = _reference(row, reading, described, unpack_lists)
     if not all(parts):
         return Unusable("no_question", id, told)
     if reference is None:
@@ -152,7 +154,9 @@ def problem_of(
     )
 
 
-def _reference(row: Mapping[str, Any], reading: Reading, described: DataSet) -> tuple[str, str | None]:
+def _reference(
+    row: Mapping[str, Any], reading: Reading, described: DataSet, unpack_lists: bool
+) -> tuple[str, str | None]:
     """The content of the row's answer column, and the reference answer in it."""
     if reading.answer is None:
         assert reading.solution is not None
@@ -164,7 +168,7 @@ def _reference(row: Mapping[str, Any], reading: Reading, described: DataSet) -> 
             reference = answer_text(_last_match(described.pattern, text_of(value) or ""))
         else:
             plain = described.is_own or reading.answer == GROUND_TRUTH
-            reference = reference_text(value) if plain else answer_text(value)
+            reference = reference_text(value, unpack_lists) if plain else answer_text(value)
         told = str("" if row[reading.answer] is None else row[reading.answer]).strip()
     return told, described.corrections.get(reference, reference) if reference else None
 

@@ -12,7 +12,7 @@ from minrl.trainer.prepare.rows import Reading
 from minrl.trainer.prepare.sets import OwnColumns
 from minrl.trainer.prepare.sources import TOP, Row, Source
 from minrl.trainer.tasks.column_report import ColumnReport, report_columns, summarize_columns
-from minrl.trainer.tasks.columns import RowReader, complete_settings
+from minrl.trainer.tasks.columns import RowReader, complete_settings, describe_missing_header
 from minrl.trainer.tasks.layouts import resolve, system_column
 from minrl.trainer.tasks.templates import format_variable
 
@@ -67,6 +67,13 @@ def apply_settings(source: Source, own: OwnColumns) -> SourceColumns:
         **{name: resolve(name, source.columns) for name in ("id", "source", "difficulty", "tolerance")},
     )
     return SourceColumns(source, reading, reader)
+
+
+def reject_missing_header(source: Source, own: OwnColumns) -> None:
+    """Raises `ConfigError` if the source seems to have no header."""
+    top = list(islice(source.rows(source.columns), TOP))
+    if message := describe_missing_header(own.settings, source.name, source.columns, top):
+        raise ConfigError(message)
 
 
 def _open_reader(source: Source, own: OwnColumns) -> RowReader:

@@ -45,6 +45,7 @@ class Source:
     columns: Sequence[str]
     shown: str = ""
     expected: Sequence[str] = ()
+    has_header: bool = True
 
     def hash_files(self) -> list[str]:
         """The SHA-256 of each file; empty for a data set of the hub."""
@@ -59,7 +60,7 @@ class Source:
         for part in self.parts:
             where = f"{part}, " if len(self.parts) > 1 else ""
             if isinstance(part, Path):
-                table = open_table(part, self.expected)
+                table = open_table(part, self.expected, has_header=self.has_header)
                 found = table.rows(_stored(columns, table))
                 names = {name: _name_in(table, name) for name in columns}
             else:
@@ -80,7 +81,9 @@ def _name_in(table: Table, column: str) -> str:
     return column if "." in column else resolve(column, table.columns) or column
 
 
-def open_source(name: str, described: DataSet, split: str | None, if_any: bool = False) -> Source:
+def open_source(
+    name: str, described: DataSet, split: str | None, if_any: bool = False, has_header: bool = True
+) -> Source:
     """Opens a path if `name` is one, and otherwise a data set of the hub. Raises `ConfigError` if it is neither.
 
     if_any: files that name no split are taken as they are. So are those of a set with one split, which copies call
@@ -97,8 +100,8 @@ def open_source(name: str, described: DataSet, split: str | None, if_any: bool =
         else:
             files = _of_split(path, files, wanted, asked=split is not None)
         expected = [*described.question[0], *described.answer] if described.is_own else []
-        columns, shown = _columns(files[0], expected)
-        return Source(str(path), split or _split_of(path, files), files, columns, shown, expected)
+        columns, shown = _columns(files[0], expected, has_header)
+        return Source(str(path), split or _split_of(path, files), files, columns, shown, expected, has_header)
     if "/" not in name or not is_hub_name(name):
         raise ConfigError(
             f"--source {name} is neither a file nor a folder here: give a path, or a hub name like {described.hub}"
@@ -182,9 +185,9 @@ def _told_split(relative: Path) -> str | None:
     return None
 
 
-def _columns(file: Path, expected: Sequence[str]) -> tuple[list[str], str]:
+def _columns(file: Path, expected: Sequence[str], has_header: bool) -> tuple[list[str], str]:
     """The columns with their nested fields, and the content of the first rows."""
-    table = open_table(file, expected)
+    table = open_table(file, expected, has_header=has_header)
     top = [row for _, row in islice(table.rows(), TOP)]
     return with_nested(table.columns, top), first_rows(table.columns, top)
 

@@ -15,8 +15,8 @@ from minrl.core.files import cache_folder, write_json
 from minrl.core.values import plural
 from minrl.trainer.answers.pool import CheckerPool
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
-from minrl.trainer.tasks.cleaning.counts import DOUBTFUL, LOSSES, UNTESTED, Ledger, shown
-from minrl.trainer.tasks.cleaning.filters import cleaned, describe_kept_repeats, frequent_words
+from minrl.trainer.tasks.cleaning.counts import DOUBTFUL, LOSSES, OTHER_GRADING, UNTESTED, Ledger, shown
+from minrl.trainer.tasks.cleaning.filters import cleaned, describe_kept_repeats, frequent_words, without_repeats
 from minrl.trainer.tasks.cleaning.judge import Judge, versions
 from minrl.trainer.tasks.cleaning.matching import group_repeats, whole_text
 from minrl.trainer.tasks.data_files import DataFile, first_copies
@@ -24,7 +24,7 @@ from minrl.trainer.tasks.prepared import PreparedProblem
 
 # References that are tested with the slow, general parser. Another number would change the ids of existing trials.
 MOST_SLOW = 100
-RULES = 2  # part of the cache's key: raise it when the notes change. Other rows need a new `task.clean_version`
+RULES = 3  # part of the cache's key: raise it when the notes change. Other rows need a new `task.clean_version`
 
 
 @dataclass(frozen=True)
@@ -44,7 +44,7 @@ def clean_file(
     """
     if is_benchmark:
         file.uncleaned()
-    cache = _cache_file(file, expects, is_benchmark, version)
+    cache = None if file.is_exact else _cache_file(file, expects, is_benchmark, version)
     if cache is not None:
         with suppress(OSError, ValueError, KeyError, TypeError):  # not there yet, or damaged
             stored = json.loads(cache.read_text())
@@ -86,15 +86,21 @@ def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int, ver
     for row in bad_rows:
         ledger.name(row.why, row.id, row.answer)
     bad = {row.id for row in bad_rows}
-    with CheckerPool(processes) as pool:
-        usable = [problem for problem in file.problems if problem.id not in bad]
-        kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), ledger, is_benchmark, version)
+    usable = [problem for problem in file.problems if problem.id not in bad]
+    if file.is_exact:
+        kept = usable if is_benchmark else without_repeats(usable, None, ledger, version)
+    else:
+        with CheckerPool(processes) as pool:
+            kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), ledger, is_benchmark, version)
     notes = []
     for why, rows in ledger.told()["rows"].items():
         reason = {"doubtful": DOUBTFUL, "untested": UNTESTED}.get(why) or f"left out, {LOSSES[why]}"
         example = shown({**rows[0], "place": rows[0]["id"].replace("-", " ")})
-        notes.append(f"{reason}: {plural(getattr(ledger.counts, why), 'row')}, such as {example}")
-    if ledger.counts.untested:
+        notes.append(f"{reason}: {plural(getattr(ledger.counts, why), 'row')}, such as the answer {example}")
+    needs_other_grading = ledger.has_many_unreadable(len(file.problems))
+    if needs_other_grading:
+        notes.append(OTHER_GRADING)
+    elif ledger.counts.untested:
         notes.append("to leave out all unreadable answers, prepare the file with `minrl data prepare own`")
     if any(row.why == "unparsable_gold" for row in bad_rows):
         notes.append("nearly all answers are numbers. To keep the others, add task.params.expects=expression")
@@ -111,8 +117,11 @@ def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int, ver
             "For new trials that keep them, set task.clean_version=2"
         )
     elif ledger.counts.contradictory:
-        notes.append("if another column tells the repeated questions apart, add it to the prompt")
-    if len(kept) < distinct:
+        notes.append(
+            "if other columns tell the repeated questions apart, add them with task.params.question or "
+            "task.params.choices"
+        )
+    if 0 < len(kept) < distinct and not needs_other_grading:
         notes.append("to turn cleaning off, set task.clean=false")
     return CleanedFile(kept, notes)
 

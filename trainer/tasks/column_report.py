@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import json
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from minrl.core.terminal import escape_all
-from minrl.trainer.tasks.choices import ANSWER_FORMATS, find_answer_formats, read_choices
-from minrl.trainer.tasks.columns import RowContent, RowReader
+from minrl.trainer.tasks.choices import ANSWER_FORMATS, LETTERS, Choices, find_answer_formats, read_choices
+from minrl.trainer.tasks.columns import RowContent, RowReader, describe_missing_header
 from minrl.trainer.tasks.finished_prompts import is_finished_prompt
 from minrl.trainer.tasks.layouts import MOSTLY, field, messages_in, parse_collection, reference_text
 from minrl.trainer.tasks.prepared import read_manifest
@@ -31,6 +33,7 @@ _OTHER_NAMES = re.compile(  # of solutions and metadata
     r"type|tag|skill|domain|score|reward)s?(?:$|[\W_])",
     re.IGNORECASE,
 )
+_KEYWORD_NAMES = re.compile(r"(?:^|[\W_])(?:keywords|tags|labels|topics|categories|concepts)$", re.IGNORECASE)
 _WORD = re.compile(r"[\u3040-\u9fff]|[^\s\u3040-\u9fff]+")  # Chinese and Japanese have no spaces
 
 
@@ -71,6 +74,8 @@ def report_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]], 
         summary += f". Every row has the choices {reader.settings.choices}"
     if reader.answer_format is not None:
         summary += f". Each answer is read as {ANSWER_FORMATS[reader.answer_format]}"
+    if not reader.settings.has_header:
+        summary += ". The file is read without a header"
     if reader.shuffles:
         summary += ". The choices are shuffled, because the correct one always has the same position"
     for column in reader.question.columns:
@@ -79,6 +84,9 @@ def report_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]], 
     # A template for the answer can read the choices without showing them.
     shown = roles | {"answer": ()} if len(reader.answer.columns) > 1 else roles
     warnings = _warn_about_unused(reader, _find_unused(reader.columns, shown)) + _warn_about_cut_lists(reader)
+    rows = [row for _, row in reader.sample]
+    if message := describe_missing_header(reader.settings, reader.source, reader.columns, rows):
+        warnings.insert(0, message)
     return ColumnReport(reader.source, summary, warnings)
 
 
@@ -87,9 +95,9 @@ def _warn_about_cut_lists(reader: RowReader) -> list[str]:
     if not is_template(reader.settings.question):
         return []
     warnings = []
-    for column in reader.question.columns:
+    for column in filter(reader.has_collections, reader.question.columns):
         is_complete = {
-            place: _is_shown([cell], [_squeeze(str(reader.read(place, row).question))])
+            place: _shows_list(field(row, column), _squeeze(str(reader.read(place, row).question)))
             for place, row in reader.sample
             if isinstance(cell := parse_collection(field(row, column)), list) and not messages_in(cell)
         }
@@ -100,6 +108,12 @@ def _warn_about_cut_lists(reader: RowReader) -> list[str]:
                 "The filters `lettered` and `join` show all of it"
             )
     return warnings
+
+
+def _shows_list(cell: object, prompt: str) -> bool:
+    """Whether the prompt has each member, or the whole list in a notation that escapes some characters."""
+    members = parse_collection(cell)
+    return any(_is_shown([form], [prompt]) for form in (members, str(cell), json.dumps(members, default=str)))
 
 
 def _find_unused(columns: Sequence[str], roles: Mapping[str, Sequence[str]]) -> list[str]:
@@ -121,7 +135,10 @@ def _warn_about_unused(reader: RowReader, unused: Sequence[str]) -> list[str]:
     cells = {name: [parse_collection(field(row, name)) for _, row in reader.sample] for name in unused}
     prompts = [_squeeze("".join(_flatten(parse_collection(content.question)))) for content in contents]
     hidden = {name: values for name, values in cells.items() if not _is_shown(values, prompts)}
-    choices = [] if reader.choices.columns else _find_choice_columns(hidden, contents)
+    candidates = {name: values for name, values in hidden.items() if _may_have_choices(name, values, reader)}
+    choices = _find_choice_columns(candidates, contents)
+    if not choices and settings.choices is None:
+        choices = _find_unlabelled_choices(cells, contents, prompts)
     passages = [
         name
         for name in _find_unused(list(hidden), {"choices": choices})
@@ -131,7 +148,7 @@ def _warn_about_unused(reader: RowReader, unused: Sequence[str]) -> list[str]:
     if passages:
         remedies.append(settings.format("question", _suggest_template(reader, passages)))
     if len(choices) > 1:
-        is_complete = _fit_references(list(zip(*(hidden[name] for name in choices), strict=True)), contents)
+        is_complete = _fit_references(list(zip(*(cells[name] for name in choices), strict=True)), contents)
         has_only_wrong = not is_complete and re.search("(?i)distract|incorrect|wrong", choices[0])
         listed = [*choices, *(reader.answer.columns if has_only_wrong else ())]
         remedies.append(settings.format("choices", "{{[" + ", ".join(map(format_variable, listed)) + "]}}"))
@@ -176,6 +193,41 @@ def _is_shown(cells: Sequence[object], prompts: Sequence[str]) -> bool:
     return _holds_for(MOSTLY, (all(_squeeze(text) in prompt for text in texts) for texts, prompt in rows))
 
 
+def _may_have_choices(name: str, cells: Sequence[object], reader: RowReader) -> bool:
+    """False for keywords, and if the settings give the choices. Fixed choices such as [A,B,C,D] are only labels."""
+    if reader.choices.columns:
+        return False
+    if _CHOICE_NAMES.search(name) or not any(isinstance(cell, list) for cell in cells):
+        return True
+    has_texts = any(len(_squeeze(text)) > 1 for text in _flatten(reader.settings.choices))
+    return not has_texts and not _KEYWORD_NAMES.search(name)
+
+
+def _find_unlabelled_choices(
+    cells: Mapping[str, Sequence[object]], contents: Sequence[RowContent], prompts: Sequence[str]
+) -> list[str]:
+    """Choices that the questions mention, but without the letters or numbers that the references use."""
+    names = _find_choice_columns(cells, contents)
+    if not names or (len(names) == 1 and not _CHOICE_NAMES.search(names[0])):
+        return []
+    values = cells[names[0]] if len(names) == 1 else list(zip(*(cells[name] for name in names), strict=True))
+    unlabelled = []
+    for cell, content, prompt in zip(values, contents, prompts, strict=True):
+        with suppress(TypeError):
+            if not _shows_labels(choices := read_choices(cell), prompt):
+                unlabelled.append((content.answer, choices))
+    formats = find_answer_formats(unlabelled) if len(unlabelled) > len(contents) / 2 else []
+    return names if formats and "text" not in formats else []
+
+
+def _shows_labels(choices: Choices, prompt: str) -> bool:
+    numbers = list(map(str, range(len(LETTERS) + 1)))
+    return any(
+        all(_squeeze(label + text) in prompt for label, text in zip(labels, choices.texts, strict=False))
+        for labels in (choices.labels or LETTERS, numbers, numbers[1:])
+    )
+
+
 def _find_choice_columns(cells: Mapping[str, Sequence[object]], contents: Sequence[RowContent]) -> list[str]:
     """One column with all choices, or a series of columns such as sol1 and sol2."""
     series: dict[str, list[str]] = {}
@@ -215,14 +267,31 @@ def _is_passage(name: str, cells: Sequence[object], contents: Sequence[RowConten
     rows = [(text, content) for text, content in zip(texts, contents, strict=True) if text]
     if len({text for text, _ in rows}) < max(2, len(rows) / 50):
         return False
-    if any(isinstance(cell, list) and len(cell) > 1 for cell in cells):
-        return True
-    if _holds_for(0.7, (_ends_with_reference(text, content.answer) for text, content in rows)):
-        return False
     questions = {str(content.question) for content in contents}
     is_ambiguous = len({(str(content.question), str(content.answer)) for content in contents}) > 1.1 * len(questions)
+    if any(isinstance(cell, list) and len(cell) > 1 for cell in cells):
+        return is_ambiguous or not _has_keywords(name, cells)
+    if _holds_for(0.7, (_ends_with_reference(text, content.answer) for text, content in rows)):
+        return False
     least = 2 if is_ambiguous else MIN_WORDS
     return _holds_for(0.5, (len(_WORD.findall(text)) >= least for text, _ in rows))
+
+
+def _has_keywords(name: str, cells: Sequence[object]) -> bool:
+    """Whether a column of lists is named like keywords, or has a varying number of short terms."""
+    if _KEYWORD_NAMES.search(name):
+        return True
+    lists = [cell for cell in cells if isinstance(cell, list)]
+    lengths = Counter(map(len, lists))
+    return max(lengths.values()) < len(lists) / 2 and _holds_for(
+        MOSTLY, (_is_term(member) for members in lists for member in members)
+    )
+
+
+def _is_term(member: object) -> bool:
+    if not isinstance(member, str) or member.endswith("."):
+        return False
+    return member[:2].isalpha() and len(_WORD.findall(member)) < MIN_WORDS
 
 
 def _ends_with_reference(text: str, answer: object) -> bool:

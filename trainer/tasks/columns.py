@@ -23,7 +23,8 @@ from minrl.trainer.tasks.choices import (
     shuffle_order,
 )
 from minrl.trainer.tasks.finished_prompts import is_finished_prompt
-from minrl.trainer.tasks.templates import RowTemplate, is_template
+from minrl.trainer.tasks.headers import lacks_header, starts_with_name
+from minrl.trainer.tasks.templates import RowTemplate, is_template, uses_positions
 from minrl.trainer.tasks.values import is_empty
 
 KEYS = ("question", "answer", "choices", "answer_format")
@@ -31,7 +32,7 @@ TRAIN = "train"  # the training set's name in `task.params.columns`
 OPTIONS = "--"  # the prefix of the settings in `minrl data prepare`
 SAMPLE_ROWS = 1000  # first rows, by which the columns are judged
 MIN_ROWS = 10  # from which a pattern in all rows is no accident
-CHOICE_ANSWERS = (layouts.ANSWERS[0], ("answerKey", "answer_key", "answer_index", "correct"), *layouts.ANSWERS[1:])
+CHOICE_ANSWERS = (layouts.ANSWERS[0], (*layouts.ANSWER_KEYS, "correct"), *layouts.ANSWERS[1:])
 
 Row = Mapping[str, Any]
 
@@ -61,6 +62,11 @@ class ColumnSettings:
     def given(self) -> dict[str, Any]:
         """The settings that have a value."""
         return {key: value for key, value in asdict(self).items() if key in KEYS and value is not None}
+
+    @property
+    def has_header(self) -> bool:
+        """False if a template names columns by position. Every row of a CSV file is then a problem."""
+        return not any(uses_positions(str(value)) for value in self.given.values())
 
     def name(self, key: str) -> str:
         return self.prefix + (key.replace("_", "-") if self.prefix == OPTIONS else key)
@@ -164,6 +170,8 @@ class RowReader:
         self.choices = self._compile("choices", settings.choices)
         self.answer_format = settings.answer_format
         self.shuffles = False
+        if self.sample and not settings.has_header:
+            self._reject_header()
         if self.sample and not self.question.columns and not self.choices.columns:
             self.read(*self.sample[0])  # reports an unknown column
             raise ConfigError(f"{settings.name('question')} uses no column of {source}: it has {', '.join(columns)}")
@@ -194,6 +202,22 @@ class RowReader:
             expected = f"{ANSWER_FORMATS[self.answer_format]} ({len(order)} choices)"
             return RowContent(question, answer=None, fault=f"{place} has {answer!r} instead of {expected}")
         return RowContent(question, LETTERS[order.index(position)])
+
+    def has_list_answers(self) -> bool:
+        """Whether all answers are lists. Otherwise a text that looks like one may be meant literally."""
+        answers = (self.answer.read(row, f"{self.source}, {place}") for place, row in self.sample)
+        return all(is_empty(cell) or isinstance(layouts.parse_collection(cell), list | dict) for cell in answers)
+
+    def _reject_header(self) -> None:
+        """Raises `ConfigError` if the columns have names, although a template uses positions."""
+        for column in self.question.columns:
+            cells = [row.get(column) for _, row in self.sample]
+            if not column.isdecimal() or starts_with_name(cells):
+                name = cells[0] if column.isdecimal() else column
+                raise ConfigError(
+                    f"{self.source} has column names such as {name!r}: use them in the templates. Positions such as "
+                    "row[0] are for CSV files without a header"
+                )
 
     def _inspect_references(self, rows: Iterable[tuple[str, Row]]) -> None:
         """Finds the format of the references, and whether they all name the same position."""
@@ -251,7 +275,9 @@ class RowReader:
         if key == "answer" and text.isdecimal() and self.settings.choices is not None:
             return RowPart((), lambda row, place: text)
         hint = nearest(text, self.columns) + f". It has {', '.join(self.columns)}"
-        if "{" in text:
+        if not self.settings.has_header:
+            hint = ". Name all columns by position, as in {{row[0]}}, or none"
+        elif "{" in text:
             hint = ". In a template, write a column as {{name}}"
         elif key == "question" and text.endswith((".jinja", ".j2", ".txt")):
             hint = f". For a template in a file, write {self.settings.format('question_file', text)}"
@@ -260,8 +286,9 @@ class RowReader:
     def _compile_template(self, key: str, text: str) -> RowPart:
         template = RowTemplate(text, self.settings.name(key), self.columns)
         used = template.used_columns
-        roots = {name for column in used for name in (column, column.partition(".")[0]) if name in self.columns}
-        collections = {column for column in roots if self._has_collections(column)}
+        needed = {name for column in used for name in (column, column.partition(".")[0])}
+        roots = [column for column in self.columns if column in needed]
+        collections = {column for column in roots if self.has_collections(column)}
 
         def render(row: Row, place: str) -> str | None:
             if used and all(is_empty(layouts.field(row, column)) for column in used):
@@ -271,7 +298,7 @@ class RowReader:
 
         return RowPart(used, render)
 
-    def _has_collections(self, column: str) -> bool:
+    def has_collections(self, column: str) -> bool:
         """Whether all cells are lists or dictionaries. A single text that looks like one stays a text."""
         cells = [cell for _, row in self.sample if not is_empty(cell := row.get(column))]
         return bool(cells) and all(isinstance(layouts.parse_collection(cell), list | dict) for cell in cells)
@@ -288,9 +315,23 @@ def _parse_cell(cell: object) -> object:
 def find_answer_columns(columns: Sequence[str], rows: Sequence[Row], settings: ColumnSettings) -> list[str]:
     """The columns with a usual name for the reference. With choices, more names count, and empty columns do not."""
     if settings.choices is None:
-        return layouts.choose(columns, layouts.ANSWERS)
+        return layouts.choose(columns, (*layouts.ANSWERS, layouts.ANSWER_KEYS))
     filled = [column for column in columns if not all(is_empty(layouts.field(row, column)) for row in rows)]
     return layouts.choose(filled, CHOICE_ANSWERS)
+
+
+def describe_missing_header(
+    settings: ColumnSettings, source: str, columns: Sequence[str], rows: Sequence[Row]
+) -> str | None:
+    """A message if the row that was read as the header seems to be a problem."""
+    if not settings.has_header or not lacks_header(source, columns, rows):
+        return None
+    question = settings.format("question", "{{row[0]}}")
+    answer = settings.format("answer", "{{row[" + str(len(columns) - 1) + "]}}")
+    return (
+        f"{source} seems to have no header, so its first row ({columns[0][:40]!r}, ...) is read as column names. "
+        f"Add a header, or name the columns of a CSV file by position, as in {question} {answer}"
+    )
 
 
 def complete_settings(
@@ -306,6 +347,8 @@ def complete_settings(
         if key in values:
             continue
         if len(names) != 1:
+            if message := describe_missing_header(settings, source, columns, rows):
+                raise ConfigError(message)
             why = f"both {' and '.join(names[:2])} may hold" if names else "no column has a usual name for"
             raise ConfigError(
                 f"{source}: {why} the {key}: add {settings.format(key, 'COLUMN')}, or a template over the columns. "

@@ -16,7 +16,14 @@ from minrl.core.tables import open_table
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks import layouts
 from minrl.trainer.tasks.column_report import read_report, report_columns
-from minrl.trainer.tasks.columns import TRAIN, ColumnSettings, RowReader, assign_settings, find_answer_columns
+from minrl.trainer.tasks.columns import (
+    TRAIN,
+    ColumnSettings,
+    RowReader,
+    assign_settings,
+    describe_missing_header,
+    find_answer_columns,
+)
 from minrl.trainer.tasks.data_files import TOP
 from minrl.trainer.tasks.finished_prompts import TEMPLATE_MARK, describe_finished, is_finished_prompt
 from minrl.trainer.tasks.layouts import choose, has_solutions, read_chat, with_nested
@@ -132,7 +139,7 @@ class DataTask:
         if (path / PROBLEMS).is_file():
             rows: list[tuple[int, Mapping[str, Any]]] = list(enumerate(map(_cells, read_prepared(path)), 1))
         else:
-            table = open_table(path)
+            table = open_table(path, has_header=self._settings[name or TRAIN].has_header)
             rows = [(number, {each: row.get(each) for each in table.columns}) for number, row in table.rows()]
         if not rows:
             raise ConfigError(f"{path} has no rows")
@@ -225,6 +232,8 @@ def _choose_columns(
     """The settings with the usual columns where they name none, and all columns that may have the reference."""
     questions = choose(columns, QUESTIONS) if settings.question is None else [settings.question]
     if len(questions) != 1:
+        if message := describe_missing_header(settings, str(path), columns, rows):
+            raise ConfigError(message)
         why = f"both {' and '.join(questions[:2])} may hold" if questions else "no column has a usual name for"
         raise ConfigError(
             f"{path}: {why} the question: add {settings.name('question')}=COLUMN, one of {', '.join(columns)}, "

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
 from itertools import islice
 from pathlib import Path
@@ -21,8 +21,10 @@ from minrl.trainer.tasks.layouts import (
     QUESTIONS,
     choose,
     damage,
+    describe_unpacked,
     field,
     has_solutions,
+    is_unpacked,
     mostly_decimal_commas,
     names_a_number,
     read_chat,
@@ -41,6 +43,7 @@ from minrl.trainer.tasks.prepared import (
     TURNS,
     PreparedProblem,
 )
+from minrl.trainer.tasks.values import is_empty, text_of
 
 TOP = 20  # first rows, whose nested fields become columns
 
@@ -63,18 +66,29 @@ class BadRow(NamedTuple):
 
 @dataclass(frozen=True)
 class DataFile:
-    """The rows of a file, with repeated ones, and what their questions ask for."""
+    """The rows of a file, with repeated ones, and what their questions ask for.
+
+    `is_exact`: whether the references are the unchanged cells. `list_note` reports those that were read as lists.
+    """
 
     path: Path
     problems: list[PreparedProblem]
     bad_rows: list[BadRow]
     expects: str
     reader: RowReader | None = None
+    is_exact: bool = False
+    list_note: str = ""
 
     def report_columns(self) -> ColumnReport:
         assert self.reader is not None
         system = system_column(self.reader.columns)
-        return report_columns(self.reader, {"system message": [system] if system else []})
+        report = report_columns(self.reader, {"system message": [system] if system else []})
+        if not self.list_note:
+            return report
+        if self.reader.has_list_answers():
+            return report._replace(summary=f"{report.summary}; {self.list_note}")
+        warning = f"{self.path}: {self.list_note}. To grade the text as it is, set task.params.checker=exact"
+        return report._replace(warnings=[*report.warnings, warning])
 
     def uncleaned(self) -> list[PreparedProblem]:
         """The problems with ``task.clean=false``. Raises `ConfigError` for a bad row, unless it repeats a question."""
@@ -86,18 +100,23 @@ class DataFile:
         return problems
 
 
-def read_data_file(path: Path, expects: str | None = None, settings: ColumnSettings = USUAL_COLUMNS) -> DataFile:
+def read_data_file(
+    path: Path, expects: str | None = None, settings: ColumnSettings = USUAL_COLUMNS, is_exact: bool = False
+) -> DataFile:
     """Reads a file. expects: what the user says that its questions ask for.
 
     Raises `ConfigError` if it is unclear which columns to use, and if many rows lack a question or an answer.
     """
-    problems, bad_rows, reader = _read_rows(path, settings)
+    file = _read_rows(path, settings, is_exact)
+    problems, bad_rows = file.problems, file.bad_rows
     if len(bad_rows) > MOST_LOST * (len(problems) + len(bad_rows)):
         raise ConfigError(bad_rows[0].message)
     if not problems:
         raise ConfigError(f"{path} has no rows below its header: add problems, or name another file")
     distinct = first_copies(problems)
     report_total(path, distinct[-1].prompt)
+    if is_exact:
+        return file
     numbers = set(filter(names_a_number, {problem.answer for problem in problems}))
     others = [problem for problem in distinct if problem.answer not in numbers]
     with_comma = next((problem for problem in others if DECIMAL_COMMA in damage(problem.answer)), None)
@@ -107,21 +126,24 @@ def read_data_file(path: Path, expects: str | None = None, settings: ColumnSetti
             "answers are lists, add task.params.expects=expression"
         )
     if len(others) > (1 - MOSTLY) * len(distinct):
-        return DataFile(path, problems, bad_rows, EXPRESSION, reader)
+        return file
     if expects != EXPRESSION:
         bad_rows += [_no_number(path, problem) for problem in problems if problem.answer not in numbers]
-    return DataFile(path, problems, bad_rows, NUMBER, reader)
+    return replace(file, bad_rows=bad_rows, expects=NUMBER)
 
 
-def _read_rows(path: Path, settings: ColumnSettings) -> tuple[list[PreparedProblem], list[BadRow], RowReader]:
-    """The rows that have a question and an answer, the others, and their reader."""
-    table = open_table(path)
+def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile:
+    """The rows that have a question and an answer, and the others."""
+    table = open_table(path, has_header=settings.has_header)
+    has_settings = bool(settings.given)
     top = [row for _, row in islice(table.rows(), TOP)]
     columns = with_nested(table.columns, top)
     settings = complete_settings(settings, str(path), columns, top)
     reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in table.rows()), settings)
     system, solved = system_column(table.columns), has_solutions(str(settings.question))
-    problems, bad_rows = [], []
+    # Stored trials have no settings for columns, and must keep their references.
+    unpack_lists = not is_exact and (not has_settings or reader.has_list_answers())
+    problems, bad_rows, unpacked = [], [], {}
     for number, row in table.rows():
         content = reader.read(f"row {number}", row)
         part = "question"
@@ -129,21 +151,32 @@ def _read_rows(path: Path, settings: ColumnSettings) -> tuple[list[PreparedProbl
             chat = read_chat(content.question, row.get(system) if system else None, solved=solved)
             asked = without_frame(chat.question)
             part = "answer"
-            reference = reference_text(content.answer)
+            reference = _read_exact(content.answer) if is_exact else reference_text(content.answer, unpack_lists)
         except TypeError as error:
             raise ConfigError(
                 f"{path}, row {number}: {error}: correct the file, or set {settings.name(part)} to a column or a "
                 f"template. The columns are {', '.join(columns)}"
             ) from None
+        if unpack_lists and is_unpacked(content.answer):
+            unpacked[f"row {number}"] = content.answer
         id = f"row-{number}"
         if asked and reference:
             problems.append(PreparedProblem(id, asked, reference, "data", "data", "", chat.system, chat.turns))
         else:
             lacking = "answer" if asked else "question"
             fault = content.fault or f"{path}, row {number} has no {lacking} in {getattr(settings, lacking)!r}"
+            cell = "" if is_empty(content.answer) else str(content.answer)
+            if asked and cell:
+                fault += f" ({cell[:40]!r} counts as empty, except with task.params.checker=exact)"
             message = f"{fault}: set {settings.name(lacking)} to another column, {_prepare(path)}"
-            bad_rows.append(BadRow(f"no_{lacking}", id, reference or "", message))
-    return problems, bad_rows, reader
+            bad_rows.append(BadRow(f"no_{lacking}", id, reference or cell, message))
+    list_note = describe_unpacked(unpacked) if unpacked else ""
+    return DataFile(path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note)
+
+
+def _read_exact(cell: object) -> str | None:
+    """The cell as Python prints it, without white space around it."""
+    return None if is_empty(cell) else text_of(str(cell))
 
 
 def first_copies(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:

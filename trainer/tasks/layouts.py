@@ -21,6 +21,7 @@ from typing import Any, NamedTuple
 from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.core.tables import name_key
+from minrl.core.values import plural
 from minrl.trainer.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.answers.dates import is_date
 from minrl.trainer.answers.reader import read_reference
@@ -49,6 +50,7 @@ ANSWERS = (
     ("target", "gold", "label", "result"),
     ("solution", "output", "response", "completion"),
 )
+ANSWER_KEYS = ("answerKey", "answer_key", "answer_index")  # of multiple-choice questions
 SYSTEMS = (("system", "system_prompt", "system_message"),)
 SHOWN, LONGEST = 2, 30  # for messages: number of first rows, and characters of a cell
 
@@ -151,21 +153,39 @@ def _report_solutions() -> None:
     log.warning("the data has conversations that end with the assistant's solution: it is left out of the prompts")
 
 
-def reference_text(value: object) -> str | None:
+def reference_text(value: object, unpack_lists: bool = True) -> str | None:
     """The reference answer in a cell. In a solution like GSM8K's, it is the text after the last ``####``.
 
-    If the cell has fields, it is the one with a usual name for answers.
+    If the cell has fields, it is the one with a usual name for answers. With `unpack_lists`, the text ``['2', '3']``
+    is read as a list, and becomes ``2, 3``.
     """
     if isinstance(value, Mapping):
         names = choose(list(value), ANSWERS)
         if len(names) != 1:
             raise TypeError(f"the fields {', '.join(value)} instead of one answer")
-        return reference_text(value[names[0]])
+        return reference_text(value[names[0]], unpack_lists)
     if isinstance(value, str) and WORKED_OUT in value:
         value = value.rpartition(WORKED_OUT)[2]
-    if isinstance(value, str) and re.match(r"\s*\[[\"']", value):
+    if unpack_lists and isinstance(value, str) and re.match(r"\s*\[[\"']", value):
         value = _parsed(value)
     return answer_text(_number(value))
+
+
+def is_unpacked(value: object) -> bool:
+    """Whether `reference_text` reads a text in this cell as a list."""
+    try:
+        return "[" in str(value) and reference_text(value) != reference_text(value, unpack_lists=False)
+    except TypeError:  # the row is reported as unusable
+        return False
+
+
+def describe_unpacked(answers: Mapping[str, object]) -> str:
+    """Reports the answers that were read as lists. `answers` has their cells by place."""
+    place, cell = next(iter(answers.items()))
+    return (
+        f"the answer is read as a list in {plural(len(answers), 'row')}: in {place}, {str(cell)[:80]!r} becomes "
+        f"{(reference_text(cell) or '')[:80]!r}"
+    )
 
 
 def _number(value: object) -> object:

@@ -27,7 +27,7 @@ from minrl.core.values import plural
 from minrl.trainer.answers import Checker, Expects, Reference, Take
 from minrl.trainer.answers.canonical import canonical
 from minrl.trainer.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require_math_verify
-from minrl.trainer.answers.take import taken
+from minrl.trainer.answers.take import given, taken
 from minrl.trainer.config.schema import EXACT_CLEANING
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.choices import reduce_to_letter
@@ -110,7 +110,15 @@ class MathTask:
         self._eval = {name: _path(f"eval {name}", path) for name, path in named_sets(eval).items()}
         shared = ColumnSettings(question, answer, choices, answer_format).with_question_file(question_file)
         paths = self._settings = self._assign_to_paths(assign_settings(shared, columns, self._eval))
-        self._raw = {path: read_data_file(path, expects, paths[path]) for path in paths if is_raw(path, paths[path])}
+        self._is_exact = _word("checker", checker, Checker) is Checker.exact
+        if self._is_exact and (expects or tolerance):
+            setting = f"expects={expects}" if expects else f"tolerance={tolerance}"
+            raise ConfigError(f"checker=exact compares texts, so {setting} has no effect: leave one out")
+        self._raw = {
+            path: read_data_file(path, expects, paths[path], self._is_exact)
+            for path in paths
+            if is_raw(path, paths[path])
+        }
         for path in paths:
             if path not in self._raw:
                 check_prepared(path)
@@ -135,7 +143,7 @@ class MathTask:
         self._instruction = instruction
         self._system = system
         self._chat = chat
-        alone = _word("checker", checker, Checker) is Checker.math_verify
+        alone = checker == Checker.math_verify
         self._pool = CheckerPool(processes, time_limit_s, worker=MATH_VERIFY if alone else WORKER)
 
     def train(self) -> Sequence[Problem]:
@@ -143,10 +151,10 @@ class MathTask:
         if self._training is None:
             self._training = self._without_held_out()
         if not self._training and self._notes:
-            raise ConfigError(
-                f"no training problem remains ({'; '.join(self._notes)}). To keep answers that cannot be checked, set "
-                "task.clean=false. To train on few problems, give a held-out set with other questions"
-            )
+            causes = "; ".join(note.removeprefix(f"{self._train}: ") for note in self._notes)
+            if self._rows(self._train):
+                causes += ". To train on few problems, give a held-out set with other questions"
+            raise ConfigError(f"no training problem remains in {self._train}: {causes}")
         return self._training
 
     def data_notes(self) -> list[str]:
@@ -166,6 +174,7 @@ class MathTask:
             rows = self._rows(path)
             if not is_rewarded:
                 warnings += check_references(rows, str(path))
+                warnings += self._check_exact_references(path) if self._is_exact else []
             if finished := [row for row in rows if _is_finished(row)]:
                 unused = {
                     "instruction": self._instruction != self._find_instruction(finished[0]),
@@ -231,13 +240,13 @@ class MathTask:
             for (problem, _), answer in zip(pairs, answers, strict=True)
         ]
         asked = [(_reference(problem), answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer]
-        verdicts = iter(self._pool.check(asked))
+        verdicts = iter(_compare_texts(asked) if self._is_exact else self._pool.check(asked))
         return [next(verdicts) if answer else Verdict.unparsable for answer in answers]
 
     def answer(self, response: str) -> str | None:
         """The response's answer in one spelling."""
         answer = self._find(response)
-        return canonical(answer) if answer else None
+        return canonical(answer) if answer and not self._is_exact else answer
 
     def close(self) -> None:
         self._pool.close()
@@ -249,6 +258,19 @@ class MathTask:
             if held_out.setdefault(path, settings[name]) != settings[name]:
                 raise ConfigError(f"task.params.columns reads {path} in two ways: give {name} a copy of the file")
         return {self._train: settings[TRAIN]} | held_out
+
+    def _check_exact_references(self, path: Path) -> list[str]:
+        """Warnings about references that were changed, or that no response can match."""
+        warnings = []
+        if path not in self._raw:
+            warnings.append(f"{path} was prepared for the maths checker: give checker=exact the original file")
+        if lost := [row for row in self._rows(path) if self._find(given(row.answer, self._take)) != row.answer]:
+            warnings.append(
+                f"{path}: take={self._take} cannot read the answer of {plural(len(lost), 'row')}, such as "
+                f"{lost[0].answer[:40]!r} in {lost[0].id}. Set task.params.take=last_tag, and ask for <answer> tags in "
+                "task.params.instruction"
+            )
+        return warnings
 
     def _has_choices(self, path: Path) -> bool:
         return "choices" in (self._settings[path].given if path in self._raw else _read_settings(path))
@@ -389,6 +411,10 @@ def _as_plain_text(row: PreparedProblem, path: Path) -> PreparedProblem:
     if row.turns:
         raise ConfigError(f"{path}, problem {row.id} has earlier turns, which plain text cannot have: set chat=true")
     return row if row.system is None else replace(row, prompt=f"{row.system}\n\n{row.prompt}", system=None)
+
+
+def _compare_texts(pairs: Sequence[tuple[Reference, str]]) -> list[Verdict]:
+    return [Verdict.correct if answer == reference.text else Verdict.wrong for reference, answer in pairs]
 
 
 def _reference(problem: Problem) -> Reference:

@@ -24,6 +24,11 @@ def is_template(text: object) -> bool:
     return isinstance(text, str) and ("{{" in text or "{%" in text)
 
 
+def uses_positions(text: str) -> bool:
+    """Whether a template names a column by its position, as in ``row[0]``."""
+    return is_template(text) and bool(re.search(rf"(?<![\w.]){ROW}\[\s*\d+\s*\]", text))
+
+
 def format_variable(column: str) -> str:
     """How a template names a column."""
     return column if all(part.isidentifier() for part in column.split(".")) else f'{ROW}["{column}"]'
@@ -70,6 +75,12 @@ class _Sandbox(ImmutableSandboxedEnvironment):
         """Prefers a field such as `values` or `items` to the dictionary's method."""
         return obj[attribute] if isinstance(obj, Mapping) and attribute in obj else super().getattr(obj, attribute)
 
+    def getitem(self, obj: Any, argument: Any) -> Any:
+        """Reads ``row[0]`` as the column "0" of a file without a header."""
+        if isinstance(obj, Mapping) and isinstance(argument, int) and str(argument) in obj:
+            return obj[str(argument)]
+        return super().getitem(obj, argument)
+
 
 def _regex_replace(text: str, pattern: str, repl: str, count: int = 0) -> str:
     return re.sub(pattern, repl, text, count=count)
@@ -99,7 +110,10 @@ def _find_columns(node: nodes.Node, columns: Sequence[str]) -> Iterator[str]:
     is_row = path[0] == ROW and ROW not in columns
     path = path[1:] if is_row else path
     names = [name for length in range(len(path), 0, -1) if (name := ".".join(path[:length])) in columns]
-    yield from names[:1] or (columns if is_row else ())
+    if names:
+        yield names[0]
+    elif is_row:
+        yield from (name for name in columns if not any(name.startswith(f"{outer}.") for outer in columns))
 
 
 def _read_path(node: nodes.Node) -> list[str] | None:

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from minrl.core.errors import ConfigError
 from minrl.core.limits import check_values
-from minrl.core.tables.grid import header_row, table_of
+from minrl.core.tables.grid import header_row, table_of, table_without_header
 from minrl.core.tables.table import Table, name_key
 
 SEPARATORS = (",", "\t", ";", "|")
@@ -19,7 +19,7 @@ SAMPLE = 200  # rows that decide the separator
 _HINT = re.compile(r"\s*\"?sep=(.)\"?\s*(?:\r\n?|\n)")  # a first line for Excel only
 
 
-def read_delimited(text: str, expected: Sequence[str] = ()) -> Table:
+def read_delimited(text: str, expected: Sequence[str] = (), has_header: bool = True) -> Table:
     """The table, with every cell as text. Raises `ConfigError` if the text is not a table."""
     import pandas as pd
 
@@ -45,7 +45,8 @@ def read_delimited(text: str, expected: Sequence[str] = ()) -> Table:
         raise ConfigError("it has no rows") from None
     except (csv.Error, pd.errors.ParserError) as error:
         raise ConfigError(f"not a table: {str(error).strip()}") from error
-    return table_of(frame.to_numpy(dtype=object).tolist(), expected)
+    cells = frame.to_numpy(dtype=object).tolist()
+    return table_of(cells, expected) if has_header else table_without_header(cells)
 
 
 def separator_of(text: str, expected: Sequence[str] = ()) -> str:

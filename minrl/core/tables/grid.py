@@ -39,6 +39,18 @@ def table_of(cells: Cells, expected: Sequence[str] = ()) -> Table:
     return Table(list(kept), read)
 
 
+def table_without_header(cells: Cells) -> Table:
+    """The table in which every row is data. The columns are named by their positions, from "0"."""
+    places = {str(place): place for place in range(max(map(len, cells), default=0))}
+
+    def read(columns: Sequence[str]) -> Iterator[tuple[int, Row]]:
+        for number, row in enumerate(cells, 1):
+            if any(not _is_empty(cell) for cell in row):
+                yield number, {name: _cell(row, places[name]) for name in columns if name in places}
+
+    return Table(list(places), read)
+
+
 def header_row(cells: Cells, expected: Sequence[str] = ()) -> int | None:
     """The row with the `expected` names, or else the first with as many cells as most rows; a title has fewer."""
     top = cells[:TOP]

@@ -30,12 +30,15 @@ NOT_DATA = (
 _FENCE = re.compile(r"\A```\w*\s*\n|\n```\s*\Z")  # around a table copied from a chat
 
 
-def open_table(path: Path, expected: Sequence[str] = ()) -> Table:
-    """The table in a file. Raises a one-line `ConfigError` with the path if there is none."""
+def open_table(path: Path, expected: Sequence[str] = (), *, has_header: bool = True) -> Table:
+    """The table in a file. Raises a one-line `ConfigError` with the path if there is none.
+
+    `has_header` applies only to CSV and TSV files.
+    """
     try:
         with open(path, "rb") as file:
             start = file.read(START)
-        found = _opened(path, start, expected)
+        found = _opened(path, start, expected, has_header)
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror or error}") from error
     except ConfigError as error:
@@ -55,7 +58,7 @@ def _at(path: Path, error: ConfigError) -> ConfigError:
     return kind(f"{path}: {error}")
 
 
-def _opened(path: Path, start: bytes, expected: Sequence[str]) -> Table:
+def _opened(path: Path, start: bytes, expected: Sequence[str], has_header: bool) -> Table:
     # The readers are imported here, because importing pyarrow and pandas takes longer than reading most files.
     from minrl.core.tables import columnar, delimited, json_rows
 
@@ -77,7 +80,7 @@ def _opened(path: Path, start: bytes, expected: Sequence[str]) -> Table:
     text = _FENCE.sub("", re.sub(r"\r\n?", "\n", decoded(_content(path, is_packed, is_lines=suffix in JSON[1:]))))
     if text.lstrip()[:1] in ("{", "[") or suffix in JSON:
         return json_rows.read_json(text, is_lines=suffix in JSON[1:])
-    return delimited.read_delimited(text, expected)
+    return delimited.read_delimited(text, expected, has_header)
 
 
 def _content(path: Path, is_packed: bool, is_lines: bool) -> bytes:

@@ -125,7 +125,7 @@ def test_what_a_spreadsheet_damaged_is_named_with_its_row_where_numbers_are_expe
     numbers = OwnColumns(expects="number")
     with pytest.raises(ConfigError) as error:
         prepared(tmp_path, rows, own=numbers)
-    assert f"such as {str(damaged)!r} in row 4{f' ({cause}' if cause else ''}" in str(error.value)
+    assert f"{str(damaged)!r} in row 4{f' ({cause}' if cause else ''}" in str(error.value)
     assert len(prepared(tmp_path, rows, own=numbers, allow_loss=0.2)) == 8
 
 

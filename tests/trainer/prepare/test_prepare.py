@@ -174,7 +174,7 @@ def test_a_set_that_loses_too_much_is_refused_unless_it_may(tmp_path: Path) -> N
         prepare(request)
     assert str(error.value) == (
         f"{tmp_path / 'g.jsonl'} would lose 2 of 10 rows, more than 10%, first of all 2 no match of the answer "
-        "pattern, such as 'a long tale, and no end' in row 9. Is it another set? To leave them out anyway: "
+        "pattern, such as the answer 'a long tale, and no end' in row 9. Is it another set? To leave them out anyway: "
         "--allow-loss 0.21"
     )
     assert not (tmp_path / "out").exists()
@@ -197,7 +197,7 @@ def test_more_rows_than_a_set_has_are_another_set(tmp_path: Path) -> None:
 def test_a_pattern_that_matches_nothing_is_told(tmp_path: Path) -> None:
     own = OwnColumns(("q",), "a", "=(.+)")
     where = lines(tmp_path / "mine.jsonl", [{"q": "What?", "a": "It is 5"}])
-    with pytest.raises(ConfigError, match=r"\(no match of the answer pattern: 1\), such as 'It is 5'"):
+    with pytest.raises(ConfigError, match=r"\(no match of the answer pattern: 1\), such as the answer 'It is 5'"):
         prepare(Request("own", where, tmp_path / "out", own=own))
 
 
@@ -241,7 +241,7 @@ def test_a_source_of_the_wrong_type_of_value_is_told_with_its_row(tmp_path: Path
         (("numina_math", "--source", "empty"), "has no problem to keep, of 0 read (it is empty)"),
         (
             ("numina_math", "--source", "proofs"),
-            "has no problem to keep, of 1 read (without an answer: 1), such as 'A p",
+            "has no problem to keep, of 1 read (without an answer: 1), such as the answer 'A p",
         ),
         (("numina_math", "--source", "numina", "--exclude", "numina"), "numina holds no problems.parquet"),
         (("numina_math", "--source", "numina", "--max-prompt-tokens", "9"), "go together"),

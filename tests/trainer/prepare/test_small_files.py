@@ -57,7 +57,7 @@ REPORTED = {
     "nothing": ("a.jsonl", "", "empty|no rows|no problem"),
     "a header alone": ("a.csv", "question,answer\n", "no problem|no rows|empty"),
     "a file that was cut off": ("a.jsonl", LINES[:-12], "line 2|row 2"),
-    "no header": ("a.csv", "What is 2+1?,3\nWhat is 2+2?,4\n", "--question-column"),
+    "no header": ("a.csv", "What is 2+1?,3\nWhat is 2+2?,4\n", "no header"),
     "two answers": ("a.csv", "question,answer,final_answer\nWhat is 2+1?,so 3,3\n", "--answer-column"),
     "answers that are all empty": ("a.csv", "question,answer\nWhat is 2+1?,\nWhat is 2+2?,\n", "without an answer"),
 }

@@ -21,12 +21,15 @@ from minrl.trainer.config.compose import compose, from_dict, to_dict
 from minrl.trainer.data_check import check_template_marks
 from minrl.trainer.evaluation.settings import configure
 from minrl.trainer.policy.prompts import encode_prompt
+from minrl.trainer.prepare.prepare import Request, prepare
+from minrl.trainer.prepare.sets import OwnColumns
 from minrl.trainer.record.identity import trial_id
 from minrl.trainer.record.inputs import forget_hashes
 from minrl.trainer.record.results import code_hash
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks import load_task
 from minrl.trainer.tasks.choices import LETTER_REQUEST
+from minrl.trainer.tasks.columns import ColumnSettings
 from minrl.trainer.tasks.prepared import read_prepared
 
 MakeRow = Callable[[int], dict[str, Any]]
@@ -291,3 +294,123 @@ def test_prepare_and_evaluate_build_the_same_problems() -> None:
     assert find_warnings("train=data/mine", "question=other")
     with pytest.raises(ConfigError, match="--replace"):
         prepare_with("choices=x.text", "question=Now {{question}}")
+
+
+def prepare_answers(source: str = "rows.jsonl", **settings: Any) -> list[str]:
+    own = OwnColumns(settings=ColumnSettings(**settings))
+    prepare(Request(name="own", source=source, out=Path("out"), own=own, keep_all=True, processes=1))
+    return [problem.answer for problem in read_prepared(Path("out"))]
+
+
+def open_cleaned(*params: str) -> Any:
+    task = open_task("processes=1", *params)
+    task.cleans_files = True
+    return task
+
+
+def test_a_text_like_a_list_is_kept_or_reported(capsys: pytest.CaptureFixture[str]) -> None:
+    text = "['a', None]"
+    write_rows(lambda n: {"answer": COLORS[n % 3] if n else text})
+    assert read_problems("answer=answer")[0].answer == prepare_answers(answer="answer")[0] == text
+    assert not find_warnings("answer=answer")
+    assert read_problems()[0].answer == prepare_answers()[0] == "a"  # as in stored trials
+    assert text in find_warnings()[0]
+    assert text in capsys.readouterr().err
+
+
+def test_a_column_of_lists_is_unpacked_with_a_note() -> None:
+    write_rows(lambda n: {"answer": f"['{n + 100}']"})
+    assert read_problems("answer=answer")[0].answer == "100"
+    assert "['100']" in open_task("answer=answer").describe_columns(False)[0][0]
+
+
+def test_exact_grading_keeps_every_text() -> None:
+    texts = ["['']", "['a', None]", "{}", "'a #### b'", "1.0", "1", "nan", "$x$", "proof", "Proof"]
+    write_rows(lambda n: {"answer": texts[n % 10]})
+    task = open_cleaned("checker=exact", "take=last_tag")
+    problems = [*task.train(), *task.heldout()]
+    assert sorted(problem.answer for problem in problems) == sorted(texts * 3)
+    for problem in problems:
+        correct = [text for text in texts if task.verify(problem, f"<answer> {text}</answer>") is Verdict.correct]
+        assert correct == [problem.answer]
+    assert not task.describe_columns(False)[1]
+    assert "last_tag" in find_warnings("checker=exact")[0]  # a box cannot hold {}
+    with pytest.raises(ConfigError, match="tolerance"):
+        open_task("checker=exact", "tolerance=2%")
+
+
+def test_row_has_the_columns_in_the_order_of_the_file() -> None:
+    write_rows(lambda n: {**dict.fromkeys("zbyaxc", n), "meta": {"id": n}, "answer": 1})
+    prompt = read_problems('question={{c}} {{row | join(" ")}}')[0].prompt
+    assert prompt == "0 question z b y a x c meta answer"
+
+
+@both_tasks
+def test_a_file_without_a_header(task: str) -> None:
+    lines = "".join(f"Q{n},red,green,blue,{'ABC'[n % 3]}\n" for n in range(ROWS))
+    Path("rows.csv").write_text(lines)
+    with pytest.raises(ConfigError, match="no header"):
+        read_problems("train=rows.csv", task=task)
+    assert "no header" in find_warnings("train=rows.csv", "question=Q0", "answer=A", task=task)[0]
+    params = ("train=rows.csv", "question={{row[0]}}", "choices={{[row[1],row[2],row[3]]}}", "answer={{row[4]}}")
+    problems = read_problems(*params, task=task)
+    assert [(row.prompt, row.answer) for row in problems] == [(f"Q{n}\n{LETTERED}", "ABC"[n % 3]) for n in range(ROWS)]
+    assert not find_warnings(*params, task=task)
+    Path("rows.csv").write_text("question,A,B,C,answer\n" + lines)
+    with pytest.raises(ConfigError, match="column names"):
+        read_problems(*params, task=task)
+
+
+def test_a_folder_of_files_without_headers() -> None:
+    Path("parts").mkdir()
+    for n in (1, 2):
+        Path(f"parts/{n}.csv").write_text(f"What is {n}+1?,same,same,{n + 1}\n")
+    assert prepare_answers("parts", question="{{row[0]}}", answer="{{row[3]}}") == ["2", "3"]
+
+
+@pytest.mark.parametrize(
+    ("make_row", "setting"),
+    [
+        (lambda n: {"answer": "The seeds pass through your digestive system, and nothing happens"}, "task.reward"),
+        (lambda n: {"question": "cause", "answer": n % 2}, "task.params.question"),
+    ],
+)
+def test_a_large_loss_names_the_settings_that_help(make_row: MakeRow, setting: str) -> None:
+    write_rows(make_row)
+    with pytest.raises(ConfigError, match=setting) as error:
+        open_cleaned().train()
+    assert "task.params.choices" in str(error.value)
+    assert "task.clean" not in str(error.value)
+
+
+@pytest.mark.parametrize("cells", [{"option1": "Ian", "option2": "Eva"}, {"options": ["Ian", "Eva"]}])
+@pytest.mark.parametrize(
+    ("text", "references", "warns"),
+    [("Ian met Eva", "12", True), ("Ian met Eva", ["Ian", "Eva"], False), ("1) Ian 2) Eva", "12", False)],
+)
+def test_mentioned_choices_need_labels(cells: dict[str, Any], text: str, references: Any, warns: bool) -> None:
+    write_rows(lambda n: {"question": f"Q{n}? {text}", **cells, "answer": references[n % 2]})
+    assert any("task.params.choices" in warning for warning in find_warnings()) == warns
+
+
+@pytest.mark.parametrize("params", [(), ("choices=[yes,no]",)])
+def test_keywords_are_no_part_of_the_question(params: tuple[str, ...]) -> None:
+    terms = ["Humans", "Cell Death", "Adult", "Risk Factors", "Mice"]
+    write_rows(lambda n: {"LABELS": COLORS, "x": terms[: 2 + n % 4], "answer": ["yes", "no"][n % 2]})
+    assert not find_warnings(*params)
+
+
+def test_fixed_letters_do_not_replace_the_choices() -> None:
+    write_rows(lambda n: {"x": COLORS, "answer": n % 3})
+    assert "choices=x" in find_warnings("choices=[A,B,C]")[0]
+
+
+@pytest.mark.parametrize("cells", [[r"['a\nb']", "[1]", "5"], [r"['a\nb']", "[1]"], [["a\nb"], ["c"]]])
+def test_a_list_that_is_printed_whole_is_not_cut(cells: list[Any]) -> None:
+    write_rows(lambda n: {"x": cells[n % len(cells)], "answer": n + 100})
+    assert not find_warnings("question={{question}} f({{x}})")
+
+
+def test_an_answer_key_needs_no_choices() -> None:
+    write_rows(lambda n: {"answerKey": "AB"[n % 2]})
+    assert [problem.answer for problem in read_problems()] == prepare_answers() == list("AB" * 15)

@@ -23,6 +23,10 @@ LOSSES = {
 }
 DOUBTFUL = "kept, answer not readable"
 UNTESTED = "slow answer, taken without a test"
+OTHER_GRADING = (
+    "for multiple choice, set task.params.choices. To compare texts, set task.params.checker=exact. For other "
+    "answers, use task=data with a reward function (task.reward)"
+)
 
 
 @dataclass
@@ -68,6 +72,10 @@ class Ledger:
         """The counts and rows for the manifest."""
         return {"counts": asdict(self.counts), "rows": self._named}
 
+    def has_many_unreadable(self, rows: int) -> bool:
+        """Whether the answer checker is the wrong way to grade a dataset with this number of rows."""
+        return self.counts.unparsable_gold + self.counts.doubtful > MOST_LOST * rows
+
     def refuse_if_lost(self, most: float, where: str) -> None:
         """Raises `ConfigError` if no row is kept, or if more than the share `most` of the rows is lost."""
         counts = self.counts
@@ -87,7 +95,7 @@ class Ledger:
     def _example(self, why: str) -> str:
         """A phrase with the first row whose answer column is not empty."""
         row = next((row for row in self._named.get(why, []) if row["answer"].strip()), None)
-        return "" if row is None else f", such as {shown(row)}"
+        return "" if row is None else f", such as the answer {shown(row)}"
 
 
 def shown(row: Mapping[str, str]) -> str:

@@ -137,15 +137,17 @@ def name_doubtful(problems: Sequence[PreparedProblem], judge: Judge, ledger: Led
 
 
 def without_repeats(
-    problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger, version: int = EXACT_CLEANING
+    problems: Iterable[PreparedProblem], judge: Judge | None, ledger: Ledger, version: int = EXACT_CLEANING
 ) -> list[PreparedProblem]:
     """Keeps the first copy of each question. If the copies have different answers, all are left out: one must be wrong.
 
-    Two answers are the same if the answer checker accepts the second for the first.
+    Two answers are the same if the answer checker accepts the second for the first. Without `judge`, only equal texts
+    are.
     """
     groups = group_repeats(problems, version)
     pairs = [(first, other) for first, *others in groups for other in others if other.answer != first.answer]
-    doubted = {id(first) for (first, _), same in zip(pairs, judge.same(pairs), strict=True) if not same}
+    verdicts = [False] * len(pairs) if judge is None else judge.same(pairs)
+    doubted = {id(first) for (first, _), same in zip(pairs, verdicts, strict=True) if not same}
     kept = []
     for first, *others in groups:
         if id(first) in doubted:
