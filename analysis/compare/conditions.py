@@ -16,7 +16,7 @@ import numpy as np
 
 from minrl.analysis.compare.compared import Compared
 from minrl.analysis.compare.provenance import Provenance, guessed_axes, provenance
-from minrl.analysis.imports.words import UNTRAINED, names_method
+from minrl.analysis.imports.words import FINAL, UNTRAINED, names_method
 from minrl.analysis.measures.evaluation_words import counts_training, names_model
 from minrl.analysis.measures.headlines import direction
 from minrl.analysis.measures.histories import CLOSE
@@ -200,7 +200,7 @@ def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:
     named = {
         name: value
         for name, value in run.settings.items()
-        if names_model(name) and not is_start_model(name, value, variants)
+        if names_model(name) and value.lower() not in ("best", *FINAL) and not is_start_model(name, value, variants)
     }
     paths = {name: value for name, value in named.items() if name.lower() != "model" or value.count("/") > 1}
     return ", ".join(f"{name} {value}" for name, value in sorted(paths.items()))

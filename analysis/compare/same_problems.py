@@ -128,7 +128,9 @@ def _other_ids(runs: Compared) -> str | None:
 
 def _other_benchmark(runs: Compared) -> str | None:
     """For sources that were read separately: each calls its only benchmark "all", so their metrics look the same."""
-    for key in runs.metrics if runs.is_held_out else ():
+    if not runs.is_held_out:
+        return None
+    for key in runs.metrics:
         of, against = (sorted({run.find_benchmark(key) for run in runs.provenances(side)} - {""}) for side in (0, 1))
         if of and against and set(map(_benchmark_key, of)) != set(map(_benchmark_key, against)):
             return f"benchmark ({runs.both(of, against)})"
