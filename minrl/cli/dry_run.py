@@ -71,7 +71,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
 
 
 def _print_prompt(trial: Trial, console: Console) -> None:
-    """Prints one whole prompt as the model will see it. Characters that control the terminal are escaped."""
+    """Prints one whole prompt as the model will see it, and its reference. Control characters are escaped."""
     found = first_prompt(trial.config)
     if found is None:
         return
@@ -82,6 +82,8 @@ def _print_prompt(trial: Trial, console: Console) -> None:
         text = "\n".join(f"{each['role']}: {each['content']}" for each in problem.messages)
     console.out(escape_all(f"a prompt of {trial.identity.run_name}, {how}:"), style="italic", highlight=False)
     console.out(escape_all(text, but="\n"), highlight=False)
+    if problem.answer:
+        console.out(escape_all(f"its reference answer: {problem.answer}"), highlight=False)
 
 
 def _print_command(trial: Trial, submission: Submission, console: Console) -> None:

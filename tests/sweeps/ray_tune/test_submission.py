@@ -121,7 +121,8 @@ def test_a_dry_run_shows_a_prompt_and_escapes_it(minrl: Minrl, write_spec: Write
     code, printed = minrl("sweep", str(write_spec(overrides=overrides)), "--dry-run")
     assert code == 0
     assert "[red]\\x1b[2J" in printed
-    assert "+0?" in printed
+    reference = printed.partition("reference answer:")[2].split()[0]
+    assert f"What is {reference}+0?" in printed
 
 
 def test_more_ranks_than_cores_are_rejected_before_anything_is_written(
