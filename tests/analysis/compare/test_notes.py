@@ -24,8 +24,8 @@ claims:
 GATE = ("--of", "new", "--require", "accuracy >= 0")
 # Views that do not print these notes, but state the same facts in marks, footnotes or their answer.
 STATED_OTHERWISE = {
-    "brief": {NoteKind.not_tested},
-    "gate": {NoteKind.not_tested},
+    "brief": {NoteKind.not_tested, NoteKind.cost},
+    "gate": {NoteKind.not_tested, NoteKind.further_doubts},
     "table": {*ABOUT_RUNS, *WITHOUT_TEST},
     "methods": {*ABOUT_RUNS},
     "claims": {*ABOUT_RUNS},
