@@ -14,8 +14,9 @@ from pathlib import Path
 
 from benchmarks.audited.releases import NEWEST, Settings, installed, recorded
 from benchmarks.audited.replay import largest_error
+from minrl.sweeps.studies.audit.expectation import Expected
 from minrl.sweeps.studies.audit.experiment import formula_of
-from minrl.sweeps.studies.audit.result import SOUND, Audit, Expected
+from minrl.sweeps.studies.audit.result import Audit
 from minrl.sweeps.studies.audit.run import examine, run_audit
 from minrl.trainer.config.compose import compose
 
@@ -59,7 +60,7 @@ def expected(changes: str) -> Expected:
     overrides = [*DEFAULT.split(), *(f"algorithm.{change}" for change in changes.split())]
     formula = formula_of(compose(overrides).algorithm)
     assert formula is not None
-    return Expected("its documentation", formula, formula.parts() | SOUND, {}, is_preset=False)
+    return Expected("its documentation", formula, is_preset=False)
 
 
 def on_two_processes(settings: Settings, changes: str) -> Audit:

@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from packaging.version import Version
 
 from benchmarks.audited.releases import PACKAGES, Settings, recorded
-from minrl.sweeps.studies.audit.result import SOUND, Audit
+from minrl.sweeps.studies.audit.checks import SOUND
+from minrl.sweeps.studies.audit.result import Audit
 from minrl.sweeps.studies.audit.run import examine
 
 REPORTS = "https://github.com/huggingface/trl/issues"

@@ -9,8 +9,11 @@ The modules follow the data:
 | `running` | runs the user's command |
 | `recording` | reads the record, and finds each sampled response in the rows that were trained |
 | `evidence` | turns gradients into one weight for each token |
-| `formula`, `candidates` | what a formula consists of, its words, and the weights that each part would give |
-| `stages`, `fit` | search for the formulas that give the recorded weights |
+| `arrays` | names the axes of those weights: responses, uses and tokens |
+| `assumptions`, `checks` | check the sampler and the layers; name what is shown without a formula |
+| `formula`, `candidates` | what a formula consists of, its fields, and the weights that each part would give |
+| `stages`, `fit` | search for the formulas that give the recorded weights; `stages` has a worked example |
+| `expectation` | compares them with a preset or an earlier audit |
 | `clues` | describes the weights if there is none, and lists what the run could not see |
 | `experiment`, `result` | minrl's settings for the formula, and the answer |
 | `run` | calls these in turn |

@@ -15,9 +15,20 @@ from itertools import product
 import numpy as np
 import torch
 
-from minrl.sweeps.studies.audit.evidence import Evidence, Numbers
+from minrl.sweeps.studies.audit.arrays import (
+    ResponseFloats,
+    ResponseIndices,
+    ResponseInts,
+    ResponseMask,
+    TokenFloats,
+    TokenMask,
+    UseFloats,
+    UseIndices,
+    UseInts,
+)
+from minrl.sweeps.studies.audit.evidence import Evidence
 from minrl.sweeps.studies.audit.formula import BASELINES, COUNTS, FILTERS, SIGNS, Advantage, Average, Ratio, Selection
-from minrl.trainer.algorithm.advantage import assign, divisors
+from minrl.trainer.algorithm.advantage import STD_EPSILON, assign, divisors
 from minrl.trainer.algorithm.loss import kl_terms, token_weights
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import Baseline, Denominator, KlLossType, LossAggMode, Normalize, Sign
@@ -29,11 +40,25 @@ _MODES = (LossAggMode.seq_mean_token_mean, LossAggMode.token_mean, LossAggMode.s
 
 @dataclass(frozen=True)
 class Advantages:
-    """For each sampled response or each use, the advantage is centred / (spread + epsilon), or `centred` alone."""
+    """The advantage of each use is centred / (spread + epsilon), or `centred` alone."""
 
     advantage: Advantage
-    centred: Numbers
-    spread: Numbers | None = None
+    centred: UseFloats
+    spread: UseFloats | None = None
+
+    def compute_values(self, epsilon: float = STD_EPSILON) -> UseFloats:
+        return self.centred if self.spread is None else self.centred / (self.spread + max(epsilon, 1e-12))
+
+
+@dataclass(frozen=True)
+class KlReward:
+    """A KL penalty in the reward. is_mean: it is the mean over a response's tokens, and not the sum."""
+
+    coefficient: float
+    is_mean: bool
+
+
+NO_KL_REWARD = KlReward(0.0, is_mean=False)
 
 
 def selecting(selection: Selection) -> AlgorithmConfig:
@@ -45,7 +70,7 @@ def selecting(selection: Selection) -> AlgorithmConfig:
 
 
 class Candidates:
-    """Arrays have one value for each use of a response, unless they say otherwise."""
+    """The candidates for each part, with their weights in one run."""
 
     def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
@@ -64,23 +89,23 @@ class Candidates:
     def selections(self) -> list[Selection]:
         return [Selection(name, sign) for sign, name in product(SIGNS, FILTERS)]
 
-    def _kept(self, selection: Selection) -> Numbers:
+    def _kept(self, selection: Selection) -> ResponseMask:
         """For each sampled response, whether it is trained on."""
         return self._assigned(selecting(selection), self._evidence.of_sampled("reward"))[1]
 
     @cached_property
-    def is_left_out(self) -> Numbers:
+    def is_left_out(self) -> ResponseMask:
         """For each sampled response, whether it is in no backward pass. The probe may have cut the last batch short."""
-        is_unused: Numbers = self._evidence.of_sampled("uses") == 0
+        is_unused: ResponseMask = self._evidence.of_sampled("uses") == 0
         return is_unused & (self._batch_of < int(self._batch_of.max()))
 
     @cached_property
-    def has_zero_variance(self) -> Numbers:
+    def has_zero_variance(self) -> ResponseMask:
         """For each sampled response, whether its group has."""
         return ~self.kept(Selection("both"))
 
     @cached_property
-    def masks(self) -> dict[str, Numbers]:
+    def masks(self) -> dict[str, TokenMask]:
         """For each token, whether it is trained on. Only masks that hide some tokens, and none with a weight."""
         evidence = self._evidence
         is_cut_off = evidence.of_sampled("is_cut_off")[evidence.source][evidence.use]
@@ -96,7 +121,9 @@ class Candidates:
 
     # --- advantages ---------------------------------------------------------------------------------------------------
 
-    def _assigned(self, algorithm: AlgorithmConfig, rewards: Numbers) -> tuple[Numbers, Numbers, Numbers]:
+    def _assigned(
+        self, algorithm: AlgorithmConfig, rewards: ResponseFloats
+    ) -> tuple[ResponseFloats, ResponseMask, ResponseFloats]:
         """For each sampled response: its advantage before the division, whether it is kept, and the divisor."""
         found = np.zeros((3, len(rewards)))
         undivided = (
@@ -131,14 +158,13 @@ class Candidates:
         values = {each.is_correct: each.reward for each in self._sampled}
         return Advantage(right=values.get(True, 1.0), wrong=values.get(False, 0.0))
 
-    def kl_penalties(self, is_mean: bool) -> Numbers:
+    def kl_penalties(self, is_mean: bool) -> ResponseFloats:
         """For each sampled response, the log-ratio of its sampler to the reference."""
         sums = self._evidence.log_ratios
         return sums / np.array([len(each.tokens) for each in self._sampled]) if is_mean else sums
 
-    def _advantages(self, selection: Selection, kl_reward: tuple[float, bool]) -> list[Advantages]:
-        """kl_reward: the weight of a KL penalty in the rewards, and whether that is a mean over tokens."""
-        given = replace(self.given_rewards, kl_reward=kl_reward[0], kl_reward_is_mean=kl_reward[1])
+    def _advantages(self, selection: Selection, kl_reward: KlReward) -> list[Advantages]:
+        given = replace(self.given_rewards, kl_reward=kl_reward.coefficient, kl_reward_is_mean=kl_reward.is_mean)
         starts = [replace(given, baseline=baseline) for baseline in BASELINES]
         if (given.right, given.wrong) == (1, 0):  # the trainer may turn these into 1 and -1
             starts.append(replace(given, wrong=-1.0))
@@ -172,7 +198,7 @@ class Candidates:
                 for scope in ("update", "micro"):
                     yield Advantages(replace(start, normalize=scope), *self._standardized(centred, scope))
 
-    def _standardized(self, values: Numbers, scope: str) -> tuple[Numbers, Numbers]:
+    def _standardized(self, values: UseFloats, scope: str) -> tuple[UseFloats, UseFloats]:
         centred, spread = np.zeros_like(values), np.zeros_like(values)
         for uses in self._units(scope):
             if len(uses) > 1:
@@ -181,7 +207,7 @@ class Candidates:
 
     # --- averages -----------------------------------------------------------------------------------------------------
 
-    def _units_of(self, scope: str) -> list[Numbers]:
+    def _units_of(self, scope: str) -> list[UseIndices]:
         """The uses over which each average is taken."""
         units = defaultdict[object, list[int]](list)
         for place, use in enumerate(self._uses):
@@ -190,18 +216,24 @@ class Candidates:
                 "update": 0,
                 "batch": use.sampled.batch,
                 "micro": backward,
+                "micro_by_rows": backward,
                 "process": backward.rank,
                 "group": use.sampled.group,
             }
             units[backward.version, names[scope]].append(place)
         return [np.array(places) for places in units.values()]
 
-    def _averages(self, selection: Selection, mask: str) -> dict[Average, Numbers]:
+    def _averages(self, selection: Selection, mask: str) -> dict[Average, UseFloats]:
         """The weight of each use's tokens under each average. It is zero for a rejected response."""
         kept = self.kept(selection)
         scopes = ["update", "micro", "batch", "group"]
         if self._evidence.recording.ranks > 1:
             scopes.append("process")
+        scopes.append("micro_by_rows")
+        # An average can count rejected responses only if the run shows to which of its units they belong.
+        has_rejected = dict.fromkeys(scopes, not kept[self._evidence.source].all())
+        has_rejected["update"] |= not kept[np.concatenate(self._absent)].all()
+        has_rejected["batch"] = not kept.all()
         found = {}
         for counts in COUNTS:
             if counts == "masked" and mask == "none":
@@ -209,14 +241,14 @@ class Candidates:
             lengths = self._counted_lengths(counts, mask)
             for mode, scope, counts_rejected in product(_MODES, scopes, (False, True)):
                 needs_no_lengths = mode is LossAggMode.seq_mean_token_sum and counts != "trained"
-                is_by_group = scope == "group" and mode is not LossAggMode.token_mean
-                if not (needs_no_lengths or is_by_group or (counts_rejected and kept.all())):
+                needs_token_mean = scope in ("group", "micro_by_rows") and mode is not LossAggMode.token_mean
+                if not (needs_no_lengths or needs_token_mean or (counts_rejected and not has_rejected[scope])):
                     average = Average(str(mode), scope, counts_rejected, counts)
                     found[average] = self._weights(average, kept, *lengths)
         found[Average("sum")] = kept[self._evidence.source].astype(float)
         return found
 
-    def _counted_lengths(self, counts: str, mask: str) -> tuple[Numbers, Numbers]:
+    def _counted_lengths(self, counts: str, mask: str) -> tuple[UseInts, ResponseInts]:
         """The length that an average gives each use, and each sampled response."""
         evidence = self._evidence
         whole = np.array([len(each.tokens) for each in self._sampled])
@@ -236,7 +268,7 @@ class Candidates:
         of_sampled[evidence.source] = of_uses
         return of_uses, of_sampled
 
-    def _weights(self, average: Average, kept: Numbers, of_uses: Numbers, of_sampled: Numbers) -> Numbers:
+    def _weights(self, average: Average, kept: ResponseMask, of_uses: UseInts, of_sampled: ResponseInts) -> UseFloats:
         source, version = self._evidence.source, self._evidence.version
         algorithm = _averaging(average.mode)
         is_counted = kept | average.counts_rejected
@@ -250,7 +282,9 @@ class Candidates:
             if average.scope == "batch":
                 members = self._batch_of == self._batch_of[source[uses[0]]]
                 counted = of_sampled[members & is_counted]
-                share *= self.parts
+                share *= self.updates_per_batch
+            elif average.scope == "micro_by_rows":
+                share = len(uses) / int((version == version[uses[0]]).sum())
             elif average.scope == "update":
                 absent = self._absent[version[uses[0]]]
                 counted = np.concatenate([counted, of_sampled[absent[is_counted[absent]]]])
@@ -262,11 +296,11 @@ class Candidates:
         return weights
 
     @cached_property
-    def _batch_of(self) -> Numbers:
+    def _batch_of(self) -> ResponseInts:
         return self._evidence.of_sampled("batch")
 
     @cached_property
-    def parts(self) -> int:
+    def updates_per_batch(self) -> int:
         """The number of updates that one pass over a batch takes."""
         evidence = self._evidence
         counts = []
@@ -277,13 +311,13 @@ class Candidates:
         return max(1, round(float(max(counts))))
 
     @cached_property
-    def _absent(self) -> Sequence[Numbers]:
+    def _absent(self) -> Sequence[ResponseIndices]:
         """For each update that takes whole batches, their responses that are in no backward pass.
 
         A trainer may skip responses without a gradient, and still count them.
         """
         evidence, absent = self._evidence, []
-        is_absent = (evidence.of_sampled("uses") == 0) & (self.parts == 1)
+        is_absent = (evidence.of_sampled("uses") == 0) & (self.updates_per_batch == 1)
         for version in range(len(evidence.recording.updates)):
             batches = self._batch_of[evidence.source[evidence.version == version]]
             absent.append(np.flatnonzero(is_absent & np.isin(self._batch_of, batches)))
@@ -292,7 +326,7 @@ class Candidates:
     # --- ratios and KL terms ------------------------------------------------------------------------------------------
 
     @cached_property
-    def ratios(self) -> dict[Ratio, Numbers]:
+    def ratios(self) -> dict[Ratio, TokenFloats]:
         """For each token, the factor that each ratio gives its weight where no clip acts."""
         evidence = self._evidence
         log_ratios = {
@@ -311,9 +345,9 @@ class Candidates:
         return {ratio: np.exp(each) for ratio, each in found.items()}
 
     @cached_property
-    def kl_slopes(self) -> dict[tuple[str, str], Numbers]:
+    def kl_slopes(self) -> dict[tuple[str, str], TokenFloats]:
         """For each token, the slope of minus each KL term in log p, by the term's form and its reference."""
-        evidence, found = self._evidence, dict[tuple[str, str], Numbers]()
+        evidence, found = self._evidence, dict[tuple[str, str], TokenFloats]()
         ratio, sequence_ratio = self.ratios[Ratio("token")], self.ratios[Ratio("sequence")]
         for name, logprobs in evidence.logprobs.items():
             if name in ("current", "previous sampler"):

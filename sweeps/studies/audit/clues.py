@@ -2,22 +2,31 @@
 
 from __future__ import annotations
 
-import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 import numpy as np
 
-from minrl.sweeps.studies.audit.evidence import EXACT, Evidence, Numbers
-from minrl.sweeps.studies.audit.fit import Fit, Search
-from minrl.sweeps.studies.audit.formula import Selection, differences
+from minrl.sweeps.studies.audit.arrays import (
+    TokenMask,
+    UseFloats,
+    UseMask,
+)
+from minrl.sweeps.studies.audit.assumptions import has_adapters
+from minrl.sweeps.studies.audit.evidence import EXACT, Evidence
+from minrl.sweeps.studies.audit.expectation import Expected
+from minrl.sweeps.studies.audit.fit import Fit, Search, is_bounded
+from minrl.sweeps.studies.audit.formula import PartFields, Selection, find_differences, label_part
 
-WIDE = 0.02  # a clip that is known less exactly gets a note
 CLEAR = 0.05  # a weight below this share of the usual one may be the rest of a KL term
-NEVER_SEEN = "the sampler apart from its temperature, GPU kernels, the optimizer, and rewards of more than two values"
+NEVER_SEEN = (
+    "your tokenizer and generation config: the probe pads on the left, not with the EOS token, and sets do_sample",
+    "dropout, gradient clipping, the optimizer, GPU kernels, and the sampler apart from its weights and temperature",
+    "rewards of more than two values, and small changes of a fitted number",
+)
 
 
-def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: str | None) -> list[str]:
+def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: Expected | None) -> list[str]:
     """fit: the parts that are shown, if any."""
     if evidence.remainder > EXACT:
         return [_of_remainder(evidence.remainder)]
@@ -27,15 +36,15 @@ def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: str | N
     found: list[str] = []
     if "tokens" in unknown:
         found += _of_tokens(evidence)
-    if fit is None and expected is not None and search.fits_first_update():
+    if fit is None and expected is not None and _matches_first_update(search, expected):
         found.append(
-            f"The first update is that of {expected}. The later ones differ, once the policy has left its reference: "
-            "look at the KL term and the ratio."
+            f"The first update is that of {expected.name}. The later ones differ, once the policy has left its "
+            "reference: look at the KL term and the ratio."
         )
     if "ratio" in unknown:
         found.append("Updates on new samples fit. Those on older samples fit no known ratio and clip.")
     if "advantage" in unknown and fit is not None and fit.weight is not None:
-        found += _of_advantages(evidence, search, fit, fit.weight)
+        found += _of_advantages(evidence, search, fit, fit.weight, expected)
     if fit is not None and fit.length_power is not None:
         found.append(_of_lengths(fit.length_power))
     if "filter" in unknown:
@@ -46,6 +55,12 @@ def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: str | N
     if "entropy bonus" in unknown:
         found.append("The loss has an entropy term, whose weights fit no known average.")
     return found
+
+
+def _matches_first_update(search: Search, expected: Expected) -> bool:
+    return any(
+        set(expected.compare_formula(fit.formula, fit.edges)) <= {"KL loss"} for fit in search.fit_first_update()
+    )
 
 
 def _of_remainder(share: float) -> str:
@@ -85,7 +100,7 @@ def _of_tokens(evidence: Evidence) -> Iterator[str]:
     yield "The tokens of one response have different weights, even in the first update."
 
 
-def _kind_of(evidence: Evidence, live: Numbers, dead: Numbers) -> str | None:
+def _kind_of(evidence: Evidence, live: TokenMask, dead: TokenMask) -> str | None:
     """What sets the tokens without a weight apart within each response."""
     for name, values in (("entropy", evidence.entropy), ("probability", evidence.logprobs["current"])):
         is_lower = values[dead][:, None] < values[live]
@@ -95,19 +110,26 @@ def _kind_of(evidence: Evidence, live: Numbers, dead: Numbers) -> str | None:
     return None
 
 
-def _of_advantages(evidence: Evidence, search: Search, fit: Fit, weight: Numbers) -> Iterator[str]:
+def _of_advantages(
+    evidence: Evidence, search: Search, fit: Fit, weight: UseFloats, expected: Expected | None
+) -> Iterator[str]:
     is_correct = evidence.of_sampled("is_correct")[evidence.source]
     is_clear = abs(weight) > CLEAR * np.median(abs(weight[weight != 0]))
     wrong_way = is_clear & ((weight > 0) != is_correct)
-    is_odd = wrong_way | (is_clear & search.candidates.has_zero_variance[evidence.source])
+    is_odd = wrong_way
+    expected_advantage = None if expected is None else expected.formula.advantage
+    if expected_advantage is not None and expected_advantage.baseline in ("group_mean", "leave_one_out"):
+        is_odd = wrong_way | (is_clear & search.candidates.has_zero_variance[evidence.source])
     is_first_batch = evidence.of_sampled("version")[evidence.source] == 0
     if is_odd.any() and not is_odd[is_first_batch].any() and is_odd[~is_first_batch].sum() >= 10:
         yield "After the first batch, advantages depend on more than the rewards, as with a KL penalty in them."
         return
+    if is_odd.any():
+        yield "Does your script add a reward or a penalty, such as one for length? The audit needs probe.reward alone."
     if wrong_way.any():
         yield (
-            f"{wrong_way.sum()} of {(weight != 0).sum()} trained responses are pushed against their reward. Do "
-            "advantages reach the right responses?"
+            f"{wrong_way.sum()} of {(weight != 0).sum()} trained responses are pushed against their reward. If there "
+            "is no other reward, check that the advantages reach the right responses."
         )
     elif is_odd.any():
         yield (
@@ -121,10 +143,10 @@ def _of_advantages(evidence: Evidence, search: Search, fit: Fit, weight: Numbers
         yield "Each response has one weight, its advantage times its average. The run cannot tell which is unusual."
 
 
-def _table(evidence: Evidence, advantages: Numbers, is_correct: Numbers) -> Iterator[str]:
+def _table(evidence: Evidence, advantages: UseFloats, is_correct: UseMask) -> Iterator[str]:
     """The advantages in each kind of group, as the new samples of the first batch that has it show them."""
     groups = evidence.of_sampled("group")
-    counts = np.bincount(groups, evidence.of_sampled("is_correct"))[groups][evidence.source].astype(int)
+    counts = evidence.correct_in_group[evidence.source]
     sizes = np.bincount(groups)[groups][evidence.source]
     values = defaultdict[tuple[int, int], dict[str, list[float]]](dict)
     for use in np.flatnonzero(~evidence.is_off_policy & np.isfinite(advantages)):
@@ -151,52 +173,81 @@ def _of_lengths(power: float) -> str:
 # --- what the run could not see ---------------------------------------------------------------------------------------
 
 
-def unseen(evidence: Evidence, search: Search, fits: Sequence[Fit]) -> list[str]:
-    found = []
-    if not evidence.is_off_policy.any():
-        found.append("the ratio and its clip, because each update used new samples")
+def list_unseen(evidence: Evidence, search: Search, checks: PartFields) -> Iterator[str]:
+    """What this run has no data on."""
+    if evidence.version.any() and not evidence.has_policy_changed:
+        yield "the ratio, its clip and the KL term, because no matrix of the attention or the MLP is trained"
+    elif not evidence.is_off_policy.any():
+        yield "the ratio and its clip, because each update used new samples"
     if not evidence.version.any():
-        found.append("the KL term, because there was only one update")
+        yield "the KL term, because there was only one update"
     if evidence.recording.limit is None and evidence.remainder <= EXACT:
-        found.append("cut-off responses, because none was cut off; allow about 10 new tokens to see them")
+        yield "cut-off responses, because none was cut off; allow about 10 new tokens to see them"
     if not search.candidates.has_zero_variance.any():
-        found.append("zero-variance groups, because none was sampled")
+        yield "zero-variance groups, because none was sampled"
+    if not evidence.has_policy_changed or not evidence.of_sampled("version").any():
+        yield "a stale sampler and KL in the reward, because nothing was sampled after the policy changed"
+    elif checks["sampler"] is None:
+        yield "a stale sampler: it runs in another process, or reads other input than training does, such as padding"
     if evidence.sampling_temperature is None:
-        found.append("the sampler's temperature")
+        yield "the sampler's temperature"
+    if not can_recompute_gradients(evidence):
+        yield "whether each layer's gradient is complete; the audit checked only that it is not zero"
+
+
+def can_recompute_gradients(evidence: Evidence) -> bool:
+    """Whether the audit's own model can repeat the backward passes. It reads each response after its prompt alone."""
+    return not has_adapters(evidence.recording) and not {"context", "tokens"} & set(evidence.faults)
+
+
+def list_ambiguities(fits: Sequence[Fit], simplest: Fit) -> Iterator[str]:
+    """What the data leave open about the first fit. simplest: the fit that is reported without an expectation."""
     if not fits or fits[0].unknown:
-        found.append("the parts that are not named above")
+        yield "the parts that are not named above"
     if fits:
-        found += _of_clip(fits[0])
+        yield from _describe_clip_ranges(fits[0])
     if fits and not fits[0].unknown:
-        found += _alternatives(fits)
-    return [*found, NEVER_SEEN]
+        if len(fits[0].formula.fields()["rewards"] or ()) < 2:
+            yield "changes of the two rewards that leave the trained advantages the same"
+        yield from _describe_alternatives(fits, simplest)
 
 
-def _of_clip(fit: Fit) -> Iterator[str]:
-    for side, name in (("lower", "negative low"), ("upper", "positive high")):
-        if name not in fit.edges:
-            continue
-        low, high = fit.edges[name]
-        if (low, high) in ((0, 1), (1, math.inf)):  # no advantage has the sign that this bound acts on
-            continue
-        if low == 0 or math.isinf(high):
-            yield f"any {side} clip beyond a ratio of {high if low == 0 else low:.3g}, because none acted"
-        elif high - low > min(WIDE, abs(1 - (low + high) / 2) / 5):
-            yield f"where between {low:.4g} and {high:.4g} the {side} clip is"
+def _describe_clip_ranges(fit: Fit) -> Iterator[str]:
+    ratio = fit.formula.ratio
+    is_truncated = ratio is not None and ratio.kind == "truncated"
+    labels = {
+        "negative low": "lower clip",
+        "positive high": "upper clip",
+        "negative high": "upper clip for negative advantages" if is_truncated else "dual clip",
+        "positive low": "lower clip for positive advantages",
+    }
+    ranges = []
+    unreached = []
+    for name, label in labels.items():
+        if name in fit.edges:
+            low, high = fit.edges[name]
+            if is_bounded((low, high)):
+                ranges.append(f"{label} ({low:.4g} to {high:.4g})")
+            else:
+                unreached.append(f"{label} below {high:.3g}" if low == 0 else f"{label} above {low:.3g}")
+    if ranges:
+        yield f"the exact {' and '.join(ranges)}"
+    if unreached:
+        yield f"any {' or '.join(unreached)}, because no ratio went that far"
 
 
-def _alternatives(fits: Sequence[Fit]) -> Iterator[str]:
-    """Formulas that differ from the best one in a single part, and give the same gradient in this run."""
+def _describe_alternatives(fits: Sequence[Fit], simplest: Fit) -> Iterator[str]:
+    """Formulas with the same gradient in this run: those that change one part of the first fit, and `simplest`."""
     best = fits[0].formula
-    parts = best.parts()
+    best_fields = best.fields()
     others = defaultdict[str, dict[str, None]](dict)
     for fit in fits[1:]:
-        if fit.formula.has_several_averages and not best.has_several_averages:
-            continue
-        own = fit.formula.parts()
-        changed = differences(own, parts)
-        is_by_tokens = best.average is not None and best.average.mode == "token_mean"  # other scopes are always equal
-        if len(changed) == 1 and (changed != ["average"] or is_by_tokens):
-            others[changed[0]][f'"{own[changed[0]]}"'] = None
-    for part, words in others.items():
-        yield f'which of these it has as its {part}: "{parts[part]}" or {" or ".join(words)}'
+        parts = fit.formula.parts()
+        changed = find_differences(fit.formula.fields(), best_fields)
+        if len(changed) == 1 and (fit is simplest or fit.formula.has_several_averages <= best.has_several_averages):
+            others[changed[0]][f'"{parts[changed[0]]}"'] = None
+        elif changed and fit is simplest:
+            instead = " and ".join(f'{label_part(part)} "{parts[part]}"' for part in changed)
+            yield f"whether it has {instead} instead; the gradient is the same"
+    for part, descriptions in others.items():
+        yield f'which of these it has as its {label_part(part)}: "{best.parts()[part]}" or {" or ".join(descriptions)}'

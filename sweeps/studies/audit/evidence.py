@@ -18,64 +18,75 @@ from numpy.typing import NDArray
 from scipy.optimize import minimize_scalar
 from torch import Tensor
 
-from minrl.sweeps.studies.audit.model import END, FIRST_LETTER, PAD, head, last_states
+from minrl.sweeps.studies.audit.arrays import (
+    Floats,
+    ResponseFloats,
+    ResponseInts,
+    TokenFloats,
+    TokenInts,
+    TokenMask,
+    UseFloats,
+    UseInts,
+    UseMask,
+)
+from minrl.sweeps.studies.audit.checks import EXTRA_TOKENS
+from minrl.sweeps.studies.audit.formula import Fields
+from minrl.sweeps.studies.audit.model import END, FIRST_LETTER, PAD, compute_response_states, head
 from minrl.sweeps.studies.audit.recording import Pass, Recording, Sampled, Use
 
-Numbers = NDArray[Any]
 EXACT = 2e-5  # share of a value by which float32 may differ from a formula
 FLOOR = 1e-6  # the same as a share of the largest weight, for values near zero
-SHIFTED = "each position is trained on the token"
 TEMPERATURES = np.geomspace(0.1, 4.0, 40)
 
 
 @dataclass
 class Evidence:
-    """Arrays have one value for each token of each use of a response, unless they say otherwise.
+    """What a run has measured. `arrays` explains the axes.
 
     - use, place: the token's use, and its place in the response
     - weight, entropy_weight: the objective is the sum of these times log p and the entropy
     - logprobs: by "current", "sampler", "reference" and other policies, at the trainer's temperature
     - log_ratios: for each sampled response, that of its sampler to the reference
     - remainder: the share of the gradient that the two weights do not explain
-    - faults: what is shown without any formula, by part
+    - faults: what is shown without any formula, by part; `checks` names the findings
     - also_trained: what is trained apart from the responses, as `Average.counts` names it
     - notes: what the user should know about the run
     """
 
     recording: Recording
-    use: Numbers
-    place: Numbers
-    weight: Numbers
-    entropy_weight: Numbers
-    entropy: Numbers
-    logprobs: dict[str, Numbers]
-    log_ratios: Numbers
+    use: TokenInts
+    place: TokenInts
+    weight: TokenFloats
+    entropy_weight: TokenFloats
+    entropy: TokenFloats
+    logprobs: dict[str, TokenFloats]
+    log_ratios: ResponseFloats
     temperature: float
     sampling_temperature: float | None
     remainder: float
-    faults: dict[str, str] = field(default_factory=dict)
+    faults: dict[str, Fields] = field(default_factory=dict)
     also_trained: str | None = None
     notes: list[str] = field(default_factory=list)
-    _columns: dict[str, Numbers] = field(default_factory=dict)
+    _columns: dict[str, NDArray[Any]] = field(default_factory=dict)
 
     @property
     def is_shifted(self) -> bool:
         """Whether logits are paired with the wrong tokens. The weights then mean nothing."""
-        return self.remainder > EXACT and self.faults.get("tokens", "").startswith(SHIFTED)
+        return self.faults.get("tokens", {}).get("finding") == "shifted"
 
     @cached_property
-    def source(self) -> Numbers:
+    def source(self) -> UseInts:
         """For each use, the place of its response in `recording.sampled`."""
         places = {each: place for place, each in enumerate(self.recording.sampled)}
         return np.array([places[use.sampled] for use in self.recording.uses])
 
     @cached_property
-    def lengths(self) -> Numbers:
+    def lengths(self) -> UseInts:
         """For each use, the tokens of its response."""
         return np.bincount(self.use)
 
     @cached_property
-    def version(self) -> Numbers:
+    def version(self) -> UseInts:
         """For each use, the update that it is in."""
         return np.array([use.row.backward.version for use in self.recording.uses])
 
@@ -85,31 +96,44 @@ class Evidence:
         return FLOOR * float(max(abs(self.weight).max(), abs(self.entropy_weight).max()))
 
     @cached_property
-    def is_off_policy(self) -> Numbers:
+    def is_off_policy(self) -> UseMask:
         """For each use, whether the policy has changed since it sampled the response."""
-        return self.version > np.array([use.sampled.version for use in self.recording.uses])
+        is_later: UseMask = self.version > self.of_sampled("version")[self.source]
+        return is_later & self.has_policy_changed
 
-    def of_sampled(self, name: str) -> Numbers:
+    @cached_property
+    def has_policy_changed(self) -> bool:
+        """False after a single update, and if all matrices that the probe would move are frozen."""
+        first, *later = self.recording.weights
+        return any(not torch.equal(weights[name].float(), first[name]) for weights in later for name in weights)
+
+    @cached_property
+    def correct_in_group(self) -> ResponseInts:
+        """For each sampled response, the number of correct responses in its group."""
+        groups: ResponseInts = self.of_sampled("group")
+        return np.bincount(groups, self.of_sampled("is_correct")).astype(int)[groups]
+
+    def of_sampled(self, name: str) -> NDArray[Any]:
         """For each sampled response, this attribute."""
         if name not in self._columns:
             self._columns[name] = np.array([getattr(each, name) for each in self.recording.sampled])
         return self._columns[name]
 
-    def sums(self, values: Numbers) -> Numbers:
+    def sums(self, values: TokenFloats | TokenMask) -> UseFloats:
         """For each use, the sum of its tokens' values."""
-        return np.bincount(self.use, values, len(self.recording.uses))
+        return np.bincount(self.use, values, len(self.recording.uses)).astype(float, copy=False)
 
-    def largest(self, values: Numbers) -> Numbers:
+    def largest(self, values: TokenFloats) -> UseFloats:
         """For each use, the largest absolute value of its tokens."""
         return np.maximum.reduceat(abs(values), np.flatnonzero(self.place == 0))
 
 
 def evidence_of(recording: Recording) -> Evidence:
     uses = recording.uses
-    faults, notes = dict[str, str](), list[str]()
+    faults, notes = dict[str, Fields](), list[str]()
     factors = _factors(recording, faults, notes)
     states, gradients = (
-        torch.cat([_at_response(use, getattr(use.row, it)) for use in uses]) for it in ("states", "gradient")
+        torch.cat([use.select_response(getattr(use.row, it)) for use in uses]) for it in ("states", "gradient")
     )
     lengths = [len(use.sampled.tokens) for use in uses]
     targets = torch.tensor([token for use in uses for token in use.sampled.tokens])
@@ -120,11 +144,11 @@ def evidence_of(recording: Recording) -> Evidence:
     split = _best_split(states, objective, targets)
     others = list[str]()
     if split.remainder > EXACT and (shift := _shift(uses, states, objective)) is not None:
-        faults["tokens"] = f"{SHIFTED} {shift} the one that it predicts"
+        faults["tokens"] = {"finding": "shifted", "direction": shift}
     elif others := _other_tokens(recording):
-        faults["tokens"] = f"also {' and '.join(others)}"
+        faults["tokens"] = {"finding": "extra", "kinds": others}
     if any(use.problem != use.sampled.problem for use in uses):
-        faults["prompts"] = "responses are trained after other prompts than they were rewarded for"
+        faults["prompts"] = {"finding": "mixed_up"}
     if recording.has_repeated_rows:
         notes.append(
             "The same rows run twice with a gradient in one backward pass. Are the old log-probabilities detached?"
@@ -155,17 +179,10 @@ def evidence_of(recording: Recording) -> Evidence:
     )
 
 
-def _at_response(use: Use, values: Tensor) -> Tensor:
-    """[T, WIDTH]: the values at the places that predict the response's tokens; zero beyond the end of the row."""
-    length = len(use.sampled.tokens)
-    there = values[max(0, use.start - 1) :][:length]
-    return torch.nn.functional.pad(there, (0, 0, 0, length - len(there)))
-
-
 # --- from backward passes to updates ----------------------------------------------------------------------------------
 
 
-def _factors(recording: Recording, faults: dict[str, str], notes: list[str]) -> dict[Pass, float]:
+def _factors(recording: Recording, faults: dict[str, Fields], notes: list[str]) -> dict[Pass, float]:
     """The factor with which each backward pass enters its update. Several processes usually give their mean."""
     factors: dict[Pass, float] = {}
     fitted = []
@@ -179,7 +196,7 @@ def _factors(recording: Recording, faults: dict[str, str], notes: list[str]) -> 
                 factor = found
                 fitted.append(found)
             else:
-                faults.setdefault("accumulation", _accumulation(recording, version))
+                faults.setdefault("accumulation", {"finding": _accumulation(recording, version)})
         factors |= dict.fromkeys(own, factor)
     if "accumulation" not in faults and fitted and np.ptp(fitted) > 1e-3 * max(map(abs, fitted)):
         notes.append(
@@ -196,23 +213,23 @@ def _combination(parts: Sequence[Tensor], target: Tensor) -> tuple[list[float], 
 
 
 def _accumulation(recording: Recording, version: int) -> str:
-    """How the gradient of an update differs from the sum of its backward passes."""
+    """How the gradient of an update differs from the sum of its backward passes, as a key of `FINDINGS`."""
     passes = [each for each in recording.passes if each.version <= version and each.gradient.any()]
     found, is_exact = (
         _combination([each.gradient for each in passes], recording.updates[version]) if passes else ([], False)
     )
     if not is_exact:
-        return "the gradient is changed after the backward passes"
+        return "changed"
     least = 1e-3 * max(map(abs, found))
     used = [each for each, factor in zip(passes, found, strict=True) if abs(factor) > least]
     own = [each for each in passes if each.version == version]
     if any(each.version < version for each in used):
-        return "gradients of earlier updates are not cleared"
+        return "not_cleared"
     if {each.rank for each in used} != {each.rank for each in own}:
-        return "the processes do not share their gradients"
+        return "not_shared"
     if len(used) < len(own):
-        return "gradients of some micro-batches are discarded"
-    return "micro-batches are rescaled differently after their backward passes"
+        return "discarded"
+    return "rescaled"
 
 
 # --- from hidden states to weights ------------------------------------------------------------------------------------
@@ -296,14 +313,14 @@ def _other_tokens(recording: Recording) -> list[str]:
         for place in is_trained.nonzero()[:, 0].tolist():
             target = row.ids[place + 1] if place + 1 < len(row.ids) else PAD
             if target >= FIRST_LETTER:
-                found.add("text after the end token")
+                found.add("after_end")
             else:
-                found.add("padding" if target in (PAD, END) else "the prompt")
-    return sorted(found)
+                found.add("padding" if target in (PAD, END) else "prompt")
+    return [kind for kind in EXTRA_TOKENS if kind in found]
 
 
 def _as_counted(others: Sequence[str]) -> str | None:
-    if "the prompt" in others:
+    if "prompt" in others:
         return "prompt" if len(others) == 1 else "row"
     return "padding" if others else None
 
@@ -312,12 +329,12 @@ class _Scorer:
     """Log-probabilities of the responses under each version of the policy, from what the trainer's model has read."""
 
     def __init__(
-        self, recording: Recording, states: Tensor, targets: Tensor, temperature: float, faults: dict[str, str]
+        self, recording: Recording, states: Tensor, targets: Tensor, temperature: float, faults: dict[str, Fields]
     ) -> None:
         self._recording = recording
         self._states = states
         self._targets = targets
-        gradients = [_at_response(use, use.row.gradient) for use in recording.uses]
+        gradients = [use.select_response(use.row.gradient) for use in recording.uses]
         self._is_trained = torch.cat(gradients).any(-1)  # TRL hides masked responses from the attention, too
         self._temperature = temperature
         uses = recording.uses
@@ -326,18 +343,16 @@ class _Scorer:
             return
         self._contexts = [use.row.ids[: use.start] for use in uses]
         if self._reproduces_states():
-            faults["context"] = "the model also attends to what precedes the prompt in its row, such as padding"
+            faults["context"] = {"finding": "whole_row"}
         else:
             self._contexts = [use.prompt for use in uses]
-            faults["context"] = (
-                "other logits than after the prompt alone: check the attention mask and the position ids"
-            )
+            faults["context"] = {"finding": "other_logits"}
 
     def _reproduces_states(self) -> bool:
         computed = self._states_under([use.row.backward.version for use in self._recording.uses])
         return bool(((computed - self._states)[self._is_trained].abs() < 1e-3).all())
 
-    def logprobs(self) -> dict[str, Numbers]:
+    def logprobs(self) -> dict[str, TokenFloats]:
         uses = self._recording.uses
         versions = sorted({each.version for each in self._recording.sampled})
         earlier = dict(zip(versions, [0, *versions], strict=False))
@@ -356,10 +371,10 @@ class _Scorer:
             found["reference at temperature 1"] = self._at(reference, 1.0)
         return found
 
-    def _at(self, states: Tensor, temperature: float) -> Numbers:
+    def _at(self, states: Tensor, temperature: float) -> TokenFloats:
         return _logprobs(states, self._targets, temperature)
 
-    def log_ratios(self) -> Numbers:
+    def log_ratios(self) -> ResponseFloats:
         """For each sampled response, that of its sampler to the reference. One without a use has its group's prompt."""
         sampled, uses = self._recording.sampled, self._recording.uses
         of_group = {use.sampled.group: self._contexts[place] for place, use in enumerate(uses)}
@@ -380,15 +395,12 @@ class _Scorer:
         found = dict[int, Tensor]()
         for version in set(versions):
             places = [place for place, each in enumerate(versions) if each == version]
-            rows = [torch.tensor((contexts[place] or [PAD]) + sampled[place].tokens) for place in places]
-            ids = torch.nn.utils.rnn.pad_sequence(rows, batch_first=True)
-            states = last_states(self._recording.weights[version], ids)
-            for place, row, own in zip(places, rows, states, strict=True):
-                found[place] = own[len(row) - 1 - len(sampled[place].tokens) : len(row) - 1]
+            texts = [(contexts[place], sampled[place].tokens) for place in places]
+            found.update(zip(places, compute_response_states(self._recording.weights[version], texts), strict=True))
         return torch.cat([found[place] for place in range(len(sampled))])
 
 
-def _logprobs(states: Tensor, targets: Tensor, temperature: float) -> Numbers:
+def _logprobs(states: Tensor, targets: Tensor, temperature: float) -> Floats:
     return (states @ head().T / temperature).log_softmax(-1).gather(-1, targets[:, None])[:, 0].numpy()
 
 

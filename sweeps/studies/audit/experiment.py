@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import cache
 
 import yaml
 
 from minrl.core.errors import ConfigError
 from minrl.core.values import written
 from minrl.sweeps.studies.audit.candidates import selecting
-from minrl.sweeps.studies.audit.formula import Advantage, Average, Formula, Ratio, Selection, Term, differences
+from minrl.sweeps.studies.audit.formula import Advantage, Average, Formula, Ratio, Selection, Term, find_differences
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config import choices as chosen
 from minrl.trainer.config.compose import compose
@@ -24,7 +25,12 @@ _FILTERS = {(True, True): "none", (False, True): "all_wrong", (True, False): "al
 
 
 def preset(name: str) -> AlgorithmConfig:
-    return compose([f"algorithm={name}"]).algorithm
+    return _compose_algorithm(f"algorithm={name}")
+
+
+@cache
+def _compose_algorithm(*settings: str) -> AlgorithmConfig:
+    return compose(list(settings)).algorithm
 
 
 def formula_of(algorithm: AlgorithmConfig) -> Formula | None:
@@ -76,7 +82,7 @@ def translate(formula: Formula, start: str, temperature: float) -> Translation:
         wanted = accepted | change
         named = [f"algorithm.{key}={written(it)}" for key, it in wanted.items() if it != getattr(original, key)]
         try:
-            algorithm = compose([f"algorithm={start}", *named]).algorithm
+            algorithm = _compose_algorithm(f"algorithm={start}", *named)
         except ConfigError:  # minrl has no such value, or rejects the combination
             continue
         accepted, settings = wanted, [f"algorithm={start}", *named]
@@ -86,7 +92,7 @@ def translate(formula: Formula, start: str, temperature: float) -> Translation:
         settings.append(f"rollout.max_response_length={formula.average.length}")
     reached = formula_of(algorithm)
     assert reached is not None
-    return Translation(settings, differences(formula.parts(), reached.parts()))
+    return Translation(settings, find_differences(formula.fields(), reached.fields()))
 
 
 def _with_both_bounds(formula: Formula) -> Formula:

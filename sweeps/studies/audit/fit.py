@@ -1,7 +1,10 @@
 """Searches for all formulas that give the recorded weights. If there is none, it finds the parts that are still shown.
 
-A part counts as shown only if it fits exactly while the unknown parts are left free. So no formula is named for being
-merely the nearest.
+Read `stages` first: it has the arithmetic and a worked example. This module tries the stages in all combinations.
+It keeps two rules:
+
+- A part counts as shown only if it fits exactly while the unknown parts are left free. There is no nearest formula.
+- The search does not know what the user expects. So each value that it returns comes from the run.
 """
 
 from __future__ import annotations
@@ -9,155 +12,172 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 import numpy as np
 
-from minrl.sweeps.studies.audit.candidates import Candidates
-from minrl.sweeps.studies.audit.evidence import EXACT, Evidence, Numbers
-from minrl.sweeps.studies.audit.formula import Advantage, Average, Formula, Ratio, Selection, Term, differences
+from minrl.sweeps.studies.audit.arrays import (
+    ResponseFloats,
+    ResponseInts,
+    ResponseMask,
+    TokenFloats,
+    UseFloats,
+    UseMask,
+)
+from minrl.sweeps.studies.audit.candidates import NO_KL_REWARD, Candidates, KlReward
+from minrl.sweeps.studies.audit.evidence import EXACT, Evidence
+from minrl.sweeps.studies.audit.formula import Advantage, Average, Edges, Formula, Interval, Ratio, Selection, Term
 from minrl.sweeps.studies.audit.stages import (
-    BOUNDS,
-    Edges,
-    Interval,
     PolicyTerm,
-    Reading,
-    Remainder,
+    PolicyWeights,
     Stages,
-    deviations,
-    roundest,
-    values_of,
+    TermFit,
+    round_to_fewest_digits,
+    subtract_means,
 )
 
-NO_KL_REWARD = (0.0, False)
-ENOUGH = 10  # responses beyond the number of free values, for a test with free parts
+MIN_SPARE_USES = 10  # beyond the number of free values, for a test with free parts
 SMALL_WEIGHT = 1e-3  # as a share of the largest
-FEW_ADVANTAGES = 8  # a wrong average leaves more sizes than this, because lengths and updates differ
+MAX_DISTINCT_ADVANTAGES = 8  # a wrong aggregation leaves more values than this, because lengths and updates differ
 UNKNOWN = Formula(None, None, None, None, None, None, None, None)
 
 
 @dataclass(frozen=True)
 class Fit:
-    """unknown: the parts that no candidate explains. edges: where the bounds of the clip can be.
+    """A formula that agrees with the run.
 
-    weight: for each use, its policy term at a ratio of 1, if that is known. length_power: p in 1 / length ** p.
+    - unknown: the parts that no candidate explains
+    - edges: where the bounds of the clip can be
+    - weight: the policy term at a ratio of 1, if that is known
+    - length_power: p, if an unknown aggregation divides each response by length ** p
     """
 
     formula: Formula
     unknown: tuple[str, ...] = ()
     edges: Edges = field(default_factory=dict)
-    weight: Numbers | None = None
+    weight: UseFloats | None = None
     length_power: float | None = None
+
+    def with_parts(self, **parts: Any) -> Fit:
+        return replace(self, formula=replace(self.formula, **parts))
+
+    def with_unknown(self, *names: str) -> Fit:
+        return replace(self, unknown=(*self.unknown, *names))
 
 
 @dataclass(frozen=True)
-class _Within:
-    """An explanation of how the weights vary within responses. weight, noise: for each use."""
+class TokenFit:
+    """A mask, a KL term and a ratio that explain how the weights vary within each `included` use (stages 1 and 2).
+
+    What remains to explain is one `weight` for each use, within its `noise`.
+    """
 
     stages: Stages
-    remainder: Remainder
+    policy: PolicyWeights
     ratio: Ratio
-    factor: Numbers
-    weight: Numbers
-    noise: Numbers
-    uses: Numbers
+    factor: TokenFloats
+    weight: UseFloats
+    noise: UseFloats
+    included: UseMask
 
 
 class Search:
-    """expected: wins among formulas that the run cannot tell apart. edges: those of its clip, if it was fitted."""
+    """Finds the formulas of one run."""
 
-    def __init__(self, evidence: Evidence, expected: Formula | None = None, edges: Edges | None = None) -> None:
+    def __init__(self, evidence: Evidence) -> None:
         self._evidence = evidence
-        self._expected = expected or UNKNOWN
-        self._edges = edges or {}
         self.candidates = Candidates(evidence)
         self._stages = [Stages(evidence, self.candidates, mask) for mask in self.candidates.masks]
-        self._remainders = {stages: stages.remainders() for stages in self._stages}
-        self._entropies = {stages: stages.entropy_readings() for stages in self._stages}
+        self._policy_weights = {stages: stages.subtract_kl_terms() for stages in self._stages}
+        self._entropy_fits = {stages: stages.fit_entropy_bonus() for stages in self._stages}
 
-    def fits(self) -> list[Fit]:
-        """The best first. Either all explain everything, or none does. Empty if no part is shown."""
-        every = self._withins(np.ones_like(self._evidence.is_off_policy))
-        on_policy = self._withins(~self._evidence.is_off_policy) if self._evidence.is_off_policy.any() else []
-        if not every and not on_policy:
-            on_policy = self._withins_with_free_kl()
-        for withins in (every, on_policy):
-            found = [fit for within in withins for fit in self._with_policy_terms(within, NO_KL_REWARD)]
-            if not found:
-                found = [
-                    fit
-                    for within in withins
-                    for kl_reward in within.stages.kl_rewards(within.weight)
-                    for fit in self._with_policy_terms(within, kl_reward)
-                ]
-            if found:
-                return self._best_first(found)
-        return self._best_first([fit for within in every or on_policy for fit in self._with_free_parts(within)])
+    def find_fits(self) -> list[Fit]:
+        """The fits with the fewest unknown parts, the simplest first. Empty if no part is shown."""
+        is_off_policy = self._evidence.is_off_policy
+        of_all_uses = self._fit_ratio_and_kl(np.ones_like(is_off_policy))
+        # If the ratio has an unknown form, the on-policy uses still show the other parts.
+        of_on_policy = self._fit_ratio_and_kl(~is_off_policy) if is_off_policy.any() else []
+        if not of_all_uses and not of_on_policy:
+            of_on_policy = self._fit_ratio_and_free_kl()
+        for token_fits in (of_all_uses, of_on_policy):
+            if fits := self._complete_without_kl_reward(token_fits) or self._complete_with_kl_reward(token_fits):
+                return _sort_simplest_first(fits)
+        return _sort_simplest_first([fit for tokens in of_all_uses or of_on_policy for fit in self._fit_partly(tokens)])
 
-    def fits_first_update(self) -> bool:
-        """Whether the expected formula gives the first update, in which the policy is its sampler and its reference."""
-        withins = self._withins(self._evidence.version == 0)
-        fits = [fit for within in withins for fit in self._with_policy_terms(within, NO_KL_REWARD)]
-        return any("tokens" not in fit.unknown and set(self.differences(fit)) <= {"KL loss"} for fit in fits)
+    def fit_first_update(self) -> list[Fit]:
+        """The formulas that give the first update, in which the policy is its own sampler and reference."""
+        fits = self._complete_without_kl_reward(self._fit_ratio_and_kl(self._evidence.version == 0))
+        return [fit for fit in fits if "tokens" not in fit.unknown]
 
-    def differences(self, fit: Fit) -> list[str]:
-        return differences(fit.formula.parts(), self._expected.parts())
+    # --- stages 1 and 2: within responses -----------------------------------------------------------------------------
 
-    def _best_first(self, fits: Sequence[Fit]) -> list[Fit]:
-        """Among equals, the order of the candidates decides, in which common forms come first."""
-        fewest = min((len(fit.unknown) for fit in fits), default=0)
-        best = {fit.formula: fit for fit in fits if len(fit.unknown) == fewest}
-
-        def rank(fit: Fit) -> tuple[int, bool, bool]:
-            return len(self.differences(fit)), fit.formula.has_several_averages, fit.formula.scale != 1
-
-        return sorted(best.values(), key=rank)
-
-    def _withins(self, uses: Numbers) -> list[_Within]:
-        pairs = [(stages, remainder) for stages in self._stages for remainder in self._remainders[stages]]
-        return [within for stages, remainder in pairs for within in self._withins_of(stages, remainder, uses)]
-
-    def _withins_with_free_kl(self) -> list[_Within]:
-        found: list[_Within] = []
+    def _fit_ratio_and_kl(self, included: UseMask) -> list[TokenFit]:
+        token_fits: list[TokenFit] = []
         for stages in self._stages:
-            for remainder, uses in stages.free_remainders():
-                found += self._withins_of(stages, remainder, uses)
-        return found
+            for policy in self._policy_weights[stages]:
+                token_fits += self._fit_ratio(stages, policy, included)
+        return token_fits
 
-    def _withins_of(self, stages: Stages, remainder: Remainder, uses: Numbers) -> Iterator[_Within]:
-        for ratio, factor, weight in stages.ratios(remainder, uses):
-            noise = self._evidence.largest(remainder.is_live * remainder.noise / factor)
-            if weight.any():
-                yield _Within(stages, remainder, ratio, factor, weight, noise, uses)
+    def _fit_ratio_and_free_kl(self) -> list[TokenFit]:
+        token_fits: list[TokenFit] = []
+        for stages in self._stages:
+            for policy, included in stages.subtract_free_kl_terms():
+                token_fits += self._fit_ratio(stages, policy, included)
+        return token_fits
 
-    # --- whole formulas -----------------------------------------------------------------------------------------------
+    def _fit_ratio(self, stages: Stages, policy: PolicyWeights, included: UseMask) -> Iterator[TokenFit]:
+        for fitted in stages.fit_ratios(policy, included):
+            if fitted.weight.any():
+                noise = self._evidence.largest(np.where(policy.has_gradient, policy.noise / fitted.factor, 0.0))
+                yield TokenFit(stages, policy, fitted.ratio, fitted.factor, fitted.weight, noise, included)
 
-    def _with_policy_terms(self, within: _Within, kl_reward: tuple[float, bool]) -> Iterator[Fit]:
-        noise = within.noise
-        if kl_reward != NO_KL_REWARD:  # the rounding of a sum of log-ratios does not shrink with the advantage
-            noise = noise + EXACT * abs(within.weight).max()
-        for term in within.stages.policy_terms(within.weight, noise, kl_reward):
-            if self._lacks_whole_responses(within, term.weight):
+    # --- stages 3 and 4: whole formulas -------------------------------------------------------------------------------
+
+    def _complete_without_kl_reward(self, token_fits: Sequence[TokenFit]) -> list[Fit]:
+        return [fit for tokens in token_fits for fit in self._complete_formula(tokens, NO_KL_REWARD)]
+
+    def _complete_with_kl_reward(self, token_fits: Sequence[TokenFit]) -> list[Fit]:
+        fits: list[Fit] = []
+        for tokens in token_fits:
+            # The rounding of a sum of log-ratios does not shrink with the advantage.
+            noisier = replace(tokens, noise=tokens.noise + EXACT * abs(tokens.weight).max())
+            for kl_reward in tokens.stages.propose_kl_rewards(tokens.weight):
+                fits += self._complete_formula(noisier, kl_reward)
+        return fits
+
+    def _complete_formula(self, tokens: TokenFit, kl_reward: KlReward) -> Iterator[Fit]:
+        """Adds each advantage and aggregation that fit, and then the clip, the KL loss and the entropy bonus."""
+        for term in tokens.stages.fit_policy_terms(tokens.weight, tokens.noise, kl_reward):
+            if self._predicts_missing_gradients(tokens, term.weight):
                 continue
-            fit = self._with_clip(within, term.weight * within.uses, is_flipped=term.scale < 0)
-            for average, scale in self._constants(term):
-                formula = replace(fit.formula, selection=term.selection, advantage=term.advantage, average=average)
-                for whole in self._with_terms(replace(fit, formula=replace(formula, scale=scale)), within, term):
-                    if self._leaves_out_others(whole.formula):
-                        yield _without(whole, "filter", selection=None)
+            clipped = self._fit_clip(tokens, term.weight * tokens.included, is_negated=term.scale < 0)
+            for average, scale in self._list_equivalent_averages(term):
+                of_policy = clipped.with_parts(
+                    selection=term.selection, advantage=term.advantage, average=average, scale=scale
+                )
+                for fit in self._add_kl_and_entropy(of_policy, tokens, term):
+                    if self._has_unknown_filter(fit.formula):
+                        yield fit.with_parts(selection=None).with_unknown("filter")
                     else:
-                        yield whole
+                        yield fit
 
-    def _lacks_whole_responses(self, within: _Within, weight: Numbers) -> bool:
-        """Whether new samples with such a `weight` have none. A mask of tokens would also hide parts of some."""
+    def _predicts_missing_gradients(self, tokens: TokenFit, predicted: UseFloats) -> bool:
+        """Whether a candidate gives a weight to an on-policy use without any gradient. No clip can explain that.
+
+        If other uses lack only some tokens, the cause may be an unknown token mask, and the candidate stays.
+        """
         evidence = self._evidence
-        is_due = within.uses & ~evidence.is_off_policy & (abs(weight) > 30 * evidence.floor)
-        live, trained = evidence.sums(within.remainder.is_live), evidence.sums(within.stages.is_trained)
-        is_due &= trained > 0
-        is_partial = (live > 0) & (live < trained)
-        return bool((live == 0)[is_due].any() and not is_partial[is_due].any()) and within.ratio.old == "sampler"
+        tokens_with_gradient = evidence.sums(tokens.policy.has_gradient)
+        lengths = evidence.sums(tokens.stages.is_trained)
+        needs_gradient = (
+            tokens.included & ~evidence.is_off_policy & (abs(predicted) > 30 * evidence.floor) & (lengths > 0)
+        )
+        lacks_all: UseMask = needs_gradient & (tokens_with_gradient == 0)
+        lacks_some: UseMask = needs_gradient & ~lacks_all & (tokens_with_gradient < lengths)
+        return bool(lacks_all.any() and not lacks_some.any()) and tokens.ratio.old == "sampler"
 
-    def _constants(self, term: PolicyTerm) -> Iterator[tuple[Average, float]]:
-        """The names of the term's average. A sum over each response with a small scale divides by a constant length."""
+    def _list_equivalent_averages(self, term: PolicyTerm) -> Iterator[tuple[Average, float]]:
+        """The ways to write the term's aggregation and scale. A sum with the scale 1/20 divides by a length of 20."""
         if term.average.counts == self._evidence.also_trained:
             yield replace(term.average, counts="trained"), term.scale
         length = 1 / term.scale
@@ -166,186 +186,211 @@ class Search:
             yield replace(term.average, mode="constant", length=round(length)), 1.0
         yield term.average, term.scale
 
-    def _with_clip(self, within: _Within, weight: Numbers, is_flipped: bool = False) -> Fit:
-        """A fit with the mask and the ratio. weight: what each use's tokens would have without a clip."""
-        ratio, formula = within.ratio, replace(UNKNOWN, mask=within.stages.mask)
-        has_ratio = (self._evidence.is_off_policy & (weight != 0)).any() or ratio.old != "sampler"
-        fits = []
-        for sign in (1, -1) if is_flipped else (1,):  # the advantages may be flipped, or the loss after its clip
-            edges = within.stages.edges(within.factor, sign * weight, within.remainder)
-            if edges is None or (ratio.kind == "truncated" and any(map(_is_bounded, edges.values()))):
-                return Fit(UNKNOWN, ("tokens",), weight=weight)
-            if within.remainder.is_free:
-                return Fit(formula, weight=weight)
-            if not within.uses.all():
-                return Fit(formula, ("ratio",), weight=weight)
-            if not has_ratio:
-                return Fit(formula, weight=weight)
-            if ratio.kind in ("none", "truncated"):
-                return Fit(replace(formula, ratio=ratio), weight=weight)
-            bounds = [self._bound(name, edges[name]) for name in BOUNDS]
-            clipped = replace(ratio, positive=(bounds[0], bounds[1]), negative=(bounds[2], bounds[3]))
-            fits.append(Fit(replace(formula, ratio=clipped), edges=edges, weight=weight))
-        return next((fit for fit in fits if fit.formula.ratio and fit.formula.ratio.is_usual), fits[0])
+    def _fit_clip(self, tokens: TokenFit, weight: UseFloats, is_negated: bool = False) -> Fit:
+        """A fit with only the mask, the ratio and its clip. weight: what a use's tokens would have without a clip."""
+        ratio = tokens.ratio
+        edges = tokens.stages.locate_clip(tokens.factor, weight, tokens.policy)
+        if edges is None or (ratio.kind == "truncated" and any(map(is_bounded, edges.values()))):
+            return Fit(UNKNOWN, ("tokens",), weight=weight)
+        fit = Fit(replace(UNKNOWN, mask=tokens.stages.mask), weight=weight)
+        if tokens.policy.has_free_kl:
+            return fit
+        if not tokens.included.all():
+            return fit.with_unknown("ratio")
+        if ratio.old == "sampler" and not weight[self._evidence.is_off_policy].any():  # all ratios are 1
+            return fit
+        if ratio.kind == "none":
+            return fit.with_parts(ratio=ratio)
+        if ratio.kind == "truncated":  # a bound that has acted is known exactly
+            open_edges = {name: edges[name] for name, bound in ratio.bounds.items() if bound is None}
+            return replace(fit, edges=open_edges).with_parts(ratio=ratio)
+        if is_negated and not _round_bounds(ratio, edges).is_usual:  # the loss may be negated after its clip
+            mirrored = tokens.stages.locate_clip(tokens.factor, -weight, tokens.policy)
+            if mirrored is not None and _round_bounds(ratio, mirrored).is_usual:
+                edges = mirrored
+        return replace(fit, edges=edges).with_parts(ratio=_round_bounds(ratio, edges))
 
-    def _bound(self, name: str, interval: Interval) -> float | None:
-        """The expected value if the data allow it, or else the roundest one that they allow."""
-        if (ratio := self._expected.ratio) is not None:
-            expected = (*ratio.positive, *ratio.negative)[BOUNDS.index(name)]
-            unbounded = 0.0 if name.endswith("low") else math.inf
-            low, high = self._edges.get(name, (expected or unbounded,) * 2)
-            if low <= interval[1] + EXACT and high >= interval[0] - EXACT:
-                return expected
-        if not _is_bounded(interval):
-            return None
-        middle = sum(interval) / 2
-        return next(it for digits in range(17) if interval[0] < (it := round(middle, digits)) < interval[1])
-
-    def _with_terms(self, fit: Fit, within: _Within, term: PolicyTerm) -> Iterator[Fit]:
-        """Adds the KL term and the entropy bonus. The scale may or may not include them."""
-        formula = fit.formula
-        assert formula.scale is not None
-        if within.remainder.is_free:
-            yield _without(fit, "KL loss")
+    def _add_kl_and_entropy(self, fit: Fit, tokens: TokenFit, term: PolicyTerm) -> Iterator[Fit]:
+        """Completes a fit of the policy term. A scale other than 1 may or may not include the two other terms."""
+        scale = fit.formula.scale
+        assert scale is not None
+        if tokens.policy.has_free_kl:
+            yield fit.with_unknown("KL loss")
             return
-        entropies = self._entropies[within.stages]
-        has_terms = bool(within.remainder.readings or entropies)
-        for scales_all in (True, False) if has_terms and formula.scale != 1 else (True,):
-            divisor = formula.scale if scales_all else 1.0
-            for kl in _terms(within.remainder.readings, term, term.scale / formula.scale, divisor):
-                is_seen = kl.coefficient or self._evidence.version.any()
-                [entropy] = _terms(entropies or (), term, term.scale / formula.scale, divisor)
-                whole = replace(formula, kl=kl if is_seen else None, entropy=entropy, scales_all=scales_all)
-                if entropies is None:
-                    yield _without(replace(fit, formula=whole), "entropy bonus", entropy=None)
-                else:
-                    yield replace(fit, formula=whole)
+        entropy_fits = self._entropy_fits[tokens.stages]
+        has_terms = bool(tokens.policy.kl_fits or entropy_fits)
+        length_factor = term.scale / scale
+        for scales_all in (True, False) if has_terms and scale != 1 else (True,):
+            term_scale = scale if scales_all else 1.0
+            [entropy] = _build_terms(entropy_fits or (), term, length_factor, term_scale)
+            for kl in _build_terms(tokens.policy.kl_fits, term, length_factor, term_scale):
+                is_seen = kl.coefficient or self._evidence.has_policy_changed
+                with_kl = fit.with_parts(kl=kl if is_seen else None, scales_all=scales_all)
+                yield (
+                    with_kl.with_unknown("entropy bonus")
+                    if entropy_fits is None
+                    else with_kl.with_parts(entropy=entropy)
+                )
 
-    def _leaves_out_others(self, formula: Formula) -> bool:
+    def _has_unknown_filter(self, formula: Formula) -> bool:
         """Whether the trainer has left out responses that this formula would train on."""
         assert formula.selection is not None
-        assert formula.advantage is not None
-        assert formula.average is not None
-        evidence, candidates = self._evidence, self.candidates
-        groups, rewards = evidence.of_sampled("group"), evidence.of_sampled("reward")
-        is_missing = candidates.is_left_out & candidates.kept(formula.selection)
+        evidence = self._evidence
+        has_zero_variance = self.candidates.has_zero_variance
+        is_missing: ResponseMask = self.candidates.is_left_out & self.candidates.kept(formula.selection)
+        is_missing &= ~self._find_skippable_responses(formula)
         if formula.mask == "cut_off":
             is_missing &= ~evidence.of_sampled("is_cut_off")
-        has_other_terms = any(each is not None and each.coefficient for each in (formula.kl, formula.entropy))
-        is_counted = formula.average.scope == "batch" or (formula.average.scope == "update" and candidates.parts == 1)
-        if is_counted and not has_other_terms:  # a response without a gradient needs no backward pass
-            if formula.advantage.baseline in ("group_mean", "leave_one_out"):
-                means = (np.bincount(groups, rewards) / np.maximum(np.bincount(groups), 1))[groups]
-                is_missing &= ~np.isclose(rewards, means)
-            elif formula.advantage.baseline == "none" and formula.advantage.wrong == 0:
-                is_missing &= rewards != 0
-        is_whole_group = np.bincount(groups, evidence.of_sampled("uses"))[groups] == 0
+        groups: ResponseInts = evidence.of_sampled("group")
+        is_group_unused: ResponseMask = np.bincount(groups, evidence.of_sampled("uses"))[groups] == 0
         if formula.selection.filter != "none":  # dynamic sampling discards spare groups, of kinds that it also trains
-            kinds = np.where(candidates.has_zero_variance, evidence.of_sampled("is_correct"), 2)
-            is_missing &= ~(is_whole_group & np.isin(kinds, kinds[~is_whole_group]))
-        batches = evidence.of_sampled("batch")
-        is_evaluation = is_whole_group & (batches == batches.min()) & ~candidates.has_zero_variance
+            kinds = np.where(has_zero_variance, evidence.of_sampled("is_correct"), 2)  # all wrong, all correct, mixed
+            is_missing &= ~(is_group_unused & np.isin(kinds, kinds[~is_group_unused]))
+        batches: ResponseInts = evidence.of_sampled("batch")
+        is_evaluation = is_group_unused & (batches == batches.min()) & ~has_zero_variance
         return bool((is_missing & ~is_evaluation).any())
 
-    # --- formulas with an unknown advantage or average ----------------------------------------------------------------
+    def _find_skippable_responses(self, formula: Formula) -> ResponseMask:
+        """The responses that need no backward pass: they have no gradient, and the aggregation counts them anyway."""
+        assert formula.advantage is not None
+        assert formula.average is not None
+        rewards: ResponseFloats = self._evidence.of_sampled("reward")
+        has_other_terms = any(term is not None and term.coefficient for term in (formula.kl, formula.entropy))
+        scope = formula.average.scope
+        counts_skipped = scope == "batch" or (scope == "update" and self.candidates.updates_per_batch == 1)
+        if counts_skipped and not has_other_terms:
+            if formula.advantage.baseline in ("group_mean", "leave_one_out"):
+                return np.isclose(subtract_means(rewards, self._evidence.of_sampled("group")), 0)
+            if formula.advantage.baseline == "none" and formula.advantage.wrong == 0:
+                return np.isclose(rewards, 0)
+        return np.zeros(len(rewards), dtype=bool)
 
-    def _with_free_parts(self, within: _Within) -> Iterator[Fit]:
-        fit = self._with_clip(within, within.weight)
-        if within.remainder.readings:  # a KL term with a slightly wrong average leaves small weights
-            is_clear = abs(within.weight) > SMALL_WEIGHT * abs(within.weight).max()
-            within = replace(within, weight=within.weight * is_clear)
-            fit = replace(fit, weight=within.weight)
-        has_kl = within.remainder.readings or within.remainder.is_free
-        kl = None if has_kl or not self._evidence.version.any() else Term()
-        entropy = Term() if self._entropies[within.stages] == [] else None
-        fit = replace(fit, formula=replace(fit.formula, kl=kl, entropy=entropy))
-        averages, advantages = self._averages_alone(within), self._advantages_alone(within)
+    # --- formulas with an unknown advantage or aggregation ------------------------------------------------------------
+
+    def _fit_partly(self, tokens: TokenFit) -> Iterator[Fit]:
+        """Fits the aggregation with a free advantage, and the reverse. It names a part if just one of the two fits."""
+        fit = self._fit_clip(tokens, tokens.weight)
+        if tokens.policy.kl_fits:  # a KL term with a slightly wrong aggregation leaves small weights
+            is_small: UseMask = abs(tokens.weight) <= SMALL_WEIGHT * abs(tokens.weight).max()
+            tokens = replace(tokens, weight=np.where(is_small, 0.0, tokens.weight))
+            fit = replace(fit, weight=tokens.weight)
+        elif self._evidence.has_policy_changed and not tokens.policy.has_free_kl:
+            fit = fit.with_parts(kl=Term())
+        if self._entropy_fits[tokens.stages] == []:
+            fit = fit.with_parts(entropy=Term())
+        averages = self._fit_average_alone(tokens)
+        advantages = self._fit_advantage_alone(tokens)
         if not averages and not advantages:
-            averages = self._averages_with_few_advantages(within)
+            averages = self._fit_average_by_distinct_values(tokens)
         if averages and not advantages:
             for average in averages:
-                yield _without(fit, "advantage", average=average)
+                yield fit.with_parts(average=average).with_unknown("advantage")
         elif advantages and not averages:
             for advantage, power in advantages:
-                yield replace(_without(fit, "average", advantage=advantage), length_power=power)
+                yield replace(fit, length_power=power).with_parts(advantage=advantage).with_unknown("average")
         else:
-            if within.ratio.kind in ("none", "sequence", "product"):  # a free weight can hide a response's ratio
-                fit = replace(fit, formula=replace(fit.formula, ratio=None), edges={})
-            yield _without(_without(fit, "advantage"), "average")
+            if tokens.ratio.kind in ("none", "sequence", "product"):  # a free weight can hide a response's ratio
+                fit = replace(fit, edges={}).with_parts(ratio=None)
+            yield fit.with_unknown("advantage", "average")
 
-    def _averages_alone(self, within: _Within) -> list[Average]:
-        """Those that fit with any advantage that the rewards of a response, its group and its batch decide."""
-        evidence, is_known = self._evidence, within.weight != 0
-        groups, is_correct = evidence.of_sampled("group"), evidence.of_sampled("is_correct")
-        columns = [evidence.of_sampled("batch"), np.bincount(groups, is_correct)[groups], is_correct]
-        kinds = np.unique(np.stack(columns, 1)[evidence.source[is_known]], axis=0, return_inverse=True)[1].ravel()
-        if is_known.sum() - kinds.max() < ENOUGH:
+    def _fit_average_alone(self, tokens: TokenFit) -> list[Average]:
+        """The aggregations under which equal rewards, in equally good groups of one batch, get equal advantages."""
+        evidence = self._evidence
+        is_nonzero: UseMask = tokens.weight != 0
+        columns = [evidence.of_sampled("batch"), evidence.correct_in_group, evidence.of_sampled("is_correct")]
+        labels = np.unique(np.stack(columns, 1)[evidence.source[is_nonzero]], axis=0, return_inverse=True)[1].ravel()
+        if is_nonzero.sum() - labels.max() < MIN_SPARE_USES:
             return []
-        found = []
-        for average, weights in self.candidates.averages(Selection(), within.stages.mask).items():
-            if weights[is_known].all():
-                values = within.weight[is_known] / weights[is_known]
-                if np.allclose(deviations(values, kinds) / values, 0, atol=5 * EXACT):
-                    found.append(average)
-        return found
+        averages = []
+        for average, shares in tokens.stages.find_averages(Selection(), is_nonzero).items():
+            advantages = tokens.weight[is_nonzero] / shares[is_nonzero]
+            if np.allclose(subtract_means(advantages, labels) / advantages, 0, atol=5 * EXACT):
+                averages.append(average)
+        return averages
 
-    def _averages_with_few_advantages(self, within: _Within) -> list[Average]:
-        """Those that leave few different advantages, as two values of the reward do, whichever response gets them."""
-        is_known = within.weight != 0
+    def _fit_average_by_distinct_values(self, tokens: TokenFit) -> list[Average]:
+        """The aggregations that leave only a few distinct advantages.
+
+        Binary rewards give few advantages. This still holds if a trainer assigns them to the wrong responses.
+        """
+        is_nonzero: UseMask = tokens.weight != 0
         counts = {}
-        for average, weights in self.candidates.averages(Selection(), within.stages.mask).items():
-            if weights[is_known].all():
-                sizes = np.sort(np.log(abs(within.weight[is_known] / weights[is_known])))
-                counts[average] = 1 + np.count_nonzero(np.diff(sizes) > 5 * EXACT)
+        for average, shares in tokens.stages.find_averages(Selection(), is_nonzero).items():
+            log_advantages = np.sort(np.log(abs(tokens.weight[is_nonzero] / shares[is_nonzero])))
+            counts[average] = 1 + np.count_nonzero(np.diff(log_advantages) > 5 * EXACT)
         fewest = min(counts.values())
-        if fewest > FEW_ADVANTAGES or is_known.sum() < ENOUGH * fewest:
+        if fewest > MAX_DISTINCT_ADVANTAGES or is_nonzero.sum() < MIN_SPARE_USES * fewest:
             return []
         return [average for average, count in counts.items() if count == fewest]
 
-    def _advantages_alone(self, within: _Within) -> list[tuple[Advantage, float]]:
-        """Those that fit if the average is any power of the length, times any factor for each micro-batch."""
-        evidence, is_known = self._evidence, within.weight != 0
-        passes = {each: number for number, each in enumerate(evidence.recording.passes)}
-        units = np.array([passes[use.row.backward] for use in evidence.recording.uses])[is_known]
-        if is_known.sum() - len(set(units)) < ENOUGH:
-            units = evidence.version[is_known]
-        lengths = deviations(np.log(evidence.sums(within.stages.is_trained)[is_known]), units)
-        found = []
+    def _fit_advantage_alone(self, tokens: TokenFit) -> list[tuple[Advantage, float]]:
+        """Each advantage and p for which the weight is advantage / length ** p, times any factor per micro-batch."""
+        evidence = self._evidence
+        is_nonzero: UseMask = tokens.weight != 0
+        weight = tokens.weight[is_nonzero]
+        pass_numbers = {backward: number for number, backward in enumerate(evidence.recording.passes)}
+        labels = np.array([pass_numbers[use.row.backward] for use in evidence.recording.uses])[is_nonzero]
+        if len(weight) - len(set(labels)) < MIN_SPARE_USES:  # tiny micro-batches would fit anything
+            labels = evidence.version[is_nonzero]
+        log_lengths = subtract_means(np.log(evidence.sums(tokens.stages.is_trained)[is_nonzero]), labels)
+        fitting = []
         for advantages in self.candidates.advantages(Selection(), NO_KL_REWARD):
-            values = values_of(advantages)[is_known]
-            if self._lacks_whole_responses(within, values_of(advantages)):
+            values = advantages.compute_values()
+            if self._predicts_missing_gradients(tokens, values):
                 continue
-            if (values * within.weight[is_known] > 0).all() and lengths.any():
-                logs = deviations(np.log(within.weight[is_known] / values), units)
-                power = -float(logs @ lengths / (lengths @ lengths))
-                if abs(logs + power * lengths).max() < 5 * EXACT:
-                    found.append((advantages.advantage, round(power, 2)))
-        return found
+            if (values[is_nonzero] * weight > 0).all() and log_lengths.any():
+                log_shares = subtract_means(np.log(weight / values[is_nonzero]), labels)
+                power = -float(log_shares @ log_lengths / (log_lengths @ log_lengths))
+                if abs(log_shares + power * log_lengths).max() < 5 * EXACT:
+                    fitting.append((advantages.advantage, round(power, 2)))
+        return fitting
 
 
-def _without(fit: Fit, part: str, **changes: object) -> Fit:
-    """The fit with one more unknown part."""
-    return replace(fit, formula=replace(fit.formula, **changes), unknown=(*fit.unknown, part))  # type: ignore[arg-type]
+def _sort_simplest_first(fits: Sequence[Fit]) -> list[Fit]:
+    """Prefers what minrl can express. Among equals, the order of the candidates decides: common forms come first."""
+    fewest = min((len(fit.unknown) for fit in fits), default=0)
+    distinct = {fit.formula: fit for fit in fits if len(fit.unknown) == fewest}
+
+    def rank(fit: Fit) -> tuple[bool, int, bool]:
+        return fit.formula.has_several_averages, fit.formula.count_unsupported_forms(), fit.formula.scale != 1
+
+    return sorted(distinct.values(), key=rank)
 
 
-def _is_bounded(interval: Interval) -> bool:
+def is_bounded(interval: Interval) -> bool:
+    """Whether a bound with this range has clipped a token."""
     return interval[0] > 0 and math.isfinite(interval[1])
 
 
-def _terms(readings: Sequence[Reading], policy: PolicyTerm, constant: float, scale: float) -> list[Term]:
-    """A term for each form, with the policy term's average if that fits. constant: a further factor of that average."""
-    if not readings:
+def _round_bounds(ratio: Ratio, edges: Edges) -> Ratio:
+    """The ratio with the roundest number in the range of each bound, and without the bounds that never acted."""
+    bounds: dict[str, float | None] = dict.fromkeys(edges)
+    for name, (low, high) in edges.items():
+        if is_bounded((low, high)):
+            roundings = (round((low + high) / 2, digits) for digits in range(17))
+            bounds[name] = next(bound for bound in roundings if low < bound < high)
+    return ratio.with_bounds(bounds)
+
+
+def _build_terms(term_fits: Sequence[TermFit], policy: PolicyTerm, length_factor: float, scale: float) -> list[Term]:
+    """One term for each form and reference. It shares the policy term's aggregation if that fits.
+
+    The coefficients of `term_fits` include the `scale`. With a shared aggregation, they also include `length_factor`,
+    which is 1 / its constant length.
+    """
+    if not term_fits:
         return [Term()]
     terms = []
-    for form, reference in dict.fromkeys((each.form, each.reference) for each in readings):
-        own = [each for each in readings if (each.form, each.reference) == (form, reference)]
-        same = [each for each in own if (each.selection, each.average) == (policy.selection, policy.average)]
-        of_all = replace(policy.average, counts_rejected=False)
-        wider = [each for each in own if (each.selection, each.average) == (Selection(), of_all)]
-        if same or (wider and policy.average.counts_rejected):
-            coefficient = (same or wider)[0].coefficient / constant / scale
-            terms.append(Term(roundest(coefficient), form, reference, covers_rejected=not same))
+    over_all_responses = (Selection(), replace(policy.average, counts_rejected=False))
+    for form, reference in dict.fromkeys((fit.form, fit.reference) for fit in term_fits):
+        of_form = [fit for fit in term_fits if (fit.form, fit.reference) == (form, reference)]
+        shared = [fit for fit in of_form if (fit.selection, fit.average) == (policy.selection, policy.average)]
+        unfiltered = [fit for fit in of_form if (fit.selection, fit.average) == over_all_responses]
+        if shared or (unfiltered and policy.average.counts_rejected):
+            coefficient = (shared or unfiltered)[0].coefficient / length_factor / scale
+            terms.append(Term(round_to_fewest_digits(coefficient), form, reference, covers_rejected=not shared))
         else:
-            simplest = min(own, key=lambda each: len(repr(roundest(each.coefficient / scale))))
-            terms.append(Term(roundest(simplest.coefficient / scale), form, reference, simplest.average))
+            roundest = min(of_form, key=lambda fit: len(repr(round_to_fewest_digits(fit.coefficient / scale))))
+            coefficient = round_to_fewest_digits(roundest.coefficient / scale)
+            terms.append(Term(coefficient, form, reference, roundest.average, selection=roundest.selection))
     return terms

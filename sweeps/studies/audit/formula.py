@@ -4,18 +4,27 @@ The weight of a token in the objective is
 
     scale * average * advantage * (the ratio, where it is not clipped) + coefficient * average * (the KL term's slope)
 
-Two formulas are compared by their words, part by part. So a number that does not matter is left out of them.
+Formulas are compared by `Formula.fields`. The words of `Formula.parts` are only for display, and may change.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from typing import Any, Self
 
 from minrl.trainer.algorithm.advantage import STD_EPSILON
+from minrl.trainer.config.choices import KlLossType, Normalize
 
 Parts = dict[str, str | None]  # the words for each part; None for one that cannot be seen, or has no meaning here
+Fields = dict[str, Any]  # the values of one part; a missing key allows any value, and a tuple is an `Interval`
+PartFields = dict[str, Fields | None]  # None as in `Parts`
+Interval = tuple[float, float]
+Edges = Mapping[str, Interval]  # for each of `BOUNDS`, the values that the data allow; 0 or infinity stand for none
+BOUNDS = ("positive low", "positive high", "negative low", "negative high")
+SAME_NUMBER = 1e-4  # the relative difference that two fits of one number can have
+SAME_RATIO = 2e-5  # the rounding of a ratio in float32
 SMALL_EPSILON = 1e-3  # a larger one changes the gradient by more than 0.2%, and counts as a difference
 
 BASELINES = {
@@ -55,6 +64,7 @@ SCOPES = {
     "update": "",
     "batch": "the sampled batch",
     "micro": "each micro-batch",
+    "micro_by_rows": "each micro-batch, weighted by its responses",
     "process": "each process",
     "group": "each group",
 }
@@ -107,6 +117,16 @@ class Advantage:
     kl_reward: float = 0.0
     kl_reward_is_mean: bool = False
 
+    def reward_fields(self, sign: str) -> Fields | None:
+        """What the gradient shows of the two rewards; None if the baseline and the normalization cancel them."""
+        if self.baseline == self.normalize == "none" and sign != "both":
+            return {"right": self.right} if sign == "positive" else {"wrong": self.wrong}
+        is_centred = self.baseline != "none" or self.normalize in ("whiten", "update", "micro")
+        if not is_centred or self.normalize == "group_mean":
+            return {"right": self.right, "wrong": self.wrong}
+        keeps_scale = self.normalize in ("none", "group_variance") or self.kl_reward or self.epsilon > SMALL_EPSILON
+        return {"spread": self.right - self.wrong} if keeps_scale else None
+
 
 @dataclass(frozen=True)
 class Average:
@@ -121,13 +141,16 @@ class Average:
     counts: str = "trained"
     length: int | None = None
 
+    def fields(self) -> Fields:
+        return {name: value for name, value in asdict(self).items() if value is not None}
+
     def __str__(self) -> str:
         scope = SCOPES[self.scope]
         words = {
             "seq_mean_token_mean": "each response",
             "token_mean": f"tokens of {scope or 'each update'}",
             "seq_mean_token_sum": "sum over each response",
-            "constant": "a constant length",
+            "constant": "a constant length" if self.length is None else f"a constant length of {self.length}",
             "sum": "none: a plain sum",
         }[self.mode]
         if scope and self.mode != "token_mean":
@@ -146,6 +169,24 @@ class Ratio:
     old: str = "sampler"
     positive: tuple[float | None, float | None] = (None, None)
     negative: tuple[float | None, float | None] = (None, None)
+
+    @property
+    def bounds(self) -> dict[str, float | None]:
+        return dict(zip(BOUNDS, (*self.positive, *self.negative), strict=True))
+
+    def with_bounds(self, bounds: Mapping[str, float | None]) -> Ratio:
+        positive = bounds["positive low"], bounds["positive high"]
+        return replace(self, positive=positive, negative=(bounds["negative low"], bounds["negative high"]))
+
+    def clip_fields(self, edges: Edges) -> Fields:
+        """The range of each bound. A bound that is not in `edges` is exact."""
+        ranges = {}
+        for name, bound in self.bounds.items():
+            value = bound or (0.0 if name.endswith("low") else math.inf)
+            ranges[name] = edges.get(name, (value, value))
+        if self.kind == "truncated":  # both signs have the same two bounds
+            del ranges["positive low"], ranges["negative high"]
+        return ranges
 
     @property
     def is_usual(self) -> bool:
@@ -176,13 +217,25 @@ def _between(low: float | None, high: float | None) -> str:
 
 @dataclass(frozen=True)
 class Term:
-    """A KL loss or an entropy bonus. average: None if it is that of the policy term."""
+    """A KL loss or an entropy bonus. average: None if it is that of the policy term.
+
+    selection: the responses that a term with its own average covers, if they are known.
+    """
 
     coefficient: float = 0.0
     form: str = ""
     reference: str = "reference"
     average: Average | None = None
     covers_rejected: bool = False
+    selection: Selection | None = None
+
+    def fields(self) -> Fields:
+        if not self.coefficient:
+            return {"coefficient": 0.0}
+        fields = asdict(self)
+        if self.selection is None:
+            del fields["selection"]
+        return fields
 
     def __str__(self) -> str:
         if not self.coefficient:
@@ -192,6 +245,10 @@ class Term:
             words.append(f"to the {self.reference}")
         if self.average is not None:
             words.append(f"averaged differently ({self.average})")
+        if self.selection is not None and self.selection.filter != "none":
+            words.append(FILTERS[self.selection.filter])
+        if self.selection is not None and self.selection.sign != "both":
+            words.append(SIGNS[self.selection.sign])
         if self.covers_rejected:
             words.append("also on rejected responses")
         return ", ".join(filter(None, words))
@@ -215,7 +272,52 @@ class Formula:
     def has_several_averages(self) -> bool:
         return any(term is not None and term.average is not None for term in (self.kl, self.entropy))
 
+    def count_unsupported_forms(self) -> int:
+        """A quick count of the forms that minrl has no setting for, to rank equivalent formulas."""
+        advantage = self.advantage or Advantage()
+        average = self.average or Average()
+        ratio = self.ratio or Ratio()
+        kl = self.kl or Term()
+        is_supported = [
+            advantage.normalize in list(Normalize),
+            not advantage.kl_reward_is_mean,
+            self.mask in (None, "none"),
+            average.mode != "sum" and average.scope == "update" and average.counts == "trained",
+            ratio.kind not in ("product", "inverse") and ratio.old == "sampler",
+            kl.form in ("", *KlLossType) and kl.reference == "reference",
+            not self.has_several_averages,
+            self.scale in (None, 1),
+        ]
+        return is_supported.count(False)
+
+    def fields(self, edges: Edges | None = None) -> PartFields:
+        """The values by which each part is compared. edges: where the bounds of the clip can be, if they are fitted."""
+        fields: PartFields = dict.fromkeys(self.parts())
+        if (advantage := self.advantage) is not None:
+            fields["baseline"] = {"baseline": advantage.baseline}
+            fields["normalization"] = {
+                "normalize": advantage.normalize,
+                "epsilon": max(advantage.epsilon, SMALL_EPSILON),
+            }
+            fields["KL in the reward"] = {"coefficient": advantage.kl_reward, "is_mean": advantage.kl_reward_is_mean}
+            if self.selection is not None:
+                fields["rewards"] = advantage.reward_fields(self.selection.sign)
+        if self.selection is not None:
+            fields["filter"] = {"filter": self.selection.filter}
+            fields["sign"] = {"sign": self.selection.sign}
+        if self.ratio is not None:
+            fields["ratio"] = {"kind": self.ratio.kind, "old": self.ratio.old}
+            fields["clip"] = None if self.ratio.kind == "none" else self.ratio.clip_fields(edges or {})
+        if self.mask is not None:
+            fields["tokens"] = {"mask": self.mask}
+        for name, part in (("average", self.average), ("KL loss", self.kl), ("entropy bonus", self.entropy)):
+            fields[name] = None if part is None else part.fields()
+        if self.scale is not None:
+            fields["scale"] = {"scale": self.scale, "scales_all": self.scales_all}
+        return fields
+
     def parts(self) -> Parts:
+        """The description of each part."""
         parts: Parts = dict.fromkeys(("rewards", "baseline", "normalization", "filter", "sign", "KL in the reward"))
         if (advantage := self.advantage) is not None:
             parts["baseline"] = BASELINES[advantage.baseline]
@@ -226,7 +328,7 @@ class Formula:
             parts["KL in the reward"] = (
                 f"{advantage.kl_reward:g}, {over} over tokens" if advantage.kl_reward else "none"
             )
-            if advantage.baseline == "none" and self.selection is not None and self.selection.sign != "positive":
+            if self.selection is not None and advantage.reward_fields(self.selection.sign):
                 parts["rewards"] = f"{advantage.right:g} and {advantage.wrong:g}"
         if self.selection is not None:
             parts["filter"] = FILTERS[self.selection.filter]
@@ -257,6 +359,7 @@ class Formula:
             fields = {key: tuple(value) if isinstance(value, list) else value for key, value in dict(given).items()}
             if kind is Term:
                 fields["average"] = part(Average, "average", given)
+                fields["selection"] = part(Selection, "selection", {"selection": None, **given})  # not in format 1
             return kind(**fields)
 
         kinds = {
@@ -270,8 +373,29 @@ class Formula:
         return cls(**{**plain, **{name: part(kind, name) for name, kind in kinds.items()}})
 
 
-def differences(found: Parts, expected: Parts) -> list[str]:
-    """The parts that both know, and in which they differ."""
-    return [
-        name for name, words in found.items() if None not in (words, expected.get(name)) and words != expected[name]
-    ]
+def label_part(part: str) -> str:
+    """The name of a part in printed text. Its key in JSON never changes."""
+    return "loss aggregation" if part == "average" else part
+
+
+def find_differences(first: PartFields, second: PartFields) -> list[str]:
+    """The parts that both know, and in which a field differs."""
+    return [part for part, fields in first.items() if find_changed_fields(fields, second.get(part))]
+
+
+def find_changed_fields(first: Fields | None, second: Fields | None) -> list[str]:
+    if first is None or second is None:
+        return []
+    return [name for name, value in first.items() if name in second and not is_same_value(value, second[name])]
+
+
+def is_same_value(first: object, second: object) -> bool:
+    """Whether two values of a field can be the same. Intervals must overlap."""
+    if isinstance(first, tuple) and isinstance(second, tuple):
+        # Two ranges that only touch disagree: one run has clipped a token at that ratio, and the other has not.
+        has_point = any(high <= low + 2 * SAME_RATIO for low, high in (first, second))
+        margin = SAME_RATIO if has_point else -SAME_RATIO
+        return bool(first[0] <= second[1] + margin and second[0] <= first[1] + margin)
+    if isinstance(first, float) and isinstance(second, float):
+        return math.isclose(first, second, rel_tol=SAME_NUMBER)
+    return first == second

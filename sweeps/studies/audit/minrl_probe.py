@@ -7,7 +7,8 @@ After `import minrl_probe as probe`:
     score = probe.reward(prompt, response)
 
 `minrl audit` puts a copy of this file on the script's path. Importing it installs PyTorch hooks, which record each
-reward, the gradient of the model's last hidden states in each backward pass, and the gradient of each update.
+reward, the sampler's hidden states, the gradient of the last hidden states in each backward pass, and the gradient of
+each update.
 
 The probe replaces each update by noise of its own. So ratios, clips and KL terms act, whatever the learning rate.
 It ends the process when it has seen enough.
@@ -43,6 +44,7 @@ HELD_OUT = 64  # the last problems, whose rewards are not recorded
 ENOUGH_UPDATES, ENOUGH_BATCHES, ENOUGH_RESPONSES = 6, 3, 96
 MOST_UPDATES, MOST_EVENTS = 40, 20_000
 NOISE = 0.4  # how far a last hidden state moves; this changes a token's probability by about a fifth
+FINGERPRINT = slice(2, 10)  # these dimensions of a hidden state identify the weights and the text that produced it
 
 
 def prompts(held_out: bool = False) -> list[str]:
@@ -160,6 +162,7 @@ class _Recorder:
         self._has_new_gradient = self._is_paused = False
         self._forwards: list[dict[str, Any]] = []  # of the current backward pass
         self._last_states: Tensor | None = None
+        self._fingerprints: list[Tensor] = []  # of the last position of each row, since the last update
         self._draw: dict[str, Any] | None = None
         self._unclipped: dict[int, Tensor] = {}
         self._start: dict[int, tuple[Tensor, Tensor]] = {}  # each parameter of an optimizer, with its first value
@@ -266,6 +269,7 @@ class _Recorder:
         elif module is model.module.norm:
             self._check_precision(output)
             self._last_states = output.detach()
+            self._fingerprints.append(output.detach()[:, -1, FINGERPRINT].float().cpu().clone())
             if output.requires_grad:
                 model.watch_gradients()
                 forward = {
@@ -314,12 +318,31 @@ class _Recorder:
         for group in optimizer.param_groups:
             for weight in group["params"]:
                 self._start.setdefault(id(weight), (weight, weight.detach().clone()))
+        self._note_optimized(optimizer, models[0])
+        if self._fingerprints:
+            self._note("fingerprints", states=torch.cat(self._fingerprints))
+            self._fingerprints = []
         if self._has_new_gradient:  # otherwise this is a second optimizer for the same update
             model = models[0]
             gradients = {name: self._unclipped.get(id(it), it.grad) for name, it in model.trained.items()}
             sign = -1 if optimizer.param_groups[0].get("maximize") else 1
             numbers = [each.number for each in models]
-            self._note("update", models=numbers, names=list(model.trained), gradient=sign * model.as_vector(gradients))
+            sizes = {name: weight.numel() for name, weight in model.trained.items()}
+            self._note("update", models=numbers, sizes=sizes, gradient=sign * model.as_vector(gradients))
+
+    def _note_optimized(self, optimizer: Any, model: _Model) -> None:
+        """Records the trainable parameters of this optimizer, and whether each has a gradient."""
+        names = {id(weight): name for name, weight in model.module.named_parameters()}
+        has_gradient: dict[str, bool] = {}
+        for group in optimizer.param_groups:
+            for weight in group["params"]:
+                # A script may use the head's weight without calling the head, so only its shape identifies it.
+                is_head = weight.ndim == 2 and len(weight) == model.module.config.vocab_size
+                if weight.requires_grad and (id(weight) in names or is_head):
+                    name = names.get(id(weight), "lm_head.weight")
+                    has_gradient[name] = has_gradient.get(name) or (weight.grad is not None and bool(weight.grad.any()))
+        update = self._updates if self._has_new_gradient else self._updates - 1
+        self._note("optimized", update=update, has_gradient=has_gradient)
 
     def _after_step(self, optimizer: Any, arguments: Any, named: Any) -> None:
         models = self._updated_by(optimizer)

@@ -6,7 +6,7 @@ end token. The other marks letters, and lets a response end only after one. So e
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import cache
 from pathlib import Path
 
@@ -129,6 +129,17 @@ def last_states(weights: Weights, ids: Tensor) -> Tensor:
     read = normed(f"{LAYER}post_attention_layernorm", states)
     inner = torch.nn.functional.silu(linear("mlp.gate_proj", read)) * linear("mlp.up_proj", read)
     return normed("norm", states + linear("mlp.down_proj", inner))
+
+
+def compute_response_states(weights: Weights, texts: Sequence[tuple[list[int], list[int]]]) -> list[Tensor]:
+    """For each pair of a prompt and a response, the last hidden states [T, WIDTH] that predict the response."""
+    if not texts:
+        return []
+    rows = [torch.tensor((prompt or [PAD]) + response) for prompt, response in texts]
+    states = last_states(weights, torch.nn.utils.rnn.pad_sequence(rows, batch_first=True))
+    return [
+        row[max(0, len(prompt) - 1) :][: len(response)] for row, (prompt, response) in zip(states, texts, strict=True)
+    ]
 
 
 def _rotated(heads: Tensor) -> Tensor:

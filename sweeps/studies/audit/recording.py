@@ -81,12 +81,21 @@ class Use:
     prompt: list[int]
     problem: int | None
 
+    def select_response(self, of_row: Tensor) -> Tensor:
+        """[T, WIDTH]: the values at the positions that predict the response's tokens; zero beyond the row's end."""
+        length = len(self.sampled.tokens)
+        values = of_row[max(0, self.start - 1) :][:length]
+        return torch.nn.functional.pad(values, (0, 0, 0, length - len(values)))
+
 
 @dataclass
 class Recording:
     """updates: the gradient that each gave its optimizer, before clipping. weights: those of each version.
 
-    parameters: the names of the policy's parameters in each gradient. limit: on the length of responses, if it was hit.
+    - parameters: the name and size of each parameter in a gradient
+    - optimized: for each update, the trainable parameters in its optimizers, and whether each has a gradient
+    - fingerprints: by the number of updates so far, those of the last position of all rows that any model has read
+    - limit: on the length of responses, if it was hit
     """
 
     sampled: list[Sampled]
@@ -95,7 +104,9 @@ class Recording:
     uses: list[Use]
     updates: list[Tensor]
     weights: list[Weights]
-    parameters: list[str]
+    parameters: dict[str, int]
+    optimized: list[dict[str, bool]] = field(default_factory=list)
+    fingerprints: dict[int, list[Tensor]] = field(default_factory=dict)
     limit: int | None = None
     dropout: float = 0.0
     has_repeated_rows: bool = False
@@ -134,10 +145,16 @@ def recording_of(events: Mapping[int, Sequence[Event]]) -> Recording:
         uses=[],
         updates=[update["gradient"].double() for update in updates[first][:count]],
         weights=[first_weights(), *(weights[version] for version in range(1, count))],
-        parameters=updates[first][0]["names"],
+        parameters=updates[first][0]["sizes"],
+        optimized=[{} for _ in range(count)],
         dropout=max((event["share"] for event in of_kind(events, "dropout")), default=0.0),
         packages={name: it for event in of_kind(events, "end") for name, it in event["packages"].items()},
     )
+    for event in of_kind({first: events[first]}, "optimized"):
+        if 0 <= event["update"] < count:
+            recording.optimized[event["update"]] = event["has_gradient"] | recording.optimized[event["update"]]
+    for event in of_kind(events, "fingerprints"):
+        recording.fingerprints.setdefault(event["version"], []).append(event["states"])
     for rank, own in updates.items():
         for event in of_kind({rank: events[rank]}, "pass"):
             if event["version"] < count:

@@ -6,38 +6,21 @@ import json
 import math
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 from minrl.core.encodings import decoded
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import aligned
-from minrl.sweeps.studies.audit.formula import Formula, Parts, differences
-from minrl.sweeps.studies.audit.stages import Edges
+from minrl.sweeps.studies.audit.checks import SOUND, SOUND_CHECKS, describe_checks, read_format_1_checks
+from minrl.sweeps.studies.audit.expectation import Expected, merge_fields
+from minrl.sweeps.studies.audit.formula import Edges, Formula, PartFields, Parts, label_part
 
-KIND, FORMAT = "minrl audit", 1
+KIND, FORMAT = "minrl audit", 2
 MATCHES, DIFFERS, IDENTIFIED, NOT_EXPLAINED = "matches", "differs", "identified", "not explained"
 EXIT_CODES = {MATCHES: 0, IDENTIFIED: 0, DIFFERS: 3, NOT_EXPLAINED: 4}  # as those of the gate
-# Parts that are shown without a formula, with what they are in any sound trainer.
-SOUND: Parts = {
-    "temperature": "the sampler's",
-    "accumulation": "the sum of the update's backward passes",
-    "context": "the prompt alone",
-    "prompts": "each response's own",
-}
 _NUMBERS = ("no", "one", "two", "three", "four", "five", "six")
-
-
-@dataclass(frozen=True)
-class Expected:
-    """A preset or an earlier audit. edges: where the bounds of its clip can be, if they were fitted."""
-
-    name: str
-    formula: Formula
-    parts: Parts
-    edges: Edges
-    is_preset: bool
 
 
 @dataclass(frozen=True)
@@ -51,7 +34,8 @@ class Audit:
     - not_seen: what this run cannot tell
     - settings: those of minrl with the same gradient, apart from the parts in `lacking`
     - run: the numbers of updates, responses and processes, the temperature, and the versions of packages
-    - formula, edges: the numbers that a later audit needs for a comparison; their form may change
+    - differences: the parts that are shown to differ from the expected ones
+    - formula, edges, checks: the values that a later audit needs for a comparison; their form may change
     """
 
     parts: Parts
@@ -67,15 +51,13 @@ class Audit:
     run: Mapping[str, Any]
     formula: Formula
     edges: Edges
-
-    @property
-    def differences(self) -> list[str]:
-        """The parts that are shown to differ from the expected ones."""
-        return differences(self.parts, self.expected_parts)
+    differences: list[str] = field(default_factory=list, kw_only=True)
+    checks: PartFields = field(default_factory=dict, kw_only=True)
+    _trainable: Formula | None = field(default=None, kw_only=True)  # the formula that `settings` describe
 
     @property
     def outcome(self) -> str:
-        """One of "matches", "differs" and "not explained". Without an expectation, "identified" or the last."""
+        """One of "matches", "differs", "identified" (there is no expectation) and "not explained"."""
         if self.unexplained:
             return NOT_EXPLAINED
         if self.expected is None:
@@ -90,7 +72,7 @@ class Audit:
     def to_json(self) -> str:
         """What `minrl audit --json` prints. A file with it can be the `expect` of a later audit."""
         names = ("outcome", "exit_code", "expected", "differences", "parts", "expected_parts", "unexplained", "clues")
-        others = ("equivalent", "notes", "not_seen", "settings", "lacking", "run")
+        others = ("equivalent", "notes", "not_seen", "settings", "lacking", "run", "checks")
         content = {"kind": KIND, "format": FORMAT, **{name: getattr(self, name) for name in (*names, *others)}}
         edges = {name: [low, None if math.isinf(high) else high] for name, (low, high) in self.edges.items()}
         return json.dumps(content | {"formula": self.formula.plain(), "edges": edges}, indent=1, allow_nan=False)
@@ -105,7 +87,8 @@ class Audit:
         parts = f"{_NUMBERS[count] if count < len(_NUMBERS) else count} part{'' if count == 1 else 's'}"
         differs = f"differs from {self.expected} in {parts}"
         if self.unexplained:
-            said = f"Your trainer's gradient is not explained: no known form fits its {' and '.join(self.unexplained)}."
+            unknown = " and ".join(map(label_part, self.unexplained))
+            said = f"Your trainer's gradient is not explained: no known form fits its {unknown}."
             return f"{said} It also {differs}." if count else said
         if self.expected is None:
             return f"This formula gives your trainer's gradient in all {self.run['updates']} updates."
@@ -113,9 +96,10 @@ class Audit:
 
     def _table(self) -> list[str]:
         if self.differences:
-            rows = [(name, self._shown(name), str(self.expected_parts[name])) for name in self.differences]
+            rows = [(label_part(name), self._shown(name), str(self.expected_parts[name])) for name in self.differences]
             return aligned([("part", "your trainer", str(self.expected)), *rows], "lll")
-        known = [(name, self._shown(name)) for name, it in self.parts.items() if it not in (None, SOUND.get(name))]
+        names = [name for name, words in self.parts.items() if words not in (None, SOUND.get(name))]
+        known = [(label_part(name), self._shown(name)) for name in names]
         return aligned([("part", "your trainer"), *known], "ll") if known else []
 
     def _shown(self, name: str) -> str:
@@ -132,10 +116,8 @@ class Audit:
         settings = f"  {shlex.join(self.settings)}"
         if not self.lacking:
             return ["The same gradient in minrl:", settings]
-        return [
-            f"minrl has no setting for these parts: {', '.join(self.lacking)}. The settings for the others are:",
-            settings,
-        ]
+        lacking = ", ".join(map(label_part, self.lacking))
+        return [f"minrl has no setting for these parts: {lacking}. The settings for the others are:", settings]
 
 
 def read_expected(file: Path) -> Expected:
@@ -147,8 +129,13 @@ def read_expected(file: Path) -> Expected:
         is_newer = content["format"] > FORMAT
         if not is_newer:
             formula = Formula.from_plain(content["formula"])
-            formula.parts()
-            parts = {str(name): words and str(words) for name, words in content["parts"].items()}
+            if content["format"] == 1:
+                checks = read_format_1_checks(content["parts"], content["run"]["temperature"])
+            else:
+                # A check that the earlier run could not make must be sound, as for a preset.
+                checks = merge_fields(SOUND_CHECKS, content["checks"])
+            formula.fields()  # these two calls fail for values that no audit writes
+            describe_checks(checks)
             edges = {name: (float(low), float(high or math.inf)) for name, (low, high) in content["edges"].items()}
             unexplained = content["unexplained"]
     except (OSError, ValueError, LookupError, TypeError, AttributeError) as error:
@@ -159,4 +146,4 @@ def read_expected(file: Path) -> Expected:
         raise ConfigError(f"--expect {file} was written by a newer release of minrl: upgrade")
     if unexplained:
         raise ConfigError(f"--expect {file} is an audit that was not explained, so it has no formula: expect a preset")
-    return Expected(file.name, formula, parts, edges, is_preset=False)
+    return Expected(file.name, formula, is_preset=False, checks=checks, edges=edges)

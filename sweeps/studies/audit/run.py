@@ -10,13 +10,23 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import local_path, write_atomically
-from minrl.sweeps.studies.audit.clues import clues, unseen
+from minrl.sweeps.studies.audit import assumptions
+from minrl.sweeps.studies.audit.checks import SOUND_CHECKS, describe_checks, has_finding
+from minrl.sweeps.studies.audit.clues import NEVER_SEEN, can_recompute_gradients, clues, list_ambiguities, list_unseen
 from minrl.sweeps.studies.audit.evidence import EXACT, Evidence, evidence_of
+from minrl.sweeps.studies.audit.expectation import Expected, merge_fields
 from minrl.sweeps.studies.audit.experiment import formula_of, preset, sweep_text, translate
 from minrl.sweeps.studies.audit.fit import UNKNOWN, Fit, Search
-from minrl.sweeps.studies.audit.formula import Formula, Parts
+from minrl.sweeps.studies.audit.formula import (
+    Fields,
+    Formula,
+    PartFields,
+    find_changed_fields,
+    find_differences,
+    label_part,
+)
 from minrl.sweeps.studies.audit.recording import Recording, recording_of
-from minrl.sweeps.studies.audit.result import SOUND, Audit, Expected, read_expected
+from minrl.sweeps.studies.audit.result import Audit, read_expected
 from minrl.sweeps.studies.audit.running import record
 from minrl.trainer.config.preset_files import presets
 
@@ -42,24 +52,101 @@ def find_expected(name: str) -> Expected:
     formula = formula_of(preset(name))
     if formula is None:
         raise ConfigError(f"an audit has no formula for the preset {name}: expect another, or leave out --expect")
-    return Expected(name, formula, formula.parts() | SOUND, {}, is_preset=True)
+    return Expected(name, formula, is_preset=True)
 
 
 def examine(recording: Recording, expected: Expected | None) -> Audit:
+    """Measures the formula of a recorded run, and then compares it with the expected one."""
+    sampler_check = _trace_sampler(recording)
     evidence = evidence_of(recording)
-    search = Search(evidence) if expected is None else Search(evidence, expected.formula, expected.edges)
-    fits = search.fits() if evidence.remainder <= EXACT else []
-    fit = fits[0] if fits else Fit(UNKNOWN, () if evidence.is_shifted else ("token weights",))
-    parts = fit.formula.parts() | _without_formula(evidence)
-    name = None if expected is None else expected.name
-    settings: Sequence[str] = []
-    lacking = [
-        part for part in parts if part in evidence.faults or (part in SOUND and parts[part] not in (None, SOUND[part]))
-    ]
+    search = Search(evidence)
+    fits = search.find_fits() if evidence.remainder <= EXACT else []
+    simplest = fits[0] if fits else Fit(UNKNOWN, () if evidence.is_shifted else ("token weights",))
+    if expected is not None:
+        shows_limit = any(use.sampled.is_cut_off for use in recording.uses)
+        expected = expected.with_length_limit(recording.limit if shows_limit else None)
+        fits = _sort_nearest_first(fits, expected) if fits else []
+    fit = fits[0] if fits else simplest
+    checks = _run_checks(evidence, fit, sampler_check)
+    audit = Audit(
+        parts=fit.formula.parts() | describe_checks(checks),
+        expected=None,
+        expected_parts={},
+        unexplained=fit.unknown,
+        clues=clues(evidence, search, fits[0] if fits else None, expected) if fit.unknown else [],
+        equivalent=[],
+        notes=[*evidence.notes, *_notes(fit.formula)],
+        not_seen=[*list_unseen(evidence, search, checks), *list_ambiguities(fits, simplest)],
+        settings=[],
+        lacking=[],
+        run=_describe_run(evidence),
+        formula=fit.formula,
+        edges=fit.edges,
+        checks=checks,
+    )
+    if assumptions.is_training_delayed(recording) and not has_finding(checks["sampler"]):
+        audit = replace(
+            audit, notes=[*audit.notes, "The sampler runs ahead of training, so new batches are off-policy."]
+        )
     if fits and not fit.unknown:
-        translation = translate(fit.formula, _start(fit.formula, expected), evidence.temperature)
-        settings, lacking = translation.settings, list(dict.fromkeys([*translation.lacking, *lacking]))
-    run = {
+        audit = _add_settings(audit, fits, expected)
+    if expected is not None:
+        audit = _add_comparison(audit, fits, expected)
+    return replace(audit, not_seen=[*audit.not_seen, *NEVER_SEEN])
+
+
+def _trace_sampler(recording: Recording) -> Fields | None:
+    """Checks the sampler, and dates each response by its sampling. A script may call the reward some updates later."""
+    origins = assumptions.trace_responses(recording)
+    sampler_check = assumptions.check_sampler(origins)
+    versions = {
+        sampled.group: origin.policy_version
+        for sampled, origin in origins.items()
+        if origin is not None and len(sampled.letters) >= assumptions.MIN_LETTERS
+    }
+    for sampled in recording.sampled:
+        origin = origins.get(sampled)
+        sampled.version = versions.get(sampled.group, sampled.version if origin is None else origin.policy_version)
+    return sampler_check
+
+
+def _sort_nearest_first(fits: Sequence[Fit], expected: Expected) -> list[Fit]:
+    """Sorts equivalent fits by their differing parts. The simplest stays first unless fewer fields differ, too.
+
+    Otherwise a contrived formula could hide one difference in a part that differs anyway.
+    """
+    nearest = sorted(fits, key=lambda fit: len(expected.compare_formula(fit.formula, fit.edges)))
+    counts = [expected.count_changed_fields(fit.formula, fit.edges) for fit in (nearest[0], fits[0])]
+    return nearest if counts[0] < counts[1] else list(fits)
+
+
+def _run_checks(evidence: Evidence, fit: Fit, sampler_check: Fields | None) -> PartFields:
+    """The parts that the recording shows directly."""
+    recording = evidence.recording
+    checks: PartFields = {**SOUND_CHECKS, **evidence.faults}
+    if fit.formula.mask is None and not has_finding(checks["tokens"]):
+        checks["tokens"] = None
+    sampling = evidence.sampling_temperature
+    if evidence.remainder > EXACT or not evidence.weight.any():
+        checks["temperature"] = None
+    elif sampling is None:
+        checks["temperature"] = {"training": evidence.temperature}
+    else:
+        finding = "unequal" if abs(sampling - evidence.temperature) > 2e-3 else "sound"
+        checks["temperature"] = {"finding": finding, "sampling": sampling, "training": evidence.temperature}
+    checks["sampler"] = sampler_check if evidence.has_policy_changed else None
+    ratio = fit.formula.ratio
+    ignores_sampler = "ratio" in fit.unknown if ratio is None else ratio.kind == "none" or ratio.old != "sampler"
+    if ignores_sampler and assumptions.is_training_delayed(recording) and not has_finding(sampler_check):
+        checks["sampler"] = {"finding": "delayed"}
+    checks["layers"] = assumptions.check_layers(recording, can_recompute_gradients(evidence))
+    checks["frozen layers"] = assumptions.check_frozen_layers(recording)
+    return checks
+
+
+def _describe_run(evidence: Evidence) -> dict[str, object]:
+    recording = evidence.recording
+    return {
         "updates": len(recording.updates),
         "off_policy_updates": len(set(evidence.version[evidence.is_off_policy])),
         "responses": len(recording.sampled),
@@ -67,32 +154,44 @@ def examine(recording: Recording, expected: Expected | None) -> Audit:
         "temperature": evidence.temperature if evidence.remainder <= EXACT else None,
         "packages": dict(recording.packages),
     }
-    return Audit(
+
+
+def _add_settings(audit: Audit, fits: Sequence[Fit], expected: Expected | None) -> Audit:
+    """Adds minrl's settings, for the equivalent formula that minrl can express best."""
+    fit = min(fits, key=lambda fit: fit.formula.count_unsupported_forms())
+    formula = fit.formula if expected is None else expected.adopt_bounds(fit.formula, fit.edges)
+    translation = translate(formula, _start(formula, expected), audit.run["temperature"])
+    faults = [part for part in SOUND_CHECKS if has_finding(audit.checks[part])]
+    lacking = list(dict.fromkeys([*translation.lacking, *faults]))
+    return replace(audit, settings=translation.settings, lacking=lacking, _trainable=formula)
+
+
+def _add_comparison(audit: Audit, fits: Sequence[Fit], expected: Expected) -> Audit:
+    fields = merge_fields(audit.formula.fields(audit.edges), audit.checks)
+    differences = find_differences(fields, expected.fields)
+    parts = dict(audit.parts)
+    expected_parts = expected.parts
+    for part in differences:
+        if parts[part] == expected_parts[part] or None in (parts[part], expected_parts[part]):
+            changed = find_changed_fields(fields[part], expected.fields[part])
+            parts[part] = _append_fields(parts[part], fields[part] or {}, changed)
+            expected_parts[part] = _append_fields(expected_parts[part], expected.fields[part] or {}, changed)
+    return replace(
+        audit,
         parts=parts,
-        expected=name,
-        expected_parts={} if expected is None else expected.parts,
-        unexplained=fit.unknown,
-        clues=clues(evidence, search, fits[0] if fits else None, name) if fit.unknown else [],
-        equivalent=_equivalent(search, fits),
-        notes=[*evidence.notes, *_notes(fit.formula)],
-        not_seen=unseen(evidence, search, fits),
-        settings=settings,
-        lacking=lacking if settings else [],
-        run=run,
-        formula=fit.formula,
-        edges=fit.edges,
+        expected=expected.name,
+        expected_parts=expected_parts,
+        differences=differences,
+        equivalent=_equivalent(expected, fits),
+        notes=[*audit.notes, *expected.list_tolerated(audit.formula)],
+        not_seen=[*audit.not_seen, *expected.list_uncompared(audit.formula, audit.edges)],
     )
 
 
-def _without_formula(evidence: Evidence) -> Parts:
-    """The parts that the recording shows directly."""
-    parts: Parts = {**SOUND, **evidence.faults}
-    sampling = evidence.sampling_temperature
-    if sampling is None or evidence.remainder > EXACT or not evidence.weight.any():
-        parts["temperature"] = None
-    elif abs(sampling - evidence.temperature) > 2e-3:
-        parts["temperature"] = f"samples at {sampling:g}, but trains at {evidence.temperature:g}"
-    return parts
+def _append_fields(description: str | None, fields: Fields, names: Sequence[str]) -> str:
+    """Shows a difference that the description hides."""
+    values = ", ".join(f"{name}: {fields[name]}" for name in names)
+    return values if description is None else f"{description} ({values})"
 
 
 def _start(formula: Formula, expected: Expected | None) -> str:
@@ -102,18 +201,18 @@ def _start(formula: Formula, expected: Expected | None) -> str:
     return "reinforce" if formula.advantage is not None and formula.advantage.baseline == "none" else "grpo"
 
 
-def _equivalent(search: Search, fits: Sequence[Fit]) -> list[str]:
+def _equivalent(expected: Expected, fits: Sequence[Fit]) -> list[str]:
     """Lines for formulas that are as near to the expected one as the best, but differ from it in other parts."""
     if not fits or fits[0].unknown:
         return []
-    best = search.differences(fits[0])
+    best = expected.compare_formula(fits[0].formula, fits[0].edges)
     lines: dict[tuple[str, ...], str] = {}
     for fit in fits[1:]:
-        own, parts = search.differences(fit), fit.formula.parts()
+        own, parts = expected.compare_formula(fit.formula, fit.edges), fit.formula.parts()
         is_as_simple = fit.formula.has_several_averages <= fits[0].formula.has_several_averages
         if len(own) == len(best) and own != best and is_as_simple:
-            instead = " and ".join(f'{name} "{parts[name]}"' for name in own if name not in best)
-            replaced = " and ".join(name for name in best if name not in own)
+            instead = " and ".join(f'{label_part(name)} "{parts[name]}"' for name in own if name not in best)
+            replaced = " and ".join(label_part(name) for name in best if name not in own)
             lines.setdefault(tuple(own), f"In place of that {replaced}, {instead} gives the same gradient.")
     return list(lines.values())
 
@@ -146,7 +245,8 @@ def write_sweep(audit: Audit, expected: Expected, file: Path) -> str | None:
         return "the audit has no explained difference to test"
     start, temperature = _start(expected.formula, expected), audit.run["temperature"]
     variants = {}
-    for name, formula in (("expected", _with_rewards_of(expected.formula, audit.formula)), ("audited", audit.formula)):
+    audited = audit._trainable or audit.formula
+    for name, formula in (("expected", _with_rewards_of(expected, audited)), ("audited", audited)):
         settings = translate(formula, start, temperature).settings
         variants[name] = [each for each in settings if not each.startswith("rollout.max_response_length")]  # the toy's
     if variants["expected"] == variants["audited"]:
@@ -157,13 +257,14 @@ def write_sweep(audit: Audit, expected: Expected, file: Path) -> str | None:
     return None
 
 
-def _with_rewards_of(formula: Formula, audited: Formula) -> Formula:
-    """The formula with the audited rewards and epsilon, where these do not count as a difference."""
+def _with_rewards_of(expected: Expected, audited: Formula) -> Formula:
+    """The expected formula with the audited rewards and epsilon, where these do not count as a difference."""
+    formula = expected.formula
     own, theirs = formula.advantage, audited.advantage
     if own is None or theirs is None:
         return formula
     for changes in ({"right": theirs.right, "wrong": theirs.wrong}, {"epsilon": theirs.epsilon}):
         changed = replace(own, **changes)  # type: ignore[arg-type]
-        if replace(formula, advantage=changed).parts() == formula.parts():
+        if not expected.compare_formula(replace(formula, advantage=changed), expected.edges):
             own = changed
     return replace(formula, advantage=own)

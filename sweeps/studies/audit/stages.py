@@ -1,42 +1,75 @@
-"""The steps of the search for a formula. Each takes away what one part explains, and leaves the rest to the next.
+"""The four stages of the search for a formula. Each removes what one part explains, and leaves the rest to the next.
 
-1. A KL term varies within a response in its own way. So it can be fitted whatever the advantage and the average are.
-2. Without it, a response's tokens have one weight, times their ratio, or none.
-3. That weight is a scale, times an average, times an advantage.
-4. The tokens that have none, although their response has, show where the ratio is clipped.
+The input is each token's weight: the factor of its log-probability in the objective. This example is one response of
+four tokens. The trainer has a k2 loss of 0.1, clips at 1.2, and gives each token a share of 1/16 of the update.
+
+    token                        1      2      3      4
+    ratio to the sampler       1.0    1.1    0.9    1.3
+    slope of the KL term       0.2   -0.1    0.3   -0.4
+    16 * weight               0.52   0.54   0.48  -0.04
+    16 * weight without KL    0.50   0.55   0.45      0
+
+1. `subtract_kl_terms` finds the coefficient 0.1, which gives the last row. A KL term has its own pattern within a
+   response, so this stage needs no advantage.
+2. `fit_ratios` finds that the first three tokens have one weight, 0.5 / 16, times their ratio.
+3. `fit_policy_terms` compares that weight across responses. It finds the advantage 0.5 and the aggregation 1/16.
+4. `locate_clip` explains the last token, which has no weight: the upper bound is between 1.1 and 1.3.
+
+tests/sweeps/studies/audit/test_worked_example.py runs this example. `arrays` explains the axes.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 
 import numpy as np
 
-from minrl.sweeps.studies.audit.candidates import Advantages, Candidates
-from minrl.sweeps.studies.audit.evidence import EXACT, Evidence, Numbers
-from minrl.sweeps.studies.audit.formula import Advantage, Average, Ratio, Selection
+from minrl.sweeps.studies.audit.arrays import (
+    Floats,
+    Ints,
+    ResponseFloats,
+    TokenFloats,
+    TokenMask,
+    UseFloats,
+    UseInts,
+    UseMask,
+)
+from minrl.sweeps.studies.audit.candidates import Advantages, Candidates, KlReward
+from minrl.sweeps.studies.audit.evidence import EXACT, Evidence
+from minrl.sweeps.studies.audit.formula import Advantage, Average, Edges, Ratio, Selection
 from minrl.trainer.algorithm.advantage import STD_EPSILON
 
-Interval = tuple[float, float]
-Edges = Mapping[str, Interval]  # for each of `BOUNDS`, the values that the data allow; 0 or infinity stand for none
-BOUNDS = ("positive low", "positive high", "negative low", "negative high")
-NEAR = 0.05  # a candidate within this share of the weights gets an exact test
-AGREEING = 0.9  # share of the responses that must fit a KL term; a few fit the wrong ratio by chance
+MAX_LOG_DISTANCE = 0.05  # a candidate gets an exact test if its weights are about this near
+MIN_AGREEMENT = 0.9  # share of the uses that must fit a KL term; a few fit the wrong ratio by chance
+MIN_SLOPE_SPREAD = 1e-3  # a KL term that varies less within a use cannot be measured there
 
 
-def roundest(value: float, share: float = 2e-3) -> float:
-    """The number with the fewest digits that differs from `value` by at most this share."""
-    return next(
-        it for digits in range(1, 17) if abs((it := float(f"{value:.{digits}g}")) - value) <= share * abs(value)
-    )
+def round_to_fewest_digits(value: float, tolerance: float = 2e-3) -> float:
+    """The shortest number within a relative `tolerance` of `value`: 0.04 for 0.03997."""
+    for digits in range(1, 17):
+        rounded = float(f"{value:.{digits}g}")
+        if abs(rounded - value) <= tolerance * abs(value):
+            return rounded
+    return value
 
 
 @dataclass(frozen=True)
-class Reading:
-    """One way to read a KL term or an entropy bonus. Several can give the same weights."""
+class TermSizes:
+    """The measured size of a KL term or entropy bonus in each use: its coefficient times the use's aggregation weight.
+
+    The error is infinite for a use that does not show the size.
+    """
+
+    sizes: UseFloats
+    errors: UseFloats
+
+
+@dataclass(frozen=True)
+class TermFit:
+    """A KL term or an entropy bonus that gives the measured sizes. Several can give the same ones."""
 
     coefficient: float
     selection: Selection
@@ -46,276 +79,318 @@ class Reading:
 
 
 @dataclass(frozen=True)
-class Remainder:
-    """For each token, its weight without a KL term, and how much of that may be rounding.
+class PolicyWeights:
+    """The result of stage 1: the tokens' weights without a KL term.
 
-    No readings: there is no KL term. is_free: there is one, and its size was fitted for each response.
+    - noise: how much of each weight may be rounding
+    - kl_fits: the equivalent descriptions of the subtracted term; empty if there is none
+    - has_free_kl: the term has an unknown aggregation, so its size was fitted for each use
     """
 
-    weight: Numbers
-    noise: Numbers
-    readings: Sequence[Reading] = ()
-    is_free: bool = False
+    weight: TokenFloats
+    noise: TokenFloats
+    kl_fits: Sequence[TermFit] = ()
+    has_free_kl: bool = False
 
     @property
-    def is_live(self) -> Numbers:
+    def has_gradient(self) -> TokenMask:
         return abs(self.weight) > 3 * self.noise
 
 
 @dataclass(frozen=True)
+class RatioFit:
+    """The result of stage 2: each token with a gradient has its use's `weight` times its own `factor`."""
+
+    ratio: Ratio
+    factor: TokenFloats
+    weight: UseFloats
+
+
+@dataclass(frozen=True)
 class PolicyTerm:
-    """weight: for each use, scale times average times advantage."""
+    """The result of stage 3. weight: scale * aggregation * advantage, also for uses whose tokens are all clipped."""
 
     selection: Selection
     advantage: Advantage
     average: Average
     scale: float
-    weight: Numbers
+    weight: UseFloats
 
 
 class Stages:
-    """The steps for one mask of tokens. Arrays named `uses` say which uses count."""
+    """The stages, under the assumption that the trainer has the token mask `mask`."""
 
     def __init__(self, evidence: Evidence, candidates: Candidates, mask: str) -> None:
         self._evidence = evidence
         self._candidates = candidates
         self.mask = mask
-        self.is_trained = candidates.masks[mask]
+        self.is_trained: TokenMask = candidates.masks[mask]
 
-    def _selections(self, has_weight: Numbers) -> list[Selection]:
-        """Those that keep all of these uses."""
-        source = self._evidence.source[has_weight]
-        return [each for each in self._candidates.selections() if self._candidates.kept(each)[source].all()]
+    def _find_selections(self, must_keep: UseMask) -> list[Selection]:
+        """The filters and signs that keep all of these uses."""
+        responses = self._evidence.source[must_keep]
+        return [
+            selection
+            for selection in self._candidates.selections()
+            if self._candidates.kept(selection)[responses].all()
+        ]
 
-    # --- KL term and entropy bonus ------------------------------------------------------------------------------------
+    # --- stage 1: KL term and entropy bonus ---------------------------------------------------------------------------
 
-    def remainders(self) -> list[Remainder]:
-        """The weights without a KL term, first for none."""
+    def subtract_kl_terms(self) -> list[PolicyWeights]:
+        """The weights that each fitting KL term leaves. The first result assumes that there is no KL term."""
         evidence = self._evidence
-        found = {b"": Remainder(evidence.weight, EXACT * abs(evidence.weight) + evidence.floor)}
-        for (form, reference), whole in self._candidates.kl_slopes.items():
-            slope = whole * self.is_trained
-            for sizes, errors in self._kl_sizes(slope):
-                for reading, of_uses in self._readings(sizes, errors, AGREEING):
-                    of_tokens = of_uses[evidence.use]
-                    weight = evidence.weight - of_tokens * slope
-                    key = np.round(of_tokens * slope / abs(of_tokens * slope).max(), 3).tobytes()
-                    noise = EXACT * (abs(evidence.weight) + abs(of_tokens)) + evidence.floor
-                    known = found.setdefault(key, Remainder(weight, noise))
-                    found[key] = replace(
-                        known, readings=[*known.readings, replace(reading, form=form, reference=reference)]
-                    )
-        return list(found.values())
+        by_pattern = {b"": PolicyWeights(evidence.weight, EXACT * abs(evidence.weight) + evidence.floor)}
+        for (form, reference), unmasked_slope in self._candidates.kl_slopes.items():
+            slope = unmasked_slope * self.is_trained
+            for measured in self._measure_kl_sizes(slope):
+                for term, sizes in self._fit_coefficients(measured, MIN_AGREEMENT):
+                    kl_weight: TokenFloats = sizes[evidence.use] * slope
+                    pattern = np.round(kl_weight / abs(kl_weight).max(), 3).tobytes()
+                    policy = by_pattern.get(pattern) or self._subtract_term(sizes, slope)
+                    kl_fits = [*policy.kl_fits, replace(term, form=form, reference=reference)]
+                    by_pattern[pattern] = replace(policy, kl_fits=kl_fits)
+        return list(by_pattern.values())
 
-    def free_remainders(self) -> Iterator[tuple[Remainder, Numbers]]:
-        """The weights without a KL term of any average, and the uses that show them. These are all new samples."""
+    def subtract_free_kl_terms(self) -> Iterator[tuple[PolicyWeights, UseMask]]:
+        """Like `subtract_kl_terms`, for any aggregation. Each result holds only for the on-policy uses in its mask."""
         evidence = self._evidence
-        is_first = evidence.version == 0
-        is_testable = ~evidence.is_off_policy & ~is_first & (evidence.sums(self.is_trained) >= 4)
-        for whole in self._candidates.kl_slopes.values():
-            slope = whole * self.is_trained
-            sizes, errors = self._fitted(slope, self.is_trained * 1.0)
-            is_known = is_testable & np.isfinite(errors)
-            if is_known.sum() >= max(5, AGREEING * is_testable.sum()):
-                of_tokens = (sizes * is_known)[evidence.use]
-                noise = EXACT * (abs(evidence.weight) + abs(of_tokens)) + evidence.floor
-                yield Remainder(evidence.weight - of_tokens * slope, noise, is_free=True), is_known | is_first
+        is_first_update: UseMask = evidence.version == 0
+        is_testable = ~evidence.is_off_policy & ~is_first_update & (evidence.sums(self.is_trained) >= 4)
+        for unmasked_slope in self._candidates.kl_slopes.values():
+            slope = unmasked_slope * self.is_trained
+            measured = self._regress_on_slope(slope, self.is_trained.astype(float))
+            is_measured = is_testable & np.isfinite(measured.errors)
+            if is_measured.sum() >= max(5, MIN_AGREEMENT * is_testable.sum()):
+                policy = self._subtract_term(np.where(is_measured, measured.sizes, 0.0), slope)
+                yield replace(policy, has_free_kl=True), is_measured | is_first_update
 
-    def _kl_sizes(self, slope: Numbers) -> Iterator[tuple[Numbers, Numbers]]:
-        """For each use, the factor of `slope` in its weights, and the error of that; infinite where it is not known.
-
-        All-wrong groups usually have no other term. Other responses count if their weights fit without a clip.
-        """
+    def _subtract_term(self, sizes: UseFloats, slope: TokenFloats) -> PolicyWeights:
         evidence = self._evidence
-        groups = evidence.of_sampled("group")
-        is_all_wrong = np.bincount(groups, evidence.of_sampled("is_correct"))[groups] == 0
-        sizes, errors = self._fitted(slope, np.zeros_like(slope))
-        yield sizes, np.where(is_all_wrong[evidence.source], errors, np.inf)
-        sizes, errors = self._fitted(slope, self.is_trained * 1.0)
-        others, other_errors = self._fitted(slope, self.is_trained * self._candidates.ratios[Ratio()])
-        yield (
-            np.where(np.isfinite(other_errors), others, sizes),
-            np.where(np.isfinite(other_errors), other_errors, errors),
+        token_sizes: TokenFloats = sizes[evidence.use]
+        noise = EXACT * (abs(evidence.weight) + abs(token_sizes)) + evidence.floor
+        return PolicyWeights(evidence.weight - token_sizes * slope, noise)
+
+    def _measure_kl_sizes(self, slope: TokenFloats) -> Iterator[TermSizes]:
+        """Measures a KL term in two ways, because the policy term is not known yet."""
+        evidence = self._evidence
+        # All-wrong groups usually have no policy term.
+        is_all_wrong: UseMask = evidence.correct_in_group[evidence.source] == 0
+        alone = self._regress_on_slope(slope, np.zeros_like(slope))
+        yield TermSizes(alone.sizes, np.where(is_all_wrong, alone.errors, np.inf))
+        # In any use that is not clipped, the policy term is constant or follows the ratio.
+        constant = self._regress_on_slope(slope, self.is_trained.astype(float))
+        by_ratio = self._regress_on_slope(slope, self.is_trained * self._candidates.ratios[Ratio()])
+        fits_ratio: UseMask = np.isfinite(by_ratio.errors)
+        yield TermSizes(
+            np.where(fits_ratio, by_ratio.sizes, constant.sizes), np.where(fits_ratio, by_ratio.errors, constant.errors)
         )
 
-    def _fitted(self, slope: Numbers, other: Numbers) -> tuple[Numbers, Numbers]:
-        """Least squares of each use's weights on `slope` and `other`."""
+    def _regress_on_slope(self, slope: TokenFloats, policy_pattern: TokenFloats) -> TermSizes:
+        """Solves weight = a * slope + b * policy_pattern in each use, and returns a."""
         evidence = self._evidence
 
-        def share(values: Numbers, of: Numbers) -> Numbers:
-            return evidence.sums(values * of) / np.maximum(evidence.sums(of * of), 1e-30)
+        def regress(values: TokenFloats, predictor: TokenFloats) -> UseFloats:
+            squares: UseFloats = np.maximum(evidence.sums(predictor * predictor), 1e-30)
+            return evidence.sums(values * predictor) / squares
 
-        own, rest = (values - share(values, other)[evidence.use] * other for values in (slope, evidence.weight))
-        sizes = share(rest, own)
-        noise = EXACT * evidence.largest(evidence.weight) + evidence.floor
-        spread = evidence.largest(own)
-        is_known = (evidence.largest(rest - sizes[evidence.use] * own) <= noise) & (spread > 1e-3)
-        is_known &= evidence.sums(self.is_trained) >= 3
-        return sizes, np.where(is_known, 3 * noise / np.maximum(spread, 1e-3), np.inf)
+        slope_residual = slope - regress(slope, policy_pattern)[evidence.use] * policy_pattern
+        weight_residual = evidence.weight - regress(evidence.weight, policy_pattern)[evidence.use] * policy_pattern
+        sizes = regress(weight_residual, slope_residual)
+        noise: UseFloats = EXACT * evidence.largest(evidence.weight) + evidence.floor
+        spread = evidence.largest(slope_residual)
+        is_exact = evidence.largest(weight_residual - sizes[evidence.use] * slope_residual) <= noise
+        has_spare_token = evidence.sums(self.is_trained) >= 3  # any two tokens fit two unknowns
+        is_measured = is_exact & has_spare_token & (spread > MIN_SLOPE_SPREAD)
+        return TermSizes(sizes, np.where(is_measured, 3 * noise / np.maximum(spread, MIN_SLOPE_SPREAD), np.inf))
 
-    def _readings(self, sizes: Numbers, errors: Numbers, agreeing: float) -> Iterator[tuple[Reading, Numbers]]:
-        """Each coefficient and average whose product is `sizes`, with that product for all uses."""
-        is_known, is_clear = np.isfinite(errors), abs(sizes) > errors
-        if is_clear.sum() < 3:
+    def _fit_coefficients(self, measured: TermSizes, min_agreement: float) -> Iterator[tuple[TermFit, UseFloats]]:
+        """Each coefficient and aggregation that give the measured sizes, with the sizes that they give all uses."""
+        sizes = measured.sizes
+        is_measured: UseMask = np.isfinite(measured.errors)
+        is_nonzero: UseMask = abs(sizes) > measured.errors
+        if is_nonzero.sum() < 3:
             return
-        for selection in self._selections(is_clear):
-            for average, weights in self._candidates.averages(selection, self.mask).items():
-                if not weights[is_clear].all():
-                    continue
-                coefficient = np.median(sizes[is_clear] / weights[is_clear])
-                agrees = is_known & (abs(sizes - coefficient * weights) <= errors + 1e-3 * abs(sizes))
-                if agrees.sum() >= agreeing * is_known.sum() and agrees[is_clear].mean() >= agreeing:
-                    precise = weights[agrees] / errors[agrees] ** 2
-                    coefficient = precise @ sizes[agrees] / (precise @ weights[agrees])
-                    yield Reading(float(coefficient), selection, average), coefficient * weights
+        for selection in self._find_selections(is_nonzero):
+            for average, shares in self.find_averages(selection, is_nonzero).items():
+                coefficient = np.median(sizes[is_nonzero] / shares[is_nonzero])
+                agrees = is_measured & (abs(sizes - coefficient * shares) <= measured.errors + 1e-3 * abs(sizes))
+                if agrees.sum() >= min_agreement * is_measured.sum() and agrees[is_nonzero].mean() >= min_agreement:
+                    weighted_shares = shares[agrees] / measured.errors[agrees] ** 2  # for weighted least squares
+                    refined = float(weighted_shares @ sizes[agrees] / (weighted_shares @ shares[agrees]))
+                    yield TermFit(refined, selection, average), refined * shares
 
-    def entropy_readings(self) -> list[Reading] | None:
-        """Empty if there is no entropy bonus. None if there is one that no average explains."""
+    def find_averages(self, selection: Selection, must_count: UseMask) -> dict[Average, UseFloats]:
+        """The aggregations that count all of these uses, each with the share of the loss that it gives a token."""
+        averages = self._candidates.averages(selection, self.mask)
+        return {average: shares for average, shares in averages.items() if shares[must_count].all()}
+
+    def fit_entropy_bonus(self) -> list[TermFit] | None:
+        """The equivalent descriptions of the entropy bonus. Empty if there is none; None if no aggregation fits it."""
         evidence = self._evidence
         if not evidence.entropy_weight.any():
             return []
-        sizes = evidence.sums(evidence.entropy_weight) / np.maximum(evidence.sums(self.is_trained), 1)
+        lengths = evidence.sums(self.is_trained)
+        sizes: UseFloats = evidence.sums(evidence.entropy_weight) / np.maximum(lengths, 1)
         errors = 10 * (EXACT * evidence.largest(evidence.weight) + evidence.floor) + 1e-3 * abs(sizes)
         if (evidence.largest(evidence.entropy_weight - sizes[evidence.use] * self.is_trained) > errors).any():
             return None
-        errors = np.where(evidence.sums(self.is_trained) > 0, errors, np.inf)
-        return [reading for reading, _ in self._readings(sizes, errors, 1.0)] or None
+        measured = TermSizes(sizes, np.where(lengths > 0, errors, np.inf))
+        return [term for term, _ in self._fit_coefficients(measured, min_agreement=1.0)] or None
 
-    # --- ratio --------------------------------------------------------------------------------------------------------
+    # --- stage 2: ratio -----------------------------------------------------------------------------------------------
 
-    def ratios(self, remainder: Remainder, uses: Numbers) -> Iterator[tuple[Ratio, Numbers, Numbers]]:
-        """Each ratio that fits, with its factor for each token, and each use's weight; that is 0 if none is live."""
+    def fit_ratios(self, policy: PolicyWeights, included: UseMask) -> Iterator[RatioFit]:
+        """Each ratio that fits the included uses. A use gets the weight 0 if it is excluded or has no gradient."""
         evidence = self._evidence
-        is_live = remainder.is_live & uses[evidence.use]
-        for ratio, factor in [*self._candidates.ratios.items(), *self._truncated(remainder, is_live)]:
-            live = factor * is_live
-            weight = evidence.sums(remainder.weight * live) / np.maximum(evidence.sums(live * live), 1e-300)
-            if (abs(remainder.weight - weight[evidence.use] * factor) <= 2 * remainder.noise)[is_live].all():
-                yield ratio, factor, weight
+        is_tested: TokenMask = policy.has_gradient & included[evidence.use]
+        for ratio, factor in (self._candidates.ratios | self._propose_truncated_ratio(policy, is_tested)).items():
+            tested_factor = np.where(is_tested, factor, 0.0)
+            weight = evidence.sums(policy.weight * tested_factor) / np.maximum(evidence.sums(tested_factor**2), 1e-300)
+            if (abs(policy.weight - weight[evidence.use] * factor) <= 2 * policy.noise)[is_tested].all():
+                yield RatioFit(ratio, factor, weight)
 
-    def _truncated(self, remainder: Remainder, is_live: Numbers) -> Iterator[tuple[Ratio, Numbers]]:
-        """A ratio that is clipped as a weight, as in CISPO. Tokens with a ratio near 1 show their response's weight."""
-        evidence, ratio = self._evidence, self._candidates.ratios[Ratio()]
-        is_near = is_live & (abs(np.log(ratio)) < 0.03)
-        weight = evidence.sums(is_near * remainder.weight / ratio) / np.maximum(evidence.sums(is_near), 1)
-        is_known = is_live & (weight[evidence.use] != 0)
-        if not is_known.any():
-            return
-        factors, ratios = remainder.weight[is_known] / weight[evidence.use][is_known], ratio[is_known]
-        low = roundest(factors.min(), 1e-4) if factors.min() > 1.001 * ratios.min() else None
-        high = roundest(factors.max(), 1e-4) if factors.max() < 0.999 * ratios.max() else None
-        if low is not None or high is not None:
-            yield (
-                Ratio("truncated", positive=(low, high), negative=(low, high)),
-                ratio.clip(low or 0.0, high or math.inf),
-            )
+    def _propose_truncated_ratio(self, policy: PolicyWeights, is_tested: TokenMask) -> dict[Ratio, TokenFloats]:
+        """At most one candidate: a ratio that is clipped as a weight, as in CISPO, with bounds from the data."""
+        evidence = self._evidence
+        ratio = self._candidates.ratios[Ratio()]
+        is_near_one = is_tested & (abs(np.log(ratio)) < 0.03)  # no bound acts here, so these show their use's weight
+        sums = evidence.sums(np.where(is_near_one, policy.weight / ratio, 0.0))
+        use_weight: TokenFloats = (sums / np.maximum(evidence.sums(is_near_one), 1))[evidence.use]
+        is_measured = is_tested & (use_weight != 0)
+        if not is_measured.any():
+            return {}
+        factors = policy.weight[is_measured] / use_weight[is_measured]
+        low = high = None
+        if factors.min() > 1.001 * ratio[is_measured].min():
+            low = round_to_fewest_digits(factors.min(), 1e-4)
+        if factors.max() < 0.999 * ratio[is_measured].max():
+            high = round_to_fewest_digits(factors.max(), 1e-4)
+        if low is None and high is None:
+            return {}
+        return {
+            Ratio("truncated", positive=(low, high), negative=(low, high)): ratio.clip(low or 0.0, high or math.inf)
+        }
 
-    def edges(self, factor: Numbers, weight: Numbers, remainder: Remainder) -> Edges | None:
-        """Where a clip must be, so that just the tokens without a weight are beyond it; None if no clip does that.
+    # --- stage 3: advantage and aggregation ---------------------------------------------------------------------------
 
-        weight: for each use, what its tokens would have at a ratio of 1.
-        """
-        of_tokens = weight[self._evidence.use] * self.is_trained
-        is_due = abs(of_tokens * factor) > 10 * remainder.noise
-        edges = {}
-        for side, is_on_side in (("positive", of_tokens > 0), ("negative", of_tokens < 0)):
-            live = np.append(factor[is_on_side & remainder.is_live], 1.0)
-            dead = factor[is_on_side & is_due & ~remainder.is_live]
-            lowest, highest = live.min() - EXACT, live.max() + EXACT
-            if ((dead > lowest) & (dead < highest)).any():
-                return None
-            edges[f"{side} low"] = float(dead[dead < 1].max(initial=0.0)), float(live.min())
-            edges[f"{side} high"] = float(live.max()), float(dead[dead > 1].min(initial=math.inf))
-        return edges
-
-    # --- advantage and average ----------------------------------------------------------------------------------------
-
-    def policy_terms(self, weight: Numbers, noise: Numbers, kl_reward: tuple[float, bool]) -> Iterator[PolicyTerm]:
-        """Each advantage and average whose product is `weight`, for the uses in which that is not 0."""
-        is_known = weight != 0
-        for selection in self._selections(is_known):
-            averages = {
-                it: each for it, each in self._candidates.averages(selection, self.mask).items() if each[is_known].all()
-            }
+    def fit_policy_terms(self, weight: UseFloats, noise: UseFloats, kl_reward: KlReward) -> Iterator[PolicyTerm]:
+        """Each scale, aggregation and advantage whose product is `weight`, in all uses where that is not 0."""
+        is_nonzero: UseMask = weight != 0
+        for selection in self._find_selections(is_nonzero):
+            averages = self.find_averages(selection, is_nonzero)
             if not averages:
                 continue
-            needed = _centred(np.log(abs(weight[is_known]) / np.stack([each[is_known] for each in averages.values()])))
+            # A quick test comes first. It compares centred logarithms, which do not depend on the scale.
+            all_shares = np.stack([shares[is_nonzero] for shares in averages.values()])  # [aggregations, nonzero uses]
+            needed_logs = _centre_rows(np.log(abs(weight[is_nonzero]) / all_shares))
             for advantages in self._candidates.advantages(selection, kl_reward):
-                values = values_of(advantages)[is_known]
-                if abs((np.sign(values) * np.sign(weight[is_known])).sum()) < len(values):
+                values = advantages.compute_values()[is_nonzero]
+                signs = np.sign(values) * np.sign(weight[is_nonzero])
+                if abs(signs.sum()) < len(signs):  # all signs must agree, or all be flipped
                     continue
-                distances = np.sqrt(np.square(needed - _centred(np.log(abs(values)))).mean(1))
-                for (average, weights), distance in zip(averages.items(), distances, strict=True):
-                    if distance < NEAR and (found := _scaled(advantages, weights, weight, noise)) is not None:
-                        advantage, scale, predicted = found
-                        yield PolicyTerm(selection, advantage, average, scale, predicted)
+                distances = np.sqrt(np.square(needed_logs - _centre_rows(np.log(abs(values)))).mean(1))
+                for (average, shares), distance in zip(averages.items(), distances, strict=True):
+                    if distance < MAX_LOG_DISTANCE and (
+                        fitted := _fit_scale_and_epsilon(advantages, shares, weight, noise)
+                    ):
+                        scale, epsilon = fitted
+                        predicted = scale * shares * advantages.compute_values(epsilon)
+                        yield PolicyTerm(
+                            selection, replace(advantages.advantage, epsilon=epsilon), average, scale, predicted
+                        )
 
-    def kl_rewards(self, weight: Numbers) -> list[tuple[float, bool]]:
-        """The weights of a KL penalty in the rewards that would explain how the responses of a group differ."""
+    def propose_kl_rewards(self, weight: UseFloats) -> list[KlReward]:
+        """The KL penalties in the reward that would explain why responses with the same reward differ in `weight`."""
         evidence = self._evidence
-        rewards, groups = evidence.of_sampled("reward"), evidence.of_sampled("group")
-        found = []
-        for is_mean, power in product((False, True), (0, 1)):
-            plain = [rewards, self._candidates.kl_penalties(is_mean)]
-            values = weight * evidence.lengths**power
-            # Each group may have its own baseline and std. Small groups show the weight only together.
-            in_groups = groups[evidence.source] * len(evidence.recording.updates) + evidence.version
-            estimates = self._kl_estimates(values, [*plain, np.ones_like(rewards)], in_groups)
-            estimates += self._kl_estimates(values, [deviations(each, groups) for each in plain], evidence.version)
+        rewards: ResponseFloats = evidence.of_sampled("reward")
+        groups = evidence.of_sampled("group")
+        group_in_update: UseInts = groups[evidence.source] * len(evidence.recording.updates) + evidence.version
+        proposals = []
+        for is_mean, length_power in product((False, True), (0, 1)):
+            penalties = self._candidates.kl_penalties(is_mean)
+            advantages: UseFloats = weight * evidence.lengths**length_power
+            # Each group may have its own baseline and std. Small groups show the coefficient only together.
+            estimates = self._estimate_kl_reward(
+                advantages, [rewards, penalties, np.ones_like(rewards)], group_in_update
+            )
+            centred = [subtract_means(rewards, groups), subtract_means(penalties, groups)]
+            estimates += self._estimate_kl_reward(advantages, centred, evidence.version)
             if estimates and abs(np.median(estimates)) > 1e-5:
-                found.append((roundest(float(np.median(estimates))), is_mean))
-        return found
+                proposals.append(KlReward(round_to_fewest_digits(float(np.median(estimates))), is_mean))
+        return proposals
 
-    def _kl_estimates(self, values: Numbers, columns: Sequence[Numbers], units: Numbers) -> list[float]:
-        """For each unit that `columns` fit exactly, minus the factor of the second over that of the first."""
-        matrix, estimates = np.stack(columns, 1)[self._evidence.source], []
-        for unit in np.unique(units):
-            members = (units == unit) & (values != 0)
-            rows, own = matrix[members], values[members]
-            if len(np.unique(abs(rows), axis=0)) > len(columns) and np.linalg.matrix_rank(rows, 1e-4) == len(columns):
-                factors = np.linalg.lstsq(rows, own, rcond=None)[0]
-                if abs(rows @ factors - own).max() <= EXACT * abs(own).max() and factors[0]:
+    def _estimate_kl_reward(
+        self, advantages: UseFloats, predictors: Sequence[ResponseFloats], labels: UseInts
+    ) -> list[float]:
+        """Solves advantage = a * (reward - k * penalty) + ... for the uses of each label. Returns k of the exact fits.
+
+        The first two predictors are the reward and the penalty.
+        """
+        matrix = np.stack(predictors, 1)[self._evidence.source]  # [uses, predictors]
+        estimates = []
+        for label in np.unique(labels):
+            is_member: UseMask = (labels == label) & (advantages != 0)
+            rows = matrix[is_member]
+            targets = advantages[is_member]
+            has_spare_row = len(np.unique(abs(rows), axis=0)) > len(predictors)
+            if has_spare_row and np.linalg.matrix_rank(rows, 1e-4) == len(predictors):
+                factors = np.linalg.lstsq(rows, targets, rcond=None)[0]
+                if abs(rows @ factors - targets).max() <= EXACT * abs(targets).max() and factors[0]:
                     estimates.append(float(-factors[1] / factors[0]))
         return estimates
 
+    # --- stage 4: clip ------------------------------------------------------------------------------------------------
 
-def deviations(values: Numbers, units: Numbers) -> Numbers:
-    """Each value minus the mean of its unit."""
-    means: Numbers = np.bincount(units, values) / np.maximum(np.bincount(units), 1)
-    return values - means[units]
+    def locate_clip(self, factor: TokenFloats, weight: UseFloats, policy: PolicyWeights) -> Edges | None:
+        """The range of each bound: between the last ratio with a gradient and the first without. None if no clip fits.
+
+        factor: the ratio. weight: what a use's tokens would have at a ratio of 1.
+        """
+        token_weight: TokenFloats = weight[self._evidence.use] * self.is_trained
+        is_clipped: TokenMask = (abs(token_weight * factor) > 10 * policy.noise) & ~policy.has_gradient
+        edges = {}
+        for sign, has_sign in (("positive", token_weight > 0), ("negative", token_weight < 0)):
+            unclipped = np.append(factor[has_sign & policy.has_gradient], 1.0)
+            clipped = factor[has_sign & is_clipped]
+            if ((clipped > unclipped.min() - EXACT) & (clipped < unclipped.max() + EXACT)).any():
+                return None
+            edges[f"{sign} low"] = float(clipped[clipped < 1].max(initial=0.0)), float(unclipped.min())
+            edges[f"{sign} high"] = float(unclipped.max()), float(clipped[clipped > 1].min(initial=math.inf))
+        return edges
 
 
-def values_of(advantages: Advantages, epsilon: float = STD_EPSILON) -> Numbers:
-    if advantages.spread is None:
-        return advantages.centred
-    return advantages.centred / (advantages.spread + max(epsilon, 1e-12))
+def subtract_means(values: Floats, labels: Ints) -> Floats:
+    """Each value minus the mean of the values with the same label."""
+    means: Floats = np.bincount(labels, values) / np.maximum(np.bincount(labels), 1)
+    return values - means[labels]
 
 
-def _centred(values: Numbers) -> Numbers:
-    means: Numbers = values.mean(-1, keepdims=True)
+def _centre_rows(values: Floats) -> Floats:
+    means: Floats = values.mean(-1, keepdims=True)
     return values - means
 
 
-def _scaled(
-    advantages: Advantages, averages: Numbers, weight: Numbers, noise: Numbers
-) -> tuple[Advantage, float, Numbers] | None:
-    """The roundest scale and epsilon with which this advantage and average give `weight`; None if there are none."""
-    is_known = weight != 0
-    guess = float(np.median(weight[is_known] / (averages * values_of(advantages))[is_known]))
-    scales = [1.0, *(float(f"{guess:.{digits}g}") for digits in range(1, 8))]
-    if abs(guess) < 1:
-        scales.insert(1, 1 / round(1 / guess))
+def _fit_scale_and_epsilon(
+    advantages: Advantages, shares: UseFloats, weight: UseFloats, noise: UseFloats
+) -> tuple[float, float] | None:
+    """The roundest scale and epsilon for which scale * shares * advantages is `weight`; None if there are none."""
+    is_nonzero: UseMask = weight != 0
+    estimate = float(np.median(weight[is_nonzero] / (shares * advantages.compute_values())[is_nonzero]))
+    scales = [1.0, *(float(f"{estimate:.{digits}g}") for digits in range(1, 8))]
+    if abs(estimate) < 1:
+        scales.insert(1, 1 / round(1 / estimate))
     for scale in dict.fromkeys(scales):
         epsilon = STD_EPSILON
         if advantages.spread is not None:
-            divisors = (scale * averages * advantages.centred)[is_known] / weight[is_known]
-            fitted = float(np.median(divisors - advantages.spread[is_known]))
-            if abs(fitted - STD_EPSILON) > 2 * STD_EPSILON:
-                epsilon = roundest(fitted, 0.03)
+            divisors = (scale * shares * advantages.centred)[is_nonzero] / weight[is_nonzero]
+            measured = float(np.median(divisors - advantages.spread[is_nonzero]))
+            if abs(measured - STD_EPSILON) > 2 * STD_EPSILON:
+                epsilon = round_to_fewest_digits(measured, 0.03)
             # With few kinds of groups, any scale and a large epsilon could imitate another normalization.
-            if epsilon <= 0 or epsilon > (0.5 if scale == 1 and epsilon == float(f"{epsilon:.1g}") else 2e-3):
+            is_plausible = scale == 1 and epsilon == float(f"{epsilon:.1g}")
+            if not 0 < epsilon <= (0.5 if is_plausible else 2e-3):
                 continue
-        predicted = scale * averages * values_of(advantages, epsilon)
-        if (abs(predicted - weight) <= noise)[is_known].all():
-            return replace(advantages.advantage, epsilon=epsilon), scale, predicted
+        if (abs(scale * shares * advantages.compute_values(epsilon) - weight) <= noise)[is_nonzero].all():
+            return scale, epsilon
     return None

@@ -1,8 +1,6 @@
 """The audit of a loop that shares no code with minrl: sound settings raise no alarm, and each change gets its name."""
 
 import json
-from functools import cache
-from pathlib import Path
 
 import pytest
 
@@ -10,25 +8,9 @@ from benchmarks.audited.replay import largest_error
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.studies.audit.result import read_expected
 from minrl.sweeps.studies.audit.run import examine, find_expected, write_sweep
-from tests.sweeps.studies.audit.forked import recorded
+from tests.sweeps.studies.audit.audits import LOOP, REINFORCE, audited, changes, recording_of
 
 pytestmark = pytest.mark.long
-
-LOOP = Path(__file__).with_name("plain_loop.py")
-REINFORCE = {"wrong": -1.0, "baseline": "none", "std": "none"}
-
-
-@cache
-def recording_of(options):
-    return recorded(LOOP, options)
-
-
-def audited(options, expect="grpo"):
-    return examine(recording_of(json.dumps(options)), expect and find_expected(expect))
-
-
-def changes(audit):
-    return {part: audit.parts[part] for part in audit.differences}
 
 
 @pytest.mark.parametrize(
@@ -65,6 +47,7 @@ def test_a_sound_loop_matches_its_preset(preset, options):
 
     assert audit.outcome == "matches", str(audit)
     assert audit.exit_code == 0
+    assert audit.checks["sampler"] == {"finding": "sound"}
 
 
 @pytest.mark.parametrize(
@@ -86,7 +69,11 @@ def test_a_sound_loop_matches_its_preset(preset, options):
         ({"ratio": "none"}, {"ratio": "none"}),
         ({"average": "tokens", "micro": 2}, {"average": "tokens of each update"}),
         ({"average": "micro", "micro": 2}, {"average": "tokens of each micro-batch"}),
-        ({"average": "constant"}, {"average": "a constant length"}),
+        ({"average": "constant"}, {"average": "a constant length of 10"}),
+        (
+            {"average": "micro by rows", "micro_sizes": [3, 5, 8]},
+            {"average": "tokens of each micro-batch, weighted by its responses"},
+        ),
         ({"kl": 0.0}, {"KL loss": "none"}),
         ({"kl_reward": 0.03, "prompts": 4, "group": 8}, {"KL in the reward": "0.03, sum over tokens"}),
         (
@@ -159,6 +146,25 @@ def test_an_unknown_average_raises_no_doubt_about_the_baseline():
 
     assert (audit.outcome, audit.differences) == ("not explained", []), str(audit)
     assert not [clue for clue in audit.clues if "baseline" in clue or "against their reward" in clue]
+
+
+def test_a_shaped_reward_is_the_first_suspect():
+    assert "probe.reward" in audited({"length_penalty": 0.02}).clues[0]
+
+
+@pytest.mark.parametrize(("expect", "has_hint"), [("reinforce", False), (None, False), ("grpo", True)])
+def test_a_gradient_in_zero_variance_groups_is_odd_only_with_a_group_baseline(expect, has_hint):
+    audit = audited(REINFORCE | {"average": "longer", "kl": 0.0}, expect)
+
+    assert any("baseline" in clue for clue in audit.clues) == has_hint, str(audit)
+
+
+@pytest.mark.parametrize("expect", [None, "reinforce"])
+def test_grpo_with_one_group_in_each_micro_batch_gets_settings_with_its_gradient(expect):
+    audit = audited({"micro": 4}, expect)
+
+    assert audit.lacking == []
+    assert largest_error(recording_of(json.dumps({"micro": 4})), audit.settings) < 1e-5
 
 
 def test_logits_of_the_wrong_position_are_named():

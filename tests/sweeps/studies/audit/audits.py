@@ -1,0 +1,37 @@
+"""Audits of the plain loop. Each set of options is recorded once."""
+
+import json
+from functools import cache
+from pathlib import Path
+
+from minrl.sweeps.studies.audit.result import read_expected
+from minrl.sweeps.studies.audit.run import examine, find_expected
+from tests.sweeps.studies.audit.forked import recorded
+
+LOOP = Path(__file__).with_name("plain_loop.py")
+REINFORCE = {"wrong": -1.0, "baseline": "none", "std": "none"}
+
+
+@cache
+def recording_of(options):
+    return recorded(LOOP, options)
+
+
+def audited(options, expect="grpo"):
+    return _audit_once(json.dumps(options), expect)
+
+
+@cache
+def _audit_once(options, expect):
+    return examine(recording_of(options), expect and find_expected(expect))
+
+
+def audit_change(before, change, folder):
+    """Stores the audit of a loop, changes the loop, and audits it against that file."""
+    file = folder / "before.json"
+    file.write_text(audited(before, None).to_json())
+    return examine(recording_of(json.dumps(before | change)), read_expected(file))
+
+
+def changes(audit):
+    return {part: audit.parts[part] for part in audit.differences}
