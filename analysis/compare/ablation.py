@@ -59,7 +59,9 @@ class Ablation:
         differences = [effect.ranked.difference for effect in self.effects]
         unit = f", in {unit_of(differences[0])}" if unit_of(differences[0]) else ""
         is_tested = any(difference.is_tested for difference in differences)
-        return f"One part at a time{unit}" + (f", {PLUS_MINUS} 95% (*: significant)" if is_tested else "")
+        return f"One part at a time{unit}" + (
+            f", {PLUS_MINUS} 95% (*: significant after correction)" if is_tested else ""
+        )
 
     @property
     def columns(self) -> dict[str, list[str]]:
@@ -154,11 +156,11 @@ def _is_systematic(steps: Sequence[Switch]) -> bool:
 
 def _group_steps(steps: Sequence[Switch], comparisons: Comparisons, endpoint: str) -> list[list[Switch]]:
     """The steps of each row. A part whose effect clearly changes its sign keeps a row for each pair."""
-    if len(steps) <= MAX_PAIRS:
-        return [[step] for step in steps]
     by_change: dict[str, list[Switch]] = {}
     for step in steps:
         by_change.setdefault(repr(step.settings), []).append(step)
+    if len(steps) <= MAX_PAIRS:
+        return [[step] for group in by_change.values() for step in group]
     groups = []
     for group in by_change.values():
         pairs = corrected([comparisons.attempt(step.of, step.against, endpoint) for step in group])
@@ -184,13 +186,13 @@ def _write_row(effect: PartEffect) -> dict[str, str]:
     more = f" and {further} more" if further else ""
     doubt = f"depends on {difference.doubt}" if effect.ranked.is_in_doubt else ""
     return {
+        "change": _assignments(effect)[0] if len(effect.changes) == 1 else f"{len(effect.changes)} settings",
         "variant": effect.label + more,
-        "minus": difference.sides[1][0] + more,
         "result": in_points(difference, effect.level, "") if isfinite(effect.level) else "",
+        "baseline": difference.sides[1][0] + more,
         "effect": _write_effect(effect.ranked),
         "cost": f"{TIMES}{difference.cost.factor} {difference.cost.resource.split()[-1]}" if difference.cost else "",
         "at equal tokens": _write_effect(effect.at_equal_tokens) if effect.at_equal_tokens else "",
-        "change": _assignments(effect)[0] if len(effect.changes) == 1 else f"{len(effect.changes)} settings",
         "runs": "; ".join(filter(None, (doubt, difference.marks))),
     }
 

@@ -99,6 +99,8 @@ def _find_switches(runs: Runs) -> list[Switch]:
     variants = list(map(str, table))
     settings = dict(zip(map(str, table.index), table.to_numpy(dtype=object).tolist(), strict=True))
     parts = _group_into_parts(settings)
+    if len(parts) == 1 and not _is_one_feature({key: settings[key] for key in parts[0]}):
+        return []
     by_indices = {}
     for part in parts:
         alike: dict[tuple[str, ...], list[int]] = {}
@@ -124,6 +126,17 @@ def _group_into_parts(settings: Mapping[str, Sequence[str]]) -> list[list[str]]:
         if len(numbers) > 1:
             parts.setdefault(tuple(numbers[value] for value in values), []).append(key)
     return list(parts.values())
+
+
+def _is_one_feature(part: Mapping[str, Sequence[str]]) -> bool:
+    """For a study's only part: whether it is one setting, or several of one section that a variant leaves at defaults.
+
+    Otherwise the study compares two different methods, in which any settings change together.
+    """
+    usual = _sort_usual_first(part)[0]
+    has_defaults = all(values[usual] == _written_defaults().get(key) for key, values in part.items())
+    sections = {key.partition(".")[0] for key in part}
+    return len(part) == 1 or (has_defaults and len(sections) == 1)
 
 
 def _sort_usual_first(part: Mapping[str, Sequence[str]]) -> list[int]:

@@ -126,7 +126,7 @@ def compare_command(
 ) -> None:
     """Compare variants, with the strongest statement that their runs allow.
 
-    [bold]minrl compare my_ablation --against grpo[/]               every variant minus GRPO
+    [bold]minrl compare my_ablation --against grpo[/]               every variant minus GRPO, and each part's effect
     [bold]minrl compare my_ablation --of no_std --against grpo[/]   two variants, with a figure
     [bold]minrl compare my_ablation --of a,b --against c,d[/]       a contrast: the mean of two minus that of two others
     [bold]minrl compare my_ablation --details[/]                    pairs of variants that differ in one part

@@ -54,8 +54,9 @@ def test_the_first_result_that_users_see_names_it_too(empty_store: Store) -> Non
     first_result = outcome("costs", empty_store.runs_dir, empty_store.uri)
     assert first_result is not None
     assert "At equal generated tokens instead of steps, the result changes for dear." in first_result.lines
-    [shown] = summary(Session(["costs"], empty_store.runs_dir))["mind"]
+    shown, cost = summary(Session(["costs"], empty_store.runs_dir))["mind"]
     assert shown in first_result.lines
+    assert "times the generated tokens" in cost
 
 
 def test_a_lead_that_only_the_final_evaluation_shows_is_named_too(empty_store: Store) -> None:

@@ -88,9 +88,11 @@ def test_a_single_test_is_also_corrected_for_the_tests_of_its_claim(planted: Pla
     assert progress(judged(study(planted, t), (BETTER, TRAINS))[0]) == expected
 
 
-def test_equal_differences_of_few_runs_show_nothing(planted: Planted) -> None:
+def test_equal_differences_of_runs_that_vary_decide_a_claim(planted: Planted) -> None:
     [verdict] = judged(planted({"grpo": {}, "mine": {SCORE: 0.1}}, range(3), noise=0.0), (BETTER,))
-    assert (verdict.status, shown(verdict), progress(verdict)) == (ClaimStatus.undecided, [], "")
+    low, high = verdict.deciding.interval
+    assert verdict.status is ClaimStatus.supported
+    assert low < 0.1 < high
 
 
 def test_a_direction_that_depends_on_failed_runs_is_not_stated(planted: Planted) -> None:

@@ -74,6 +74,7 @@ def test_the_figure_shows_each_part_and_names_the_other_variants():
     drawn = study_of(["d", "c", "t", "dct"]).figure("effects").to_json()
     assert "keep_all_wrong, rejected" in drawn
     assert "dct" in drawn
+    assert "keep_all_wrong, rejected" in study_of(["d"]).figure("effects").to_json()
 
 
 @pytest.mark.parametrize(("cost", "every"), [(4, 1), (4, 6), (1.2, 6)])

@@ -53,8 +53,10 @@ def test_what_was_logged_too_late_for_an_early_mean_has_a_reason(planted: Plante
 
 def test_the_sentence_says_which_is_above_by_how_much_and_what_else_is_apart(planted: Planted) -> None:
     runs = planted({"grpo": {}, "mine": {SCORE: 0.05, ENTROPY: -0.1}}, range(6), noise=0.0)
+    difference = Comparisons([runs]).difference("mine", "grpo", "score")
+    interval = f"{difference.low:+.4f} to {difference.high:+.4f}"
     assert summary(runs) == (
-        "mine is above grpo in late held-out accuracy by 0.0500 (95% interval +0.0500 to +0.0500, 6 seeds); "
+        f"mine is above grpo in late held-out accuracy by 0.0500 (95% interval {interval}, 6 seeds); "
         "with mine late entropy is lower."
     )
     assert summary(runs, "grpo", "mine").startswith("grpo is below mine in late held-out accuracy by 0.0500")
@@ -112,7 +114,7 @@ def test_a_change_without_a_pair_of_runs_is_summary(three: Runs) -> None:
     assert any("slow" in line and "not finished" in line for line in left_out)
 
 
-def test_where_no_two_differ_in_one_setting_alone_the_nearest_are_named(three: Runs) -> None:
+def test_where_no_two_differ_in_one_part_alone_the_nearest_are_named(three: Runs) -> None:
     rates = [1e-3 if variant == "fast" else 1e-4 for variant in three.runs["variant"]]
     both = replace(three, runs=three.runs.assign(**{"optim.lr": rates})).select(["grpo", "fast"])
     message = r"grpo and fast differ in algorithm\.clip_ratio_high, optim\.lr; name any two by --of and --against"

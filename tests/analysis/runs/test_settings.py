@@ -43,8 +43,9 @@ def test_settings_are_told_with_both_values(three: Runs) -> None:
         Difference(NORMALIZE, "group_std", "none"),
         Difference(HIGH, "0.2", "0.28"),
     ]
-    [pair] = switches(three.select(["std", "wide"]))
-    assert [setting.key for setting in pair.settings] == [NORMALIZE, HIGH], "they always change together in these two"
+    assert no_switch(three.select(["std", "wide"])) == (
+        f"no two variants differ in one part alone: wide and std differ in {NORMALIZE}, {HIGH}"
+    )
 
 
 def test_an_axis_is_no_difference_between_variants(planted: Planted) -> None:
