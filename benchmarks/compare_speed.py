@@ -23,7 +23,7 @@ from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
 from statistics import median
 
-from copies import write_sweep
+from copies import write_sweep  # type: ignore[import-not-found]  # next to this file, and not of the older checkout
 
 import minrl
 from minrl.cli.main import app

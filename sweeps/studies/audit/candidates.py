@@ -178,9 +178,9 @@ class Candidates:
         rewards = rewards - start.kl_reward * self.kl_penalties(start.kl_reward_is_mean)
         algorithm = replace(selecting(selection), baseline=Baseline(start.baseline))
         for normalize in Normalize:
-            centred, _, spread = (
-                each[evidence.source] for each in self._assigned(replace(algorithm, normalize=normalize), rewards)
-            )
+            centred, _, spread = self._assigned(replace(algorithm, normalize=normalize), rewards)
+            centred = centred[evidence.source]
+            spread = spread[evidence.source]
             named = replace(start, normalize=str(normalize))
             if normalize in (Normalize.none, Normalize.whiten):
                 yield Advantages(named, centred)

@@ -385,7 +385,7 @@ class _Scorer:
             for versions in ([each.version for each in sampled], [0] * len(sampled))
         )
         owners = np.repeat(np.arange(len(sampled)), [len(each.tokens) for each in sampled])
-        return np.bincount(owners, sampler - reference)
+        return np.bincount(owners, sampler - reference).astype(float)
 
     def _states_under(self, versions: Sequence[int]) -> Tensor:
         """The states that predict the tokens of each use, under its entry of `versions`."""
