@@ -15,6 +15,7 @@ from minrl.core.escapes import LONGEST_LABEL, for_figure
 _MARKERS = {"mode": "markers", "showlegend": False, "cliponaxis": False}
 SHARES, UNBOUNDED = (0.0, 1.0), (-math.inf, math.inf)
 _LABELS, _LETTER = 262, 7.3  # pixels: minimum width of the labels, and width of a letter
+_BOLD_FACTOR = 1.08
 
 
 def add_dots(
@@ -79,7 +80,8 @@ def add_single_runs(figure: Grid, values: pd.DataFrame, colours: Sequence[str], 
 
 def labels_width(labels: Iterable[str]) -> int:
     """The left margin in pixels that these labels need."""
-    return max(_LABELS, round(_LETTER * max(min(len(label), LONGEST_LABEL) for label in labels)))
+    widths = [min(len(label), LONGEST_LABEL) * (_BOLD_FACTOR if label.startswith("<b>") else 1) for label in labels]
+    return max(_LABELS, round(_LETTER * max(widths)))
 
 
 def _tick(label: str) -> str:

@@ -35,6 +35,7 @@ from minrl.analysis.statistics.means import LEAST
 from minrl.core.values import few
 
 _ROW = 23  # pixels
+_LONGEST_SWITCH = 50  # letters; a longer list of settings is left out of the finding
 _ENDPOINTS = {ACCURACY.key: "accuracy_late"}
 _FILTER = ("algorithm.keep_all_*", "algorithm.random_removal")
 _BASELINE = ("algorithm.baseline",)
@@ -235,7 +236,8 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     significant = [(row, result) for row, result in tested if result.is_clear]
     row, top = max(significant or tested, key=lambda pair: abs(pair[1].difference.effect))
     difference = top.difference
-    name = ", ".join(filter(None, (row.effect.switch, row.effect.label, row.place)))
+    switch = row.effect.switch if len(row.effect.switch) <= _LONGEST_SWITCH else ""
+    name = ", ".join(filter(None, (switch, row.effect.label, row.place)))
     units = "runs" if difference.method is Method.welch else "pairs"
     largest = f"{name}: {size(difference)} ({difference.n} {units}; {SIGNS})"
     doubts = [result.difference.doubt for _, result in tested if result.is_in_doubt]
@@ -246,10 +248,7 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
     number = {0: "None", 1: "One"}.get(len(significant), str(len(significant)))
     verb = "are" if len(significant) > 1 else "is"
     text = f"{number} of {len(tested)} effects on {difference.endpoint} {verb} significant (Holm)"
-    if len(significant) > 1:
-        text += f". The largest is {largest}"
-    elif significant:
-        text += f". {largest}"
+    text += f". {largest}" if len(significant) == 1 else f". The largest is {largest}"
     return text + doubt
 
 

@@ -47,7 +47,7 @@ def summary(shown: Session) -> dict[str, Any]:
     to do).
     findings: sentences, of which the first one belongs to the answer. mind: warnings.
     verdicts: statement, verdict and sentence of each tested claim.
-    parts: the ablation table, with title, head, rows and note; None unless the study changes one part at a time.
+    parts: the ablation table, or None. It comes `first` if the study was designed as an ablation.
     beside: every variant minus the baseline, at the endpoints that have no picture. results: held-out accuracy at the
     end, by set. Both have head, rows (text) and note, or are None. not_shown: a line on the other metrics, or None.
     """
@@ -102,7 +102,14 @@ def _parts(seen: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None:
     if ablation is None:
         return None
     table = ablation.table
-    return {"title": table.title, "head": table.head, "rows": table.rows, "note": " ".join(ablation.legend)}
+    legend = " ".join(ablation.legend)
+    return {
+        "title": table.title,
+        "head": table.head,
+        "rows": table.rows,
+        "note": legend,
+        "first": ablation.is_systematic,
+    }
 
 
 def _in_points(seen: Snapshot, result: Result) -> Result:

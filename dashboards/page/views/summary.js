@@ -26,7 +26,7 @@ export function show(place) {
       first ? picture(first, result.against_name, isDrawn ? fromAnswer(answer) : undefined) : "",
       finding ? h("p", { class: finding.length > LONG ? "finding long" : "finding" }, prose(finding)) : "",
       h("p", { class: "key faint" }, [first && result.key, ...(isDrawn ? [shared(answer), answer.method] : [])].filter(Boolean).map(sentence).join(" ")),
-      ...partEffects(summary.parts),
+      ...(summary.parts?.first ? partEffects(summary.parts) : []),
       mind.length ? h("div", { class: "concern" }, h("h3", {}, "Keep in mind"), h("ul", {}, mind.map((each) => h("li", {}, prose(each))))) : "",
     );
     refill(
@@ -36,6 +36,7 @@ export function show(place) {
       benchmarks.length ? h("div", { class: "pictures" }, benchmarks.map((panel) => picture(panel, result.against_name))) : "",
       ...(isDrawn ? [] : numbers({ ...answer, marked: true })),
       ...(summary.results?.first ? numbers(summary.results) : []),
+      ...(summary.parts?.first ? [] : partEffects(summary.parts)),
       ...otherMetrics(summary, others),
       ...(summary.results?.first ? [] : numbers(summary.results)),
     );
