@@ -36,8 +36,8 @@ export function show(place) {
       benchmarks.length ? h("div", { class: "pictures" }, benchmarks.map((panel) => picture(panel, result.against_name))) : "",
       ...(isDrawn ? [] : numbers({ ...answer, marked: true })),
       ...(summary.results?.first ? numbers(summary.results) : []),
-      ...(summary.parts?.first ? [] : partEffects(summary.parts)),
       ...otherMetrics(summary, others),
+      ...(summary.parts?.first ? [] : partEffects(summary.parts)),
       ...(summary.results?.first ? [] : numbers(summary.results)),
     );
     await drawCurves();
@@ -70,8 +70,11 @@ function fromAnswer(answer) {
   };
 }
 
+/** The ablation table. It is folded unless the study was designed for it. */
 function partEffects(parts) {
-  return parts ? [h("h3", {}, parts.title), table(parts.head, parts.rows, []), h("p", { class: "key faint" }, parts.note)] : [];
+  if (!parts) return [];
+  const content = [table(parts.head, parts.rows, []), h("p", { class: "key faint" }, parts.note)];
+  return parts.first ? [h("h3", {}, parts.title), ...content] : [h("details", {}, h("summary", {}, parts.title), ...content)];
 }
 
 function nextStep(next) {
