@@ -25,7 +25,7 @@ from minrl.trainer.tasks.finished_prompts import TEMPLATE_MARK
 from minrl.trainer.tasks.overlap import refuse_overlap
 from minrl.trainer.tasks.sample import evaluated_in_training, fixed_sample, split
 from minrl.trainer.turns.check import check_prefixes, dialogue_of, notes_on_model, notes_on_task
-from minrl.trainer.turns.tools import has_turns
+from minrl.trainer.turns.tools import has_turns, tools_of
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -89,6 +89,8 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
     if isinstance(task, CleaningTask):
         notes += task.data_notes()
     notes += notes_on_task(task, config.task)
+    if config.task.tool_params and not tools_of(task, config.task):
+        notes.append("task.tool_params has no effect, because neither the task nor task.tools lists a function")
     evaluated = _evaluated(config, task, heldout)
     files, prompts = base or model_files(config.model), None
     if files is None and is_given(config.model):

@@ -406,6 +406,7 @@ FREE_FORM = (
     "trainer.stop_at",
     "trainer.stop_below",
     "task.reward_params",
+    "task.tool_params",
     "algorithm.advantage_params",
     "algorithm.loss_params",
     "model.chat_template_kwargs",

@@ -199,6 +199,9 @@ class TaskConfig:
     """A response is correct if that value is at least this."""
     tools: str | None = None
     """Functions that the model can call, as `file.py:function`, or several with commas. They add to the task's own."""
+    tool_params: dict[str, Any] = field(default_factory=dict)
+    """Arguments of the tools that the model does not see: `task.tool_params.NAME=VALUE`. Files and folders that they
+    name count in the trial's id."""
     max_turns: int = 10
     """Most messages of the model in an episode, for tasks with tools or a `reply`."""
     tool_errors: ToolErrors = ToolErrors.stop

@@ -231,6 +231,8 @@ def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
     module = module_of(config.task.name)
     task = {key: value for key, value in content["task"].items() if key not in (*REWARD_SETTINGS, *EPISODE_LIMITS)}
     task["params"] = base_parameters(config.task.name, task["params"])
+    if "tool_params" in task:  # their names change what the model reads about the tools, but their values do not
+        task["tool_params"] = sorted(task["tool_params"])
     if given is None:
         model = {
             key: value for key, value in content["model"].items() if key not in ("path", *IN_THE_BASE, *ON_THE_BASE)
@@ -295,6 +297,7 @@ def _content(config: TrialConfig) -> dict[str, Any]:
         if name in content["algorithm"]:
             content["algorithm"][name] = stored_name(content["algorithm"][name])
     _drop(content, "task.reward_params", [{}])
+    _drop(content, "task.tool_params", [{}])
     _drop(content, "model.chat_template_kwargs", [{}])
     _drop(content, "model.others", [{}])
     _drop(content, "optim.optimizer_params", [{}])

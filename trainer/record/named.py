@@ -128,6 +128,7 @@ def parameter_hashes(config: TrialConfig) -> dict[str, str]:
     algorithm, task = config.algorithm, config.task
     given = {f"algorithm.{name}_params": getattr(algorithm, f"{name}_params") for name in ("step", "advantage", "loss")}
     given |= {"optim.optimizer_params": config.optim.optimizer_params, "task.reward_params": task.reward_params}
+    given["task.tool_params"] = task.tool_params
     if task_file(task.name) is not None:  # those in its `DATA` are in the id already
         given["task.params"] = {key: it for key, it in task.params.items() if key not in data_parameters(task.name)}
     found = {}

@@ -28,7 +28,7 @@ from minrl.trainer.custom_code import custom_file, import_name, import_root, is_
 from minrl.trainer.record.sources import modules_hash, parsed
 from minrl.trainer.tasks import foreign_modules, load_task, module_of, one_name, task_class
 from minrl.trainer.tasks.verify import close
-from minrl.trainer.turns.tools import own_tools, tools_of
+from minrl.trainer.turns.tools import load_named_tools, own_tools
 
 INSTALLED = ("purelib", "platlib", "stdlib", "platstdlib")  # names of `sysconfig` paths
 _TOOLS = re.compile(rb"\btools\b")
@@ -97,7 +97,7 @@ def tool_texts(task: TaskConfig) -> list[str]:
     own: Sequence[Any] = ()
     if file is not None and _mentions_tools(module_of(task.name) or "", file):
         own = _own_tools(task_class(task.name), task.name, json.dumps(task.params))
-    return [str(function.__doc__) for function in (*own, *(tool.function for tool in tools_of(None, task)))]
+    return [str(function.__doc__) for function in (*own, *(tool for _, tool in load_named_tools(task)))]
 
 
 def _mentions_tools(module: str, file: Path) -> bool:
