@@ -1,4 +1,4 @@
-"""The condition that both sides have measured the same thing: sampling, length limit, prompt, reward and unit."""
+"""The condition that both sides have measured the same thing: sampling, limits, prompt, tools, reward and unit."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from minrl.analysis.measures.evaluation_words import (
 from minrl.analysis.measures.headlines import direction, is_accuracy, meaning
 from minrl.analysis.measures.metric_words import words_of
 from minrl.core import keys
-from minrl.trainer.config.measurement import NOT_SET, QUANTITIES, TEMPERATURE, Role, role_of, sampling_of
+from minrl.trainer.config.measurement import NOT_SET, QUANTITIES, TEMPERATURE, TOOL_PARAMS, Role, role_of, sampling_of
 
 DIFFERENTLY = "measured differently"
 _NEAR = 1.25  # a factor between scores of one variant
@@ -55,7 +55,7 @@ def _same_definition(runs: Compared) -> Condition:
 
 
 def _other_sampling(runs: Compared) -> Iterator[Condition]:
-    """Compares the temperature, top-p and length limit that were in effect for a score of minrl's trainer."""
+    """Compares the temperature, top-p and limits that were in effect for a score of minrl's trainer."""
     if not runs.are_minrls or not direction(runs.endpoint):
         return
     sides = [[sampling_of(each.settings, runs.is_held_out) for each in runs.provenances(side)] for side in (0, 1)]
@@ -77,7 +77,7 @@ def _defines(runs: Compared, name: str) -> bool:
     if name == TEMPERATURE.own:  # baseline files of earlier releases lack the temperature of training
         return runs.is_held_out and not runs.recorded_by_all("rollout.temperature")
     if role_of(name) is Role.grading:
-        return bool(direction(runs.endpoint)) and runs.recorded_by_all(name)
+        return bool(direction(runs.endpoint)) and (runs.recorded_by_all(name) or name.startswith(TOOL_PARAMS))
     is_reward = any(key == keys.REWARD_MEAN or key.endswith(f"/{keys.SCORE}") for key in runs.metrics)
     return is_reward and name.startswith(_REWARD)
 

@@ -25,6 +25,7 @@ def base_evaluation_settings(config: TrialConfig) -> dict[str, Any]:
         "sampling": asdict(evaluation_sampling(config)),
         "max_prompt_length": config.rollout.max_prompt_length,
         "max_response_length": evaluation.max_response_length or config.rollout.max_response_length,
+        "max_turns": evaluation.max_turns or config.task.max_turns,
         "template": config.model.chat_template_kwargs,
         "sampler": config.rollout.backend.name,
         "dtype": config.engine.dtype.name,

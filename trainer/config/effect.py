@@ -33,6 +33,7 @@ UNREAD_BY_EVALUATE: Unread = {
     "evaluation.k": "write --k",
     "evaluation.problems": "write --problems",
     **dict.fromkeys(("evaluation.temperature", "evaluation.top_p", "evaluation.max_response_length")),
+    "evaluation.max_turns": None,
     "evaluation": "--k, --problems, --show and --out say what is evaluated, shown and written",
     "rollout.n": "write --k",
     "rollout.refresh_every": _NOT_TRAINED,

@@ -37,6 +37,8 @@ class EvaluationConfig:
     """In the overall accuracy, such as `val/all`, each held-out set has the same weight. Otherwise each problem has."""
     max_response_length: int | None = None
     """Cut responses off after this many tokens, at most `rollout.max_response_length`; null for that limit."""
+    max_turns: int | None = None
+    """Most messages of the model in an evaluated episode; null for `task.max_turns`. It can be higher or lower."""
 
 
 def average_power(evaluation: EvaluationConfig) -> float | None:

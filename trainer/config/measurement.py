@@ -14,13 +14,15 @@ from typing import NamedTuple
 from minrl.core.values import written
 
 NOT_SET = written(None)
+TOOL_PARAMS = "task.tool_params."  # a run that does not record such a setting has not set it
+EPISODE_RULES = ("tools", "tool_params", "stops", "max_turns", "tool_errors", "tool_timeout_s")  # of `TaskConfig`
 
 
 class Role(Enum):
     """How a setting can change the held-out score of a model that has not learned anything."""
 
     sampling = auto()  # through a value of `sampling_of`
-    grading = auto()  # it changes the prompt, or how an answer is checked
+    grading = auto()  # it changes the prompt, the tools, or how an answer is checked
     reward = auto()  # it may decide what is correct
     problems = auto()
     model = auto()
@@ -31,9 +33,9 @@ class Role(Enum):
 # The first match counts. A new setting of the task, the model, the sampler or the engine is `Role.unknown`.
 _PATTERNS = {
     Role.sampling: "rollout.temperature rollout.max_response_length evaluation.temperature evaluation.top_p "
-    "evaluation.max_response_length",
+    "evaluation.max_response_length task.max_turns evaluation.max_turns",
     Role.grading: "task.params.instruction task.params.system task.params.chat task.params.take task.params.expects "
-    "task.params.tolerance task.params.checker task.tools model.chat_template_kwargs.* "
+    "task.params.tolerance task.params.checker task.tools task.tool_params.* task.stops model.chat_template_kwargs.* "
     "task.params.question task.params.question_file task.params.answer task.params.answer_format task.params.choices",
     Role.reward: "task.reward* task.correct_*",
     Role.problems: "task.name task.params.eval* task.params.*heldout* task.params.seed task.params.levels.* "
@@ -65,14 +67,16 @@ class Quantity(NamedTuple):
     def remedy(self, values: Iterable[str]) -> str:
         """The override that evaluates variants with these values alike."""
         numbers = [float(value) for value in values]
-        shared = min(numbers) if self == LENGTH else min(numbers, key=lambda number: abs(number - 1))
+        nearest_to_one = min(numbers, key=lambda number: abs(number - 1))
+        shared = {LENGTH: min(numbers), TURNS: max(numbers)}.get(self, nearest_to_one)
         return f"{self.own}={written(shared)}"
 
 
 TEMPERATURE = Quantity("temperature", "evaluation.temperature", "rollout.temperature")
 TOP_P = Quantity("top-p", "evaluation.top_p", None)
 LENGTH = Quantity("length limit", "evaluation.max_response_length", "rollout.max_response_length")
-QUANTITIES = (TEMPERATURE, TOP_P, LENGTH)
+TURNS = Quantity("limit on turns", "evaluation.max_turns", "task.max_turns")
+QUANTITIES = (TEMPERATURE, TOP_P, LENGTH, TURNS)
 
 
 def sampling_of(settings: Mapping[str, str], is_held_out: bool = True) -> dict[Quantity, str]:

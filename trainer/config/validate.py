@@ -176,6 +176,7 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
         "trainer.updates_per_step": config.trainer.updates_per_step,
         "trainer.checkpoint_every": config.trainer.checkpoint_every,
         "evaluation.every": config.evaluation.every,
+        "evaluation.max_turns": 1 if config.evaluation.max_turns is None else config.evaluation.max_turns,
         "evaluation.k": config.evaluation.k,
         "evaluation.problems": config.evaluation.problems,
         "model.base.batch_size": config.model.base.batch_size,

@@ -62,6 +62,7 @@ def test_what_acts_in_an_evaluation() -> None:
     assert acting(UNREAD_BY_EVALUATE) == OF_A_TASK | {"model.chat_template_kwargs"} | sampling | {
         *("rollout.temperature", "evaluation.temperature", "evaluation.top_p"),
         "evaluation.max_response_length",
+        "evaluation.max_turns",
         "rollout.gpu_memory_utilization",
         "engine.dtype",
         "engine.threads",
