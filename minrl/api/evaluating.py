@@ -14,7 +14,7 @@ from minrl.core.terminal import open_console
 from minrl.trainer.display.evaluation import describe, print_measures, shown_standing, warnings
 from minrl.trainer.evaluation.results import write_results
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, EvaluationResult, plan, run_evaluation
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.evaluation.subject import find_owner
 
 
 def request_of(
@@ -30,14 +30,27 @@ def request_of(
     allow_code: Sequence[str],
     temperature: float | None,
     top_p: float | None,
+    single_turn: bool = False,
 ) -> EvaluationRequest:
     """The options of `minrl evaluate`, with the default of `k`, and with the trials' custom tasks that may run."""
-    trials = [TrialRecord(Path(name).expanduser()) for name in (model, against) if name is not None]
-    allowed = allow_recorded(allow_code, trials, runs_dir)
+    trials = [find_owner(Path(name).expanduser()) for name in (model, against) if name is not None]
+    allowed = allow_recorded(allow_code, filter(None, trials), runs_dir)
     if k is None:
         k = 1 if temperature == 0 else 4
     return EvaluationRequest(
-        model, overrides, data, against, k, problems, seed, max_response_length, runs_dir, allowed, temperature, top_p
+        model,
+        overrides,
+        data,
+        against,
+        k,
+        problems,
+        seed,
+        max_response_length,
+        runs_dir,
+        allowed,
+        temperature,
+        top_p,
+        single_turn,
     )
 
 

@@ -234,6 +234,7 @@ def evaluate(
     seed: int = 0,
     max_response_length: int | None = None,
     against: PathLike | None = None,
+    single_turn: bool = False,
     out: PathLike | None = None,
     allow_code: str | Sequence[str] = (),
     runs_dir: PathLike | None = None,
@@ -263,6 +264,7 @@ def evaluate(
             allow_code=_texts(allow_code),
             temperature=temperature,
             top_p=top_p,
+            single_turn=single_turn,
         )
         summary = json.loads((folder / "summary.json").read_text(encoding="utf-8"))
         return Evaluation(summary, pd.read_parquet(folder / "responses.parquet"))

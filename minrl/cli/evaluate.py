@@ -58,6 +58,9 @@ def evaluate_command(
     against: Annotated[
         str | None, typer.Option(help="Second model, compared on the same problems.", show_default=False)
     ] = None,
+    single_turn: Annotated[
+        bool, typer.Option("--single-turn", help="Evaluate without the trial's tools, replies and stop strings.")
+    ] = False,
     show: Annotated[int, typer.Option(help="Number of responses to show.")] = 0,
     out: Annotated[
         Path | None,
@@ -103,6 +106,7 @@ def evaluate_command(
             allow_code or [],
             temperature,
             top_p,
+            single_turn,
         )
         _evaluate(asked, show, out, as_json)
     except KeyboardInterrupt:

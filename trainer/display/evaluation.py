@@ -6,7 +6,7 @@ import textwrap
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import torch
 from rich.console import Console
@@ -42,28 +42,63 @@ def describe(plan: EvaluationPlan) -> Iterator[str]:
         yield "greedy decoding" if how.is_greedy else f"sampled at temperature {how.temperature:g}, top-p {how.top_p:g}"
     longest = max(max(lengths) for lengths in plan.prompts)
     yield f"responses of at most {plan.limit:,} tokens, {plan.length_from}; prompts of at most {longest:,}"
+    yield from _describe_rules(plan)
     if torch.cuda.is_available() and not on_gpu(plan.config):
         yield "sampled on the CPU, though there is a GPU: add resources.gpus=1 to use it"
+
+
+def _describe_rules(plan: EvaluationPlan) -> Iterator[str]:
+    """One line if the models have the same episode rules, and otherwise one for each."""
+    summaries, differing = plan.summarize_rules(), plan.find_differing_rules()
+    if not differing:
+        yield f"episodes: {_format_rules(summaries[0], differing)}"
+        return
+    for subject, rules in zip(plan.subjects, summaries, strict=True):
+        yield f"episodes of {subject.name}: {_format_rules(rules, differing)}"
+
+
+def _format_rules(rules: Mapping[str, Any], differing: Sequence[str]) -> str:
+    """``at most 6 turns; tools: search (top_k=3)``. Minor rules appear only if they are `differing`."""
+    turns = "single-turn" if rules["max_turns"] == 1 else f"at most {rules['max_turns']} turns"
+    tools = f"tools: {', '.join(rules['tools'])}" if rules["tools"] else "no tools"
+    params = ", ".join(f"{name}={value!r}" for name, value in rules["tool_params"].items())
+    parts = [turns, f"{tools} ({params})" if params else tools]
+    if rules["reply"]:
+        parts.append("the task replies")
+    if rules["stops"]:
+        parts.append(f"stops at {', '.join(map(repr, rules['stops']))}")
+    minor = ("task", "tools_from", "tool_errors", "tool_timeout_s", "max_response_length")
+    parts += [f"{key}={rules[key]}" for key in minor if key in differing and rules[key] is not None]
+    return "; ".join(parts)
 
 
 def warnings(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[str]:
     """Warnings about results that may mislead, with what to write instead."""
     yield from plan.trained_on
     yield from _other_system_texts(plan)
-    for subject, lengths, measures in zip(plan.subjects, plan.prompts, found.measures, strict=True):
+    yield from dict.fromkeys(line for rules in plan.rules for line in rules.warnings)
+    if differing := plan.find_differing_rules():
+        yield (
+            f"the models have different episode rules ({', '.join(differing)}): a difference may come from there. "
+            "Settings such as evaluation.max_turns and task.tools apply to both, and so does --single-turn"
+        )
+    for subject, rules, lengths, measures in zip(plan.subjects, plan.rules, plan.prompts, found.measures, strict=True):
+        limit = plan.limit_of(rules)
         cut_off = measures[ALL][ALL].cut_off
         if cut_off <= 0.5:
             continue
         room = None if subject.positions is None else subject.positions - max(lengths)
-        if room is not None and room <= plan.limit:
+        if room is not None and room <= limit:
             advice = f"that is all that its {subject.positions:,} positions leave, so a model that can hold more"
         else:
-            advice = f"write --max-response-length {min(4 * plan.limit, room or 4 * plan.limit)}"
-        yield f"{cut_off:.0%} of the responses of {subject.name} were cut off at {plan.limit:,} tokens: {advice}"
+            advice = f"write --max-response-length {min(4 * limit, room or 4 * limit)}"
+        yield f"{cut_off:.0%} of the responses of {subject.name} were cut off at {limit:,} tokens: {advice}"
 
 
 def _other_system_texts(plan: EvaluationPlan) -> Iterator[str]:
     """A warning if the chat templates of two models add different instructions, which no problem shows."""
+    if "tools" in plan.find_differing_rules():  # templates describe the tools there, and that has its own warning
+        return
     problem = plan.problems[0]
     texts = {each.name: added_text(frame_of(each.tokenizer, problem)) for each in plan.subjects}
     if problem.system is None and len(set(texts.values())) > 1:

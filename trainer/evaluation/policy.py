@@ -47,12 +47,14 @@ def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequen
     power = final_metrics(record).get(keys.AVERAGE_POWER)
     if power is not None:
         both = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
-        planned = replace(planned, subjects=both, prompts=[*planned.prompts, *planned.prompts])
+        planned = replace(
+            planned, subjects=both, prompts=[*planned.prompts, *planned.prompts], rules=[*planned.rules] * 2
+        )
     begun = time.perf_counter()
     result = run_evaluation(planned, lambda subject: lambda standing: None)
     averaged = None if power is None else Averaged(result.groups[1], power)
     seconds = time.perf_counter() - begun
-    warnings = list(planned.trained_on)
+    warnings = [*planned.trained_on, *planned.rules[0].warnings]
     before = _measure_base(record, planned, runs_dir / ".bases")
     if before is None:
         warnings.append("a base model is missing or has changed since training, so it was not evaluated")
@@ -68,12 +70,14 @@ def _measure_base(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path)
     base_id, place = base
 
     def evaluate() -> Sequence[Group]:
+        task = load_task(planned.config.task)  # the policies' evaluation has closed its own
         base_plan = replace(
             planned,
             asked=replace(planned.asked, seed=SEED),
             subjects=[replace(planned.subjects[0], place=str(place), trial=None)],
             prompts=planned.prompts[:1],
-            task=load_task(planned.config.task),  # the policies' evaluation has closed its own
+            task=task,
+            rules=[replace(planned.rules[0], task=task)],
         )
         return run_evaluation(base_plan, lambda subject: lambda standing: None).groups[0]
 

@@ -17,6 +17,7 @@ from minrl.core.files import atomic_folder, local_path, write_json
 from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.sampling import evaluation_sampling
 from minrl.trainer.evaluation.measures import LEVEL
+from minrl.trainer.evaluation.rules import copy_rules
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
 from minrl.trainer.evaluation.subject import Subject
 from minrl.trainer.policy.prompts import frame_of
@@ -60,13 +61,20 @@ def write_results(out: Path, plan: EvaluationPlan, found: EvaluationResult) -> N
 def summary(plan: EvaluationPlan, found: EvaluationResult) -> dict[str, Any]:
     """The settings, models and measures of an evaluation. Undefined values are null."""
     asked, config = plan.asked, plan.config
+    models = zip(plan.subjects, plan.summarize_rules(), found.measures, found.groups, strict=True)
     return {
         "kind": "minrl evaluation",
         "models": [
-            {**_model(subject, plan.problems[0]), "measures": _plain(measures), **episode_metrics(groups)}
-            for subject, measures, groups in zip(plan.subjects, found.measures, found.groups, strict=True)
+            {
+                **_model(subject, plan.problems[0]),
+                "rules": rules,
+                "measures": _plain(measures),
+                **episode_metrics(groups),
+            }
+            for subject, rules, measures, groups in models
         ],
         "comparison": None if found.comparison is None else _plain(found.comparison),
+        "differing_rules": plan.find_differing_rules(),
         "level": LEVEL,
         "k": asked.k,
         "seed": asked.seed,
@@ -74,7 +82,7 @@ def summary(plan: EvaluationPlan, found: EvaluationResult) -> dict[str, Any]:
         "max_response_length": plan.limit,
         "max_response_length_from": plan.length_from,
         "problems": {"evaluated": len(plan.problems), "available": plan.available, "sha256": _problems_hash(plan)},
-        "task": asdict(config.task),
+        "task": asdict(copy_rules(plan.rules[0].settings, config.task)),
         "prepared": dict(_prepared(config.task.params)),
         "trained_on": list(plan.trained_on),
         "rollout": to_dict(config)["rollout"],

@@ -6,15 +6,18 @@ import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
+from typing import Any
 
 import torch
 
 from minrl.core.errors import ConfigError
 from minrl.core.former import hint
 from minrl.trainer.config import EngineConfig, TrialConfig
+from minrl.trainer.config.compose import key_of
 from minrl.trainer.config.machine import check_installed
 from minrl.trainer.data_check import check_columns
 from minrl.trainer.evaluation.measures import Comparison, Measures, compare, measure, parted
+from minrl.trainer.evaluation.rules import WITHOUT_RULES, ModelRules, SharedTask, load_rules, played_episodes
 from minrl.trainer.evaluation.sampling import OnProgress, respond
 from minrl.trainer.evaluation.settings import (
     LONGEST,
@@ -24,13 +27,16 @@ from minrl.trainer.evaluation.settings import (
     names_length,
     names_threads,
     positions_limit,
+    resolve_episode_overrides,
     with_sampling,
 )
-from minrl.trainer.evaluation.subject import Subject, find_subject, refuse_same
+from minrl.trainer.evaluation.subject import Subject, find_owner, find_subject, refuse_same
 from minrl.trainer.policy.prompts import encode_prompts, offer_tools
+from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.inputs import changed_grading
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.tasks import Task, load_task
+from minrl.trainer.tasks.open_episodes import close_ungraded_episodes
 from minrl.trainer.tasks.overlap import overlap
 from minrl.trainer.tasks.rewards import check_reward
 from minrl.trainer.tasks.sample import fixed_sample
@@ -40,6 +46,8 @@ from minrl.trainer.turns.tools import schemas_of
 log = logging.getLogger(__name__)
 
 PHRASING = ("instruction", "system", "chat", "take")  # parameters of tasks that only phrase a question differently
+
+AS_TRAINED = "as the trial was trained"
 
 By = dict[str, dict[str, Measures]]
 
@@ -64,6 +72,7 @@ class EvaluationRequest:
     allowed_code: Sequence[str] = ()
     temperature: float | None = None  # if this or `top_p` is None, it is that of the trial's evaluations, or 1
     top_p: float | None = None
+    single_turn: bool = False  # without the tools, replies and stop strings of any task
 
 
 @dataclass(frozen=True)
@@ -71,7 +80,7 @@ class EvaluationPlan:
     """What will be sampled. `subjects` are one or two models, and `prompts` has the lengths of their prompts in tokens.
 
     `length_from` says how the response length was chosen. `trained_on` has a line for each model that was trained on
-    some of the problems.
+    some of the problems. `rules` has the episode rules of each model.
     """
 
     asked: EvaluationRequest
@@ -83,11 +92,25 @@ class EvaluationPlan:
     prompts: Sequence[Sequence[int]]
     length_from: str
     trained_on: Sequence[str]
+    rules: Sequence[ModelRules]
 
     @property
     def limit(self) -> int:
         """The most tokens that a response may have."""
         return self.config.rollout.max_response_length
+
+    def limit_of(self, rules: ModelRules) -> int:
+        """`limit` for the model with these rules."""
+        return rules.max_response_length or self.limit
+
+    def summarize_rules(self) -> list[dict[str, Any]]:
+        """The rules of each model, for JSON."""
+        return [{**rules.summarize(), "max_response_length": self.limit_of(rules)} for rules in self.rules]
+
+    def find_differing_rules(self) -> list[str]:
+        """The keys of `summarize_rules` in which the models differ."""
+        first, *others = self.summarize_rules()
+        return [key for key in first if any(other[key] != first[key] for other in others)]
 
 
 @dataclass(frozen=True)
@@ -111,7 +134,9 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
     subjects = [find_subject(name, asked.runs_dir) for name in (asked.model, asked.against) if name is not None]
     if len(subjects) == 2:
         refuse_same(*subjects)
-    config = configure(asked.overrides, subjects[0].trial, asked.data, asked.allowed_code)
+    overrides = resolve_episode_overrides(asked.overrides, asked.single_turn)
+    trials = _find_trials(subjects)
+    config = configure(overrides, trials[0], asked.data, asked.allowed_code)
     config = with_sampling(config, asked.k, asked.temperature, asked.top_p)
     check_installed(replace(config, engine=EngineConfig()))  # it samples without the engine
     subjects = [replace(each, template_kwargs=config.model.chat_template_kwargs) for each in subjects]
@@ -123,18 +148,26 @@ def plan(asked: EvaluationRequest) -> EvaluationPlan:
     problems = fixed_sample(heldout, asked.problems)
     if not problems:
         raise ConfigError(f"task {config.task.name} has no held-out problems: there is nothing to evaluate on")
-    for each in subjects:
-        offer_tools(each.tokenizer, schemas_of(task, config.task))
+    shared = SharedTask(task, config, problems, is_named=not asked.data and "task.name" in map(key_of, overrides))
+    rules = _choose_rules(replace(asked, overrides=overrides), trials, shared)
+    for each, own in zip(subjects, rules, strict=True):
+        offer_tools(each.tokenizer, schemas_of(own.task, own.settings))
     prompts = [list(map(len, encode_prompts(each.tokenizer, problems))) for each in subjects]
-    limit, length_from = _length(asked, config, subjects, problems, prompts)
+    limit, length_from = _length(asked, config, subjects, prompts, trials[0] is not None)
+    for each, own, lengths in zip(subjects, rules, prompts, strict=True):
+        is_own_limit = own.max_response_length or (each is subjects[0] and each.trial and length_from == AS_TRAINED)
+        if not is_own_limit:  # a trial was trained with its own limit, so that fits
+            check_length(limit, [problem.id for problem in problems], lengths, each.positions, each.name)
     longest = max(max(lengths) for lengths in prompts)
     rollout = replace(config.rollout, max_response_length=limit, max_prompt_length=longest)
     trained = [line for each in subjects if (line := _trained_on(each, config, problems, asked)) is not None]
     config = replace(config, rollout=rollout, evaluation=replace(config.evaluation, max_response_length=None))
-    for each in subjects:
-        if each.trial is not None and (changed := changed_grading(each.trial, config.task)):
+    for each, own in zip(subjects, rules, strict=True):
+        used = [config.task] if own.is_plain or own.settings == config.task else [config.task, own.settings]
+        changed = dict.fromkeys(place for it in used if each.trial for place in changed_grading(each.trial, it))
+        if changed:
             hint(f"{' and '.join(changed)} changed after {each.name} was trained: results may differ from its own")
-    return EvaluationPlan(asked, config, subjects, task, problems, len(heldout), prompts, length_from, trained)
+    return EvaluationPlan(asked, config, subjects, task, problems, len(heldout), prompts, length_from, trained, rules)
 
 
 def run_evaluation(plan: EvaluationPlan, on_standing: Callable[[Subject], OnProgress]) -> EvaluationResult:
@@ -143,12 +176,13 @@ def run_evaluation(plan: EvaluationPlan, on_standing: Callable[[Subject], OnProg
     if names_threads(asked.overrides):
         torch.set_num_threads(plan.config.engine.threads)
     try:
-        groups = [
-            respond(each.place, plan.config, plan.task, plan.problems, prompts, asked.k, asked.seed, on_standing(each))
-            for each, prompts in zip(plan.subjects, plan.prompts, strict=True)
-        ]
+        groups = [_sample_model(plan, index, on_standing(each)) for index, each in enumerate(plan.subjects)]
     finally:
-        close(plan.task)
+        for rules in plan.rules:
+            close_ungraded_episodes(rules.task)
+        tasks = [plan.task, *(rules.task for rules in plan.rules)]
+        for task in {id(task): task for task in tasks if isinstance(task, Task)}.values():
+            close(task)
     parts = parted(groups[0])
     measured: list[By] = [
         {
@@ -167,19 +201,83 @@ def run_evaluation(plan: EvaluationPlan, on_standing: Callable[[Subject], OnProg
     return EvaluationResult(groups, measured, compared)
 
 
+def _sample_model(plan: EvaluationPlan, index: int, on_progress: OnProgress) -> list[Group]:
+    """The graded responses of one of the plan's models, under its own rules."""
+    subject, rules, prompts, asked = plan.subjects[index], plan.rules[index], plan.prompts[index], plan.asked
+    config = replace(
+        plan.config,
+        rollout=replace(plan.config.rollout, max_response_length=plan.limit_of(rules)),
+        evaluation=replace(plan.config.evaluation, max_turns=rules.settings.max_turns),
+    )
+    grader = rules.task if rules.grades and isinstance(rules.task, Task) else plan.task
+    try:
+        return respond(subject.place, config, grader, plan.problems, prompts, asked.k, asked.seed, on_progress, rules)
+    except ConfigError as error:
+        if rules.has_other_problems and rules.has_turns:
+            raise ConfigError(f"{error}. If {rules.settings.name} needs its own problems, {WITHOUT_RULES}") from error
+        raise
+
+
+def _find_trials(subjects: Sequence[Subject]) -> list[TrialRecord | None]:
+    """The trial whose settings each model gets.
+
+    A model's folder gets those of a multi-turn trial that has saved it, or else of the trial it is compared with. The
+    first model takes only those of a multi-turn trial, because they then also choose the problems.
+    """
+    trials = []
+    for subject in subjects:
+        owner = subject.trial or find_owner(Path(subject.place))
+        is_usable = owner is not None and owner.config().program.command is None
+        trials.append(owner if is_usable else None)
+    if not any(trial is not None and played_episodes(trial) for trial in trials):
+        return [subject.trial or subjects[0].trial for subject in subjects]
+    return [trial or trials[0] or trials[-1] for trial in trials]
+
+
+def _choose_rules(
+    asked: EvaluationRequest, trials: Sequence[TrialRecord | None], shared: SharedTask
+) -> list[ModelRules]:
+    """The episode rules of each model. Raises `ConfigError` if those of a trial cannot be kept."""
+    if asked.single_turn:
+        return [shared.single_turn_rules] * len(trials)
+    presets = [] if asked.data else [each for each in asked.overrides if key_of(each) in ("task", "scale")]
+    chosen: list[ModelRules] = []
+    for trial in trials:
+        if chosen and trial is trials[0]:
+            rules = chosen[0]
+        elif trial is None:
+            rules = shared.rules
+        elif presets:
+            warning = f"{presets[-1]} replaces the tools and replies of {trial.path}: --data SET would keep them"
+            rules = replace(shared.rules, warnings=(warning,) if played_episodes(trial) else ())
+        else:
+            rules = load_rules(str(trial.path), trial, shared, asked.overrides, asked.allowed_code)
+        chosen.append(rules)
+    is_limit_named = (
+        asked.max_response_length is not None
+        or names_length(asked.overrides)
+        or "evaluation.max_response_length" in map(key_of, asked.overrides)
+    )
+    second = trials[-1]
+    if second is not None and second is not trials[0] and not is_limit_named and any(it.has_turns for it in chosen):
+        own = second.config()  # results and replies count as tokens, so the limit belongs to the rules
+        limit = own.evaluation.max_response_length or own.rollout.max_response_length
+        chosen[-1] = replace(chosen[-1], max_response_length=limit)
+    return chosen
+
+
 def _length(
     asked: EvaluationRequest,
     config: TrialConfig,
     subjects: Sequence[Subject],
-    problems: Sequence[Problem],
     prompts: Sequence[Sequence[int]],
+    is_of_trial: bool,
 ) -> tuple[int, str]:
     """The longest response allowed, and how it was chosen. A toy model's default length is never used by accident."""
     named = names_length(asked.overrides)
     if asked.max_response_length is not None and named:
         raise ConfigError("--max-response-length and a setting both limit the length of responses: give one of them")
     positions = [each.positions for each in subjects]
-    checked = list(zip(subjects, prompts, strict=True))
     if asked.max_response_length is not None or named:
         limit = asked.max_response_length or config.rollout.max_response_length
         said = "as you said"
@@ -188,15 +286,12 @@ def _length(
     elif config.evaluation.max_response_length is not None:
         limit = config.evaluation.max_response_length
         said = "from evaluation.max_response_length"
-    elif subjects[0].trial is not None:
+    elif is_of_trial:
         limit = config.rollout.max_response_length
-        said = "as the trial was trained"
-        checked = checked[1:]  # the trial was trained with this length, so it fits
+        said = AS_TRAINED
     else:
         limit = max(1, min(map(positions_limit, prompts, positions)))
         said = "all that the positions leave" if limit < LONGEST else "for --max-response-length says nothing"
-    for each, lengths in checked:
-        check_length(limit, [problem.id for problem in problems], lengths, each.positions, each.name)
     return limit, said
 
 

@@ -12,6 +12,7 @@ from minrl.core.seeds import derive
 from minrl.trainer.config import RolloutConfig, TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.sampling import PROBLEMS, problems_in_a_call
+from minrl.trainer.evaluation.rules import ModelRules
 from minrl.trainer.generators import Sampler
 from minrl.trainer.generators.build import build_saved_generator
 from minrl.trainer.generators.episodes import Episodes, Rules
@@ -50,14 +51,18 @@ def respond(
     k: int,
     seed: int,
     on_standing: OnProgress,
+    own_rules: ModelRules | None = None,
 ) -> list[Group]:
     """k graded responses to each problem, in order. `prompts` are the lengths of the prompts in tokens.
+
+    `task` grades the responses. It also plays the episodes, unless the model has `own_rules`.
 
     With `generate`, chunks are the batches that `rollout.max_tokens_in_flight` allows, each with its own seed. So a
     response depends on the other problems in its chunk, as in training. With the other samplers each response has its
     own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
-    rules = Rules(config, task, place, max(prompts))
+    own_rules = own_rules or ModelRules(task, config.task)
+    rules = Rules(replace(config, task=own_rules.settings), own_rules.task, place, max(prompts))
     generator = build_saved_generator(_sized(config, len(problems), k), place, pick_device(config), max(prompts))
     tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(place)
     sampler = evaluating(Episodes(generator, rules), config, tokenizer)

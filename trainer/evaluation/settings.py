@@ -36,7 +36,7 @@ def configure(
     if data:
         _refuse_beside_data(overrides)
         own = TaskConfig() if trial is None else trial.config().task
-        if not (_is_math(own) or own.name == "data"):
+        if not reads_datasets(own):
             rewarded = "task.reward" in map(key_of, overrides)
             overrides = ["task=data" if rewarded else "task=math", *overrides]
     config = compose(overrides) if trial is None else compose_on(trial.config(), overrides)
@@ -77,6 +77,23 @@ def named_modules(overrides: Sequence[str]) -> list[str]:
     """The modules of the task and of the reward functions that `overrides` name."""
     given = [each.partition("=")[2] for each in overrides if key_of(each) in _NAME_CODE]
     return [name.partition(":")[0] for value in given for name in names_in(value) if ":" in name]
+
+
+def resolve_episode_overrides(overrides: Sequence[str], single_turn: bool) -> list[str]:
+    """`overrides` with the settings that they imply. Raises `ConfigError` for one that contradicts `single_turn`."""
+    if single_turn:
+        for override in overrides:
+            if key_of(override).startswith(("task.tool", "task.max_turns", "evaluation.max_turns")):
+                raise ConfigError(f"--single-turn has no tools and one turn: leave out {override}, or --single-turn")
+        return ["task.tools=null", "task.stops=null", *overrides]
+    if "task.max_turns" in map(key_of, overrides):  # the trial's limit for evaluations would hide it
+        return ["evaluation.max_turns=null", *overrides]
+    return list(overrides)
+
+
+def reads_datasets(task: TaskConfig) -> bool:
+    """Whether this is one of the two built-in tasks that can take the sets of --data."""
+    return _is_math(task) or task.name == "data"
 
 
 def names_threads(overrides: Sequence[str]) -> bool:

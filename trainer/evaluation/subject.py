@@ -78,6 +78,17 @@ def find_subject(model: str, runs_dir: Path) -> Subject:
     return Subject(model, str(folder) if folder.is_dir() else model, None)
 
 
+def find_owner(model: Path) -> TrialRecord | None:
+    """The trial in this folder, or the one that has saved this model in policy/ or policies/."""
+    place = model.absolute()
+    folders = [model]
+    if place.name == "policy":
+        folders.append(place.parent)
+    if place.parent.name == "policies":
+        folders.append(place.parent.parent)
+    return next((trial for trial in map(TrialRecord, folders) if trial.exists), None)
+
+
 def saved_policy(name: str, trial: TrialRecord, folder: str) -> Subject:
     """The policy in this `folder` of a trial. Raises `ConfigError` if it is only an adapter, missing or corrupted."""
     policy = trial.path / folder

@@ -1,4 +1,4 @@
-"""Samples for evaluations with their own temperature, top-p and length limit."""
+"""Samples for evaluations with their own temperature, top-p, length limit and limit on turns."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def evaluating(
     sampling = evaluation_sampling(config)
     limit = config.evaluation.max_response_length
     if isinstance(generator, Episodes):  # an episode cannot be shortened afterwards, because its state has moved on
-        generator = replace(generator, limit=limit)
+        generator = replace(generator, limit=limit, max_turns=config.evaluation.max_turns)
     sampler: Sampler = generator
     if sampling != training_sampling(config):
         sampler = _Evaluating(generator, replace(sampling, logprobs_of=frozenset()))

@@ -19,7 +19,15 @@ from minrl.sweeps.studies.explain import estimates
 from minrl.sweeps.studies.explain.batches import BatchGradients, kind_names, measure
 from minrl.sweeps.studies.explain.sketch import Sketch
 from minrl.sweeps.studies.explain.source import Source, baseline_of, find_source, load, sampling_seconds, spec_of
-from minrl.sweeps.studies.explain.variants import Batch, Loss, NotExplainedError, Variant, unseen, why_not
+from minrl.sweeps.studies.explain.variants import (
+    Batch,
+    Loss,
+    NotExplainedError,
+    Variant,
+    find_other_rules,
+    unseen,
+    why_not,
+)
 from minrl.trainer.algorithm.custom_check import warn_once
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
@@ -134,6 +142,11 @@ def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done
     spec = spec_of(request.sweep, request.runs_dir, request.allow_code)
     baseline = baseline_of(spec, request.against)
     source = find_source(spec, baseline, request.model, request.seed, request.runs_dir)
+    for name, config in source.variants.items():
+        if other := find_other_rules(config, source.config):
+            log.warning(
+                "warning: %s gets the episodes of %s, which has another %s", name, source.name, ", ".join(other)
+            )
     count = batches_for(source.config, request.responses)
     seconds = sampling_seconds(source, count)
     if seconds is not None and seconds > LONG_S:

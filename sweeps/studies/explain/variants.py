@@ -14,6 +14,7 @@ from minrl.trainer.algorithm.custom import step_function
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
 from minrl.trainer.config.compose import flatten
+from minrl.trainer.config.measurement import EPISODE_RULES
 from minrl.trainer.config.sampling import GREEDY, Sampling
 from minrl.trainer.config.schema import operational_settings, references
 from minrl.trainer.custom_code import reported_at_line
@@ -76,6 +77,11 @@ def unseen(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -
     if is_own_reference and any(key.startswith("algorithm.kl_") for key in differing):
         found.append("the KL terms (0 at this model)")
     return list(dict.fromkeys(found))
+
+
+def find_other_rules(config: TrialConfig, sampled: TrialConfig) -> list[str]:
+    """The settings of episodes in which a variant differs from the configuration that samples the batches."""
+    return [f"task.{name}" for name in EPISODE_RULES if getattr(config.task, name) != getattr(sampled.task, name)]
 
 
 def why_not(config: TrialConfig) -> str | None:

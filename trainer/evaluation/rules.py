@@ -1,0 +1,185 @@
+"""Chooses the rules of each evaluated model's episodes: tools, replies, stop strings and limits.
+
+The rules come from the model's trial, even if the problems come from other data or from another trial.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from types import SimpleNamespace
+from typing import Any
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig, TrialConfig
+from minrl.trainer.config.compose import compose_on, key_of
+from minrl.trainer.config.measurement import EPISODE_RULES
+from minrl.trainer.evaluation.settings import check_recorded, reads_datasets
+from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks import EPISODE, BatchVerifier, Task, load_task, one_name, takes
+from minrl.trainer.tasks.verify import close
+from minrl.trainer.turns.check import stops_of
+from minrl.trainer.turns.tools import RemoteTurns, has_turns, own_tools, reply_of, schemas_of
+
+WITHOUT_RULES = "add --single-turn to evaluate without tools and replies"
+_SETTINGS = (*EPISODE_RULES, "concurrency", "timeout_s", "retries")  # of `TaskConfig`
+_KEYS = (*(f"task.{name}" for name in _SETTINGS), "evaluation.max_turns")
+
+
+@dataclass(frozen=True)
+class ModelRules:
+    """The rules of one model's episodes.
+
+    - task: has the tools, `reply`, `stops` and the other attributes of episodes. None if only `settings` apply.
+    - max_response_length: None for the limit that the models share
+    - has_other_problems: the evaluated problems are not those of `task`
+    - grades: `task` also grades this model, because the verdict depends on the episode's state
+    """
+
+    task: Task | SimpleNamespace | None
+    settings: TaskConfig
+    max_response_length: int | None = None
+    has_other_problems: bool = False
+    grades: bool = False
+    warnings: tuple[str, ...] = ()
+
+    @property
+    def has_turns(self) -> bool:
+        return has_turns(self.task, self.settings)
+
+    @property
+    def is_plain(self) -> bool:
+        """Whether a response has one turn and no stop strings."""
+        return not self.has_turns and not stops_of(self.task, self.settings)
+
+    def summarize(self) -> dict[str, Any]:
+        """The rules that are in effect, for JSON."""
+        task, settings = self.task, self.settings
+        tools = [schema["function"]["name"] for schema in schemas_of(task, settings)]
+        has_reply = reply_of(task) is not None or _is_remote(task)
+        return {
+            "task": one_name(settings.name) if has_reply or own_tools(task) else None,
+            "tools": tools,
+            "tools_from": settings.tools,
+            "tool_params": settings.tool_params if tools else {},
+            "tool_errors": settings.tool_errors.name if tools else None,
+            "tool_timeout_s": settings.tool_timeout_s if tools else None,
+            "reply": has_reply,
+            "stops": list(stops_of(task, settings)),
+            "max_turns": settings.max_turns if self.has_turns else 1,
+        }
+
+
+@dataclass(frozen=True)
+class SharedTask:
+    """The task that supplies the problems of all models, with its configuration.
+
+    is_named: the user has named it, so it replaces the trials' tasks.
+    """
+
+    task: Task
+    config: TrialConfig
+    problems: Sequence[Problem]
+    is_named: bool
+
+    @property
+    def rules(self) -> ModelRules:
+        return ModelRules(self.task, _settings_in_effect(self.config))
+
+    @property
+    def single_turn_rules(self) -> ModelRules:
+        """Episodes still start and close, because `verify` may read their state."""
+        names = ("start_episode", "close_episode", "threaded")
+        kept = {name: getattr(self.task, name) for name in names if hasattr(self.task, name)}
+        return ModelRules(SimpleNamespace(**kept), self.config.task)
+
+
+def played_episodes(trial: TrialRecord) -> bool:
+    """Whether the trial's record shows tools, replies or stop strings. This runs none of its code."""
+    task = trial.config().task
+    return bool(task.tools or task.stops) or any(keys.EPISODE_TURNS in line.metrics for line in trial.metric_lines())
+
+
+def copy_rules(source: TaskConfig, target: TaskConfig) -> TaskConfig:
+    """`target` with the settings of episodes from `source`."""
+    return replace(target, **{name: getattr(source, name) for name in _SETTINGS})
+
+
+def load_rules(
+    name: str, trial: TrialRecord, shared: SharedTask, overrides: Sequence[str], allowed_code: Sequence[str]
+) -> ModelRules:
+    """The rules of the trial `name`, changed by `overrides`. The caller must close their task.
+
+    Raises `ConfigError` if their code is missing or not allowed, or cannot work on the shared problems.
+    """
+    is_same_class = one_name(trial.config().task.name) == one_name(shared.config.task.name)
+    applied = (*_KEYS, "task.params") if is_same_class else _KEYS
+    own = _settings_in_effect(compose_on(trial.config(), [it for it in overrides if key_of(it).startswith(applied)]))
+    settings = copy_rules(own, shared.config.task)
+    try:
+        check_recorded(settings, overrides, allowed_code)
+        if shared.is_named or (is_same_class and (own.params == settings.params or reads_datasets(own))):
+            return ModelRules(shared.task, settings)
+        if reads_datasets(own):  # these classes have no rules, and the trial's datasets may be gone
+            return ModelRules(None, settings)
+        settings = replace(settings, name=own.name, params=own.params, clean=own.clean, clean_version=own.clean_version)
+        check_recorded(settings, overrides, allowed_code)
+        task = load_task(settings)
+    except ConfigError as error:
+        if played_episodes(trial):
+            raise ConfigError(f"cannot load the episode rules of {name}: {error}. Or {WITHOUT_RULES}") from error
+        warning = f"the task of {name} was not loaded, so its stop strings do not apply, if it has any: {error}"
+        return ModelRules(None, copy_rules(own, shared.config.task), warnings=(warning,))
+    try:
+        return _fit_to_problems(name, task, settings, shared)
+    except BaseException:
+        close(task)
+        raise
+
+
+def _fit_to_problems(name: str, task: Task, settings: TaskConfig, shared: SharedTask) -> ModelRules:
+    """The rules of a `task` that does not supply the problems. Raises `ConfigError` if it needs its own."""
+    if ModelRules(task, settings).is_plain and shared.rules.is_plain:
+        return ModelRules(task, settings)
+    own = {(it.id, it.answer, it.hidden): it for it in task.heldout()}
+    matches = [own.get((it.id, it.answer, it.hidden)) for it in shared.problems]
+    asking = shared.config.task.name
+    warnings = []
+    if all(match is not None for match in matches):
+        grades = settings.reward is None and (_grades_episodes(task) or _grades_episodes(shared.task))
+        if grades:
+            warnings.append(f"{name} is graded by its own task {settings.name}, because grading reads the episode")
+        if [match.messages for match in matches if match] != [problem.messages for problem in shared.problems]:
+            warnings.append(f"{name} gets the prompts of task {asking}, which differ from its own")
+        return ModelRules(task, settings, grades=grades, warnings=tuple(warnings))
+    if _is_remote(task):
+        raise ConfigError(f"the environment of {name} can play only its own problems: {WITHOUT_RULES}")
+    if reply_of(task) and all(it.hidden for it in own.values()) and not any(it.hidden for it in shared.problems):
+        raise ConfigError(
+            f"the task of {name} replies to problems with a hidden text, and these problems have none: {WITHOUT_RULES}"
+        )
+    if reply_of(task):
+        warnings.append(f"{settings.name} replies to problems that are not its own. If it cannot, {WITHOUT_RULES}")
+    systems = {it.system for it in own.values() if it.system} - {it.system for it in shared.problems}
+    if stops_of(task, settings) or (systems and has_turns(task, settings)):
+        warnings.append(
+            f"{name} gets the prompts of task {asking}. If its own prompts explain the tools, give that text as "
+            "task.params.system or task.params.instruction"
+        )
+    if _grades_episodes(task):
+        warnings.append(f"{name} is graded by task {asking}, and not by its own, which reads the whole episode")
+    return ModelRules(task, settings, has_other_problems=True, warnings=tuple(warnings))
+
+
+def _settings_in_effect(config: TrialConfig) -> TaskConfig:
+    return replace(config.task, max_turns=config.evaluation.max_turns or config.task.max_turns)
+
+
+def _is_remote(task: object) -> bool:
+    return isinstance(task, RemoteTurns) and task.has_turns
+
+
+def _grades_episodes(task: Task) -> bool:
+    return takes(task.verify_all, "episodes") if isinstance(task, BatchVerifier) else takes(task.verify, EPISODE)
