@@ -27,11 +27,17 @@ from minrl.core.errors import ConfigError, DivergedError, MachineError, RankDied
 from minrl.core.files import is_module_name, local_path
 from minrl.core.moved import OWN, PACKAGES, own_module, users_spec
 from minrl.core.signals import REQUESTS
+from minrl.trainer.file_reads import start_recording_reads
 
 if TYPE_CHECKING:
     from minrl.trainer.config import TaskConfig
 
 BESIDE = "MINRL_BESIDE"  # an environment variable, so that child processes inherit it
+THREAD_ERROR = re.compile(  # of sqlite3, signal, asyncio, greenlet (Playwright) and threading
+    "SQLite objects created in a thread|signal only works in main thread|There is no current event loop in thread"
+    "|[Cc]annot switch to a different thread|can't start new thread"
+)
+THREAD_ADVICE = "set `threaded = False` on the task or the function, so that it runs in the main thread"
 LONGEST = 400  # characters of an error's own text
 _RELATIVE_IMPORT = re.compile(rb"^\s*from\s+\.", re.MULTILINE)
 _IMPORT = re.compile(r"^\s*(?:from|import)\s+(\w+)", re.MULTILINE)
@@ -148,6 +154,8 @@ def load_custom(setting: str, name: str, wanted: str) -> Any:
     if not ((is_module_name(module) or is_file_name(module)) and attribute.isidentifier()):
         raise ConfigError(f"{setting}={name!r} names no {wanted}")
     make_importable()
+    if setting.startswith("task."):  # a reward function's module may also have the tools
+        start_recording_reads()
     return attribute_of(f"{setting}={name}", module, attribute)
 
 
@@ -267,6 +275,14 @@ def is_failure(error: BaseException) -> bool:
     return not any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))
 
 
+def is_thread_error(error: BaseException) -> bool:
+    """Whether an error, or the one that it reports, comes from running in the wrong thread."""
+    causes = [error]
+    while (cause := causes[-1].__cause__ or causes[-1].__context__) is not None and cause not in causes:
+        causes.append(cause)
+    return any(THREAD_ERROR.match(str(cause)) and type(cause).__name__ != "ToolError" for cause in causes)
+
+
 def place_of(error: BaseException) -> str:
     """The last line in the user's files before an error: ``rewards.py line 3``."""
     frames = traceback.extract_tb(error.__traceback__)
@@ -280,6 +296,8 @@ def failure(who: str, error: BaseException, hint: str, at: str = "") -> ConfigEr
     said = shorten(str(error), LONGEST, placeholder=" ...")
     if isinstance(error, SystemExit):
         hint = "custom code must not exit; run generated code in another process, or catch SystemExit"
+    if is_thread_error(error):
+        hint = THREAD_ADVICE
     where = ", ".join(filter(None, [at, place_of(error)]))
     return ConfigError(f"{who} raised {type(error).__name__}{f' ({said})' if said else ''} at {where}: {hint}")
 

@@ -7,7 +7,7 @@ responses, L tokens in a padded row, T tokens in one response, V entries in the 
 from __future__ import annotations
 
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Flag, StrEnum, auto
 from functools import cached_property
@@ -81,6 +81,7 @@ class Problem(PickledByPosition):
     - `hidden`: what only the task's tools and replies reveal, such as a secret word. Problems that differ in it are
       different problems, even with the same prompt.
     - `draw`: set by minrl, so that two requests for one problem get different random numbers
+    - `episode_history`: set by minrl in a response's problem, so that a branch from that response has its past
     """
 
     id: str
@@ -97,6 +98,7 @@ class Problem(PickledByPosition):
     prefix: str | tuple[int, ...] = ""
     hidden: str = ""
     draw: str = field(default="", compare=False, repr=False)
+    episode_history: EpisodeHistory | None = field(default=None, compare=False, repr=False, kw_only=True)
 
     @property
     def asked(self) -> tuple[object, ...]:
@@ -113,10 +115,19 @@ class Problem(PickledByPosition):
 
 @dataclass(frozen=True, slots=True)
 class Continuation(Problem):
-    """Asks a generator for at most `limit` tokens after `tokens`, which take the place of a prompt."""
+    """Asks a generator for at most `limit` tokens after `tokens`, which take the place of a prompt.
+
+    - `turn_start`: the index in `tokens` at which the current turn begins
+    - `stop_tokens`, `stop_strings`: end the turn, like the model's EOS tokens
+    - `problem_index`: the same in all turns of a problem, so that they go to the rank that has their prefix cache
+    """
 
     tokens: tuple[int, ...] = ()
     limit: int = 0
+    turn_start: int = 0
+    stop_tokens: tuple[int, ...] = ()
+    stop_strings: tuple[str, ...] = ()
+    problem_index: int = 0
 
 
 class ToolError(Exception):
@@ -162,6 +173,22 @@ class PlayedTurn(PickledByPosition):
     forced: str = ""
 
 
+@dataclass(frozen=True, slots=True)
+class EpisodeHistory(PickledByPosition):
+    """What a branch needs to repeat the first turns of a finished episode.
+
+    - `environment`: identifies the problem
+    - `turn_tokens`: the model's tokens in each turn, including those of a response prefix
+    - `start_seed`, `turn_seeds`: `Episode.seed` at the start and in each turn. It changes where a branch forks.
+    """
+
+    environment: tuple[str, ...]
+    start_seed: int
+    turns: tuple[PlayedTurn, ...]
+    turn_tokens: tuple[tuple[int, ...], ...]
+    turn_seeds: tuple[int, ...]
+
+
 @dataclass(eq=False)
 class Episode:
     """One attempt at a problem. A task's `reply` and `verify`, its tools and reward functions can all get it.
@@ -169,6 +196,7 @@ class Episode:
     - `turns`: the turns so far
     - `state`: a dictionary for your values. It starts empty in each episode.
     - `seed`: follows from the trial's seed, the step, the problem and the response's number in its group
+    - `transcript`: the text of all turns with the results and replies between them. It is set before grading.
     """
 
     problem: Problem
@@ -176,6 +204,7 @@ class Episode:
     state: dict[Any, Any] = field(default_factory=dict)
     seed: int = 0
     is_over: bool = False
+    transcript: str = ""
 
     @cached_property
     def rng(self) -> random.Random:
@@ -185,6 +214,15 @@ class Episode:
     def end(self) -> None:
         """Makes the current turn the last one. Call it in a tool that submits the answer, for example."""
         self.is_over = True
+
+    def on_close(self, callback: Callable[[], object]) -> None:
+        """Registers a function to call after grading, or after an error. Use it in a tool that opens something."""
+        self.close_callbacks.append(callback)
+
+    @cached_property
+    def close_callbacks(self) -> list[Callable[[], object]]:
+        """The functions that `on_close` has registered."""
+        return []
 
 
 class Inserted(NamedTuple):
@@ -240,6 +278,16 @@ class Rollout(PickledByPosition):
         return tokens + self.response_ids[start:]
 
     @property
+    def completion_ids(self) -> tuple[int, ...]:
+        """All tokens after the prompt: the response prefix, the turns and the replies."""
+        return self.sequence[len(self.prompt_ids) :]
+
+    @property
+    def transcript(self) -> str:
+        """The text of `completion_ids`, without the tokens that begin and end messages."""
+        return self.episode.transcript if self.episode and len(self.episode.turns) > 1 else self.response
+
+    @property
     def token_turns(self) -> list[int]:
         """For each of `response_ids`, the number of its turn, from 0."""
         turns = [0] * len(self.response_ids)
@@ -249,7 +297,7 @@ class Rollout(PickledByPosition):
 
     def as_episode(self) -> Episode:
         """Its episode, or else a new one with its only turn."""
-        return self.episode or Episode(self.problem, (PlayedTurn(self.response),))
+        return self.episode or Episode(self.problem, (PlayedTurn(self.response),), transcript=self.response)
 
 
 @dataclass(frozen=True, slots=True)

@@ -208,6 +208,7 @@ LATE_SHARE = 0.25  # "late" means the last quarter of the steps, as in all state
 TIMING = "timing_s"
 PHASES = {  # timing_s/<phase>
     "sample": "Sampling responses.",
+    "tools": "Tool calls, replies and `start_episode`, for tasks that have them.",
     "verify": "Checking answers.",
     "score": "Log-probabilities of the policy and the base model before any update.",
     "update": "Optimizer updates, copying the weights to the sampler, and averaging them.",

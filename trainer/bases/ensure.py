@@ -6,6 +6,7 @@ Toy models and fine-tuned models are kept under the hash of everything that shap
 from __future__ import annotations
 
 import itertools
+import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -19,7 +20,7 @@ from minrl.core.files import as_made_here, disk_errors, write_json
 from minrl.core.seeds import derive
 from minrl.trainer.bases.given import given_model
 from minrl.trainer.bases.kept import made_once
-from minrl.trainer.bases.loss import differentiate, encode, lengths
+from minrl.trainer.bases.loss import differentiate, encode_with_prefixes, lengths
 from minrl.trainer.bases.supervise import OnStep, train_toy_base
 from minrl.trainer.bases.twins import TRAINING, find_twin, training_key
 from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, is_trained_first
@@ -27,13 +28,12 @@ from minrl.trainer.config.choices import Attention
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.generators import Generator
 from minrl.trainer.generators.decoding.network import refusal
-from minrl.trainer.generators.episodes import Episodes, Rules
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.generators.native_generator import NativeGenerator
 from minrl.trainer.generators.transformers_generator import TransformersGenerator, sampling_settings
 from minrl.trainer.policy.attention import resolved
-from minrl.trainer.policy.model import character_tokenizer, load_policy, load_tokenizer, load_trained
+from minrl.trainer.policy.model import character_tokenizer, load_policy, load_trained
 from minrl.trainer.policy.packing import pack
-from minrl.trainer.policy.prompts import offer_tools
 from minrl.trainer.policy.saving import copy_settings, save_model
 from minrl.trainer.record.identity import base_hash
 from minrl.trainer.rollout import Group, Problem
@@ -42,7 +42,7 @@ from minrl.trainer.tasks.accuracy import accuracy
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 from minrl.trainer.tasks.sample import evaluated_in_training
 from minrl.trainer.tasks.verify import close, verify
-from minrl.trainer.turns.tools import schemas_of
+from minrl.trainer.turns.rules import Rules
 
 REPORT_PROBLEMS = 32  # for given models, whose responses are long; toy models answer all problems
 
@@ -113,13 +113,13 @@ def _fine_tune(config: TrialConfig, given: Path, task: Task, folder: Path, on_st
     """Fine-tunes a given model. Its settings, tokenizer and chat template are copied unchanged."""
     shown = examples(task, config.task.name, config.model.base_seed)
     device = pick_device(config)
-    tokenizer = load_tokenizer(given, config.model.chat_template_kwargs)
-    offer_tools(tokenizer, schemas_of(task, config.task))
+    # Variants with different limits on turns share the base model.
+    rules = Rules(replace(config, task=replace(config.task, max_turns=sys.maxsize)), task, given)
     model = load_trained(given, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(device)
-    fine_tune(model, tokenizer, shown, config.model.sft, on_step)
+    fine_tune(model, rules, shown, config.model.sft, on_step)
     save_model(model, folder)
     copy_settings(given, folder)
-    return base_report(model, tokenizer, folder, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
+    return base_report(model, rules.tokenizer, folder, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
 
 
 # --- sft --------------------------------------------------------------------------------------------------------------
@@ -143,7 +143,7 @@ def examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
 
 def fine_tune(
     model: PreTrainedModel,
-    tokenizer: PreTrainedTokenizerBase,
+    rules: Rules,
     shown: Iterator[tuple[Problem, str]],
     recipe: SftRecipe,
     on_step: OnStep,
@@ -157,7 +157,7 @@ def fine_tune(
     model.eval()
     dtype = resolved(recipe.dtype, model.device)
     for step in range(recipe.steps):
-        batch = encode(tokenizer, list(itertools.islice(shown, recipe.batch_size)))
+        batch = encode_with_prefixes(rules, list(itertools.islice(shown, recipe.batch_size)), seed=step)
         optimizer.zero_grad(set_to_none=True)
         loss = differentiate(model, batch, pack(lengths(batch), recipe.micro_batch_tokens), dtype)
         torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)

@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 
 import torch
 from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
+from minrl.core.former import hint
 from minrl.trainer.answers.thinking import closed
 from minrl.trainer.policy.collate import collate_for
 from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
 from minrl.trainer.policy.logprob import logprobs_and_entropies
 from minrl.trainer.policy.prompts import encode_prompts, with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.tasks.open_episodes import close_episodes
+from minrl.trainer.turns.context import EpisodeContext, open_contexts
+from minrl.trainer.turns.given_responses import finish_with_text
+from minrl.trainer.turns.rules import Rules
 
 LOGIT_CHUNK_TOKENS = 1024
 
@@ -31,6 +37,23 @@ def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem,
         Rollout(problem, 0, tuple(prompt), (*ids, tokenizer.eos_token_id), response, "stop")
         for (problem, response), prompt, ids in zip(examples, prompts, said, strict=True)
     ]
+
+
+def encode_with_prefixes(rules: Rules, examples: Sequence[tuple[Problem, str]], seed: int) -> list[Rollout]:
+    """Like `encode`, but each text continues its problem's response prefix, which is not trained on."""
+    rollouts = encode(rules.tokenizer, examples)
+    contexts = {}
+    for index, (problem, text) in enumerate(examples):
+        if isinstance(problem.prefix, str) and problem.prefix and text.startswith(problem.prefix):
+            hint("examples for fine-tuning that begin with their problem's prefix are trained on as they are")
+        elif problem.prefix:
+            contexts[index] = EpisodeContext(rules, problem, rollouts[index].prompt_ids, sys.maxsize, seed)
+    with open_contexts(rules, list(contexts.values())):
+        for index, context in contexts.items():
+            _, text = examples[index]
+            rollouts[index] = finish_with_text(rules, context, text)
+    close_episodes(context.episode for context in contexts.values())
+    return rollouts
 
 
 def lengths(batch: Sequence[Rollout]) -> list[int]:

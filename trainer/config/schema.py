@@ -202,6 +202,8 @@ class TaskConfig:
     tool_params: dict[str, Any] = field(default_factory=dict)
     """Arguments of the tools that the model does not see: `task.tool_params.NAME=VALUE`. Files and folders that they
     name count in the trial's id."""
+    stops: list[str] | None = None
+    """Stop strings, which end a turn with or without tools. They add to the task's own `stops`."""
     max_turns: int = 10
     """Most messages of the model in an episode, for tasks with tools or a `reply`."""
     tool_errors: ToolErrors = ToolErrors.stop

@@ -22,13 +22,11 @@ from minrl.trainer.engines.passes import Passes, num_tokens
 from minrl.trainer.policy.adapter_weights import merge_adapters
 from minrl.trainer.policy.attention import attend_by, compute_dtype
 from minrl.trainer.policy.fused import MODEL_TYPES, fuse
-from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.policy.lengths import positions_of
 from minrl.trainer.policy.lora import copy_weights, load_policy_copy
 from minrl.trainer.policy.lora_files import saved_adapter_rank, unmerge_saved
-from minrl.trainer.policy.model import load_policy, load_shape, load_tokenizer
-from minrl.trainer.policy.prompts import encode_prefix, with_thinking_tags
-from minrl.trainer.rollout import Inserted, Problem, Rollout
-from minrl.trainer.turns.check import refuse_long_prefix
+from minrl.trainer.policy.model import load_policy, load_tokenizer
+from minrl.trainer.rollout import Rollout
 
 
 def load_frozen(path: Path, config: TrialConfig, device: torch.device, is_base: bool = False) -> PreTrainedModel:
@@ -100,43 +98,6 @@ class FrozenModels:
         rollout = self._config.rollout
         passes = Passes(engine, rollout.max_response_length, self._device, temperature=rollout.temperature)
         return passes.score_alone(self._models[name], rollouts)
-
-    def after_prompts(self, responses: Sequence[Rollout | str], problems: Sequence[Problem]) -> list[Rollout]:
-        """Each response after the prompt and the prefix of its problem. A text gets an end of sequence."""
-        room = prompt_room(self._config.rollout, self._positions, str(self._base))
-        prompts = encode_within(self.tokenizer, room, problems)
-        asked = with_thinking_tags(self.tokenizer, problems, prompts)
-        rollouts = []
-        for response, problem, prompt in zip(responses, asked, prompts, strict=True):
-            rollout = self._written(response, problem) if isinstance(response, str) else response
-            rollouts.append(replace(self._after_prefix(rollout, problem), problem=problem, prompt_ids=tuple(prompt)))
-        return rollouts
-
-    def _after_prefix(self, rollout: Rollout, problem: Problem) -> Rollout:
-        """The replies between its turns stay. So do those within a prefix that does not change."""
-        if problem.prefix == rollout.problem.prefix:
-            return rollout
-        between = [each for each in rollout.inserted if each.at > 0]
-        first = Inserted(0, encode_prefix(self.tokenizer, problem), rollout.token_turns[0])
-        refuse_long_prefix(problem, len(first.tokens), self._config.rollout.max_response_length)
-        return replace(rollout, inserted=(first, *between))
-
-    @cached_property
-    def _positions(self) -> int | None:
-        return positions_of(load_shape(self._base))
-
-    def _written(self, text: str, problem: Problem) -> Rollout:
-        tokens = (*self.tokenizer(text, add_special_tokens=False)["input_ids"], self.tokenizer.eos_token_id)
-        if len(tokens) > (most := self._config.rollout.max_response_length):
-            raise ConfigError(
-                f"the text for problem {problem.id} has {len(tokens)} tokens, and rollout.max_response_length is "
-                f"{most}: raise it, or leave the text out"
-            )
-        forced = encode_prefix(self.tokenizer, problem)
-        if not forced:
-            return Rollout(problem, 0, (), tokens, text, "stop")
-        whole = str(self.tokenizer.decode(forced)) + text
-        return Rollout(problem, 0, (), tokens, whole, "stop", inserted=(Inserted(0, forced, 0),))
 
     # --- the reference ------------------------------------------------------------------------------------------------
 

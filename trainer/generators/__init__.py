@@ -7,8 +7,9 @@ differently.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING, Protocol
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.rollout import Problem, Rollout
@@ -40,3 +41,29 @@ class Generator(Sampler, Protocol):
 
     def close(self) -> None:
         """Releases what the generator holds. Called once at the end of a trial, because the process may run others."""
+
+
+@runtime_checkable
+class SleepingGenerator(Protocol):
+    """A generator that discards its prefix cache, and perhaps its weights, between two calls of `sample`."""
+
+    def keep_awake(self, is_kept: bool) -> None:
+        """Keeps both until it is called with False."""
+
+
+def set_awake(generator: Generator, is_kept: bool) -> None:
+    if isinstance(generator, SleepingGenerator):
+        generator.keep_awake(is_kept)
+
+
+@contextmanager
+def stay_awake(generator: Generator) -> Iterator[None]:
+    """Keeps a generator's weights and prefix cache during the block, in which the policy must not change."""
+    set_awake(generator, True)
+    try:
+        yield
+    except BaseException:
+        with suppress(Exception):  # the generator itself may have failed, and that is the error to report
+            set_awake(generator, False)
+        raise
+    set_awake(generator, False)

@@ -24,6 +24,7 @@ from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_roo
 from minrl.trainer.policy.lora import copy_weights
 from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.turns.stopping import make_stop_check
 
 
 class NativeGenerator:
@@ -77,10 +78,11 @@ class NativeGenerator:
             entropies=self._as_engine and sampling is None,
             sampling=sampling or Sampling(self._config.temperature),
         )
-        groups = [
-            [Response(i, prompt, derive(seed, problem.id + problem.draw, i), limit) for i in range(n)]
-            for problem, prompt, limit in zip(problems, prompts, limits, strict=True)
-        ]
+        groups = []
+        for problem, prompt, limit in zip(problems, prompts, limits, strict=True):
+            check = make_stop_check(self._tokenizer, problem, sampling)
+            seeds = [derive(seed, problem.id + problem.draw, i) for i in range(n)]
+            groups.append([Response(i, prompt, seeds[i], limit, stop_check=check) for i in range(n)])
         decoding.run(groups)
         return [
             [self._rollout(problem, response) for response in group]
@@ -96,7 +98,7 @@ class NativeGenerator:
         """There is nothing to release."""
 
     def _rollout(self, problem: Problem, response: Response) -> Rollout:
-        ended = response.tokens[-1] in self._ends
+        ended = response.is_stopped or response.tokens[-1] in self._ends
         return Rollout(
             problem=problem,
             sample_index=response.index,

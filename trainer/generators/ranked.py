@@ -7,10 +7,18 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from torch import Tensor
 
 from minrl.trainer.config.sampling import Sampling
-from minrl.trainer.generators import Generator
+from minrl.trainer.generators import Generator, set_awake
 from minrl.trainer.ranks.controller import Controller
 from minrl.trainer.ranks.world import World
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.rollout import Continuation, Problem, Rollout
+
+
+def assign_ranks(problems: Sequence[Problem], ranks: int) -> list[int]:
+    """The rank that samples for each problem. All turns of a problem go to one rank, which has their prefix cache."""
+    return [
+        (problem.problem_index if isinstance(problem, Continuation) else index) % ranks
+        for index, problem in enumerate(problems)
+    ]
 
 
 class RankSampler:
@@ -25,9 +33,13 @@ class RankSampler:
         self._rank, self._ranks = world.rank, world.ranks
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None) -> list[list[Rollout]]:
-        """The responses for this rank's share: every `ranks`-th problem, starting with number `rank`."""
-        share = problems[self._rank :: self._ranks]
+        """The responses for this rank's share of the problems."""
+        ranks = assign_ranks(problems, self._ranks)
+        share = [problem for problem, rank in zip(problems, ranks, strict=True) if rank == self._rank]
         return self._generator.sample(share, n, seed, sampling)
+
+    def keep_awake(self, is_kept: bool) -> None:
+        set_awake(self._generator, is_kept)
 
     def load_weights(self) -> None:
         self._generator.load_weights(self._weights())
@@ -47,7 +59,11 @@ class RankedGenerator:
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
         shares: list[list[list[Rollout]]] = self._controller.call("sampler.sample", list(problems), n, seed, sampling)
-        return [shares[i % len(shares)][i // len(shares)] for i in range(len(problems))]
+        groups = [iter(share) for share in shares]
+        return [next(groups[rank]) for rank in assign_ranks(problems, len(shares))]
+
+    def keep_awake(self, is_kept: bool) -> None:
+        self._controller.call("sampler.keep_awake", is_kept)
 
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
         """Makes each rank copy the weights of its own engine. `weights`, those of rank 0, are not read."""

@@ -7,7 +7,13 @@ from contextlib import contextmanager
 
 import torch
 from torch import Tensor
-from transformers import GenerationConfig, LogitsProcessorList, PreTrainedModel, PreTrainedTokenizerBase
+from transformers import (
+    GenerationConfig,
+    LogitsProcessorList,
+    PreTrainedModel,
+    PreTrainedTokenizerBase,
+    StoppingCriteriaList,
+)
 
 from minrl.core.errors import DivergedError
 from minrl.core.seeds import derive
@@ -20,6 +26,7 @@ from minrl.trainer.policy.lora import adapter_autocast, copy_weights
 from minrl.trainer.policy.packing import pack
 from minrl.trainer.policy.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.turns.stopping import StopCheck, make_stop_check
 
 
 class TransformersGenerator:
@@ -59,9 +66,11 @@ class TransformersGenerator:
             settings.max_new_tokens = limits[rows[0]]
             if not how.stops:
                 settings.min_new_tokens = settings.max_new_tokens
-            responses = self._generate([prompts[row] for row in rows], n, derive(seed, "chunk", number), settings)
+            checks = [make_stop_check(self._tokenizer, problems[row], how) for row in rows for _ in range(n)]
+            chunk_seed = derive(seed, "chunk", number)
+            responses = self._generate([prompts[row] for row in rows], n, chunk_seed, settings, checks)
             for row in rows:
-                sampled[row] = [self._rollout(problems[row], prompts[row], i, next(responses)) for i in range(n)]
+                sampled[row] = [self._rollout(problems[row], prompts[row], i, *next(responses)) for i in range(n)]
         return [sampled[row] for row in range(len(problems))]
 
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
@@ -83,9 +92,15 @@ class TransformersGenerator:
 
     @torch.no_grad()
     def _generate(
-        self, prompts: Sequence[tuple[int, ...]], n: int, seed: int, settings: GenerationConfig
-    ) -> Iterator[list[int]]:
-        """The new tokens of n responses to each prompt, including padding."""
+        self,
+        prompts: Sequence[tuple[int, ...]],
+        n: int,
+        seed: int,
+        settings: GenerationConfig,
+        checks: Sequence[StopCheck | None],
+    ) -> Iterator[tuple[list[int], int | None]]:
+        """The new tokens of n responses to each prompt, with padding, and where its check has stopped each."""
+        criterion = _StopCriterion(checks, self._ends)
         device = self._policy.device
         longest = max(map(len, prompts))
         input_ids = torch.tensor([[self._pad] * (longest - len(p)) + list(p) for p in prompts], device=device)
@@ -101,21 +116,45 @@ class TransformersGenerator:
                 attention_mask=mask,
                 num_return_sequences=n,
                 logits_processor=LogitsProcessorList([_finite]),
+                stopping_criteria=StoppingCriteriaList([criterion] if any(checks) else []),
             )
         self._policy.train(was_training)
-        yield from tokens[:, longest:].tolist()
+        yield from zip(tokens[:, longest:].tolist(), criterion.lengths, strict=True)
 
-    def _rollout(self, problem: Problem, prompt_ids: tuple[int, ...], index: int, tokens: list[int]) -> Rollout:
-        end = next((place for place, token in enumerate(tokens) if token in self._ends), None)
-        response_ids = tuple(tokens if end is None else tokens[: end + 1])
+    def _rollout(
+        self, problem: Problem, prompt_ids: tuple[int, ...], index: int, tokens: list[int], length: int | None
+    ) -> Rollout:
+        if length is None:
+            length = next((place + 1 for place, token in enumerate(tokens) if token in self._ends), None)
+        response_ids = tuple(tokens[:length])
         return Rollout(
             problem=problem,
             sample_index=index,
             prompt_ids=prompt_ids,
             response_ids=response_ids,
             response=decode_response(self._tokenizer, response_ids, self._ends),
-            finish_reason="length" if end is None else "stop",
+            finish_reason="length" if length is None else "stop",
         )
+
+
+class _StopCriterion:
+    """A stopping criterion of `generate`. `lengths` has the length of each response that has ended."""
+
+    def __init__(self, checks: Sequence[StopCheck | None], ends: Sequence[int]) -> None:
+        self._checks = checks
+        self._ends = ends
+        self._sampled: list[list[int]] = [[] for _ in checks]
+        self.lengths: list[int | None] = [None] * len(checks)
+
+    def __call__(self, input_ids: Tensor, scores: object, **kwargs: object) -> Tensor:
+        """bool [R]: which responses have ended. input_ids: [R, L]."""
+        for row, token in enumerate(input_ids[:, -1].tolist()):
+            check = self._checks[row]
+            if check is not None and self.lengths[row] is None:
+                self._sampled[row].append(token)
+                if token in self._ends or check(self._sampled[row]):
+                    self.lengths[row] = len(self._sampled[row])
+        return torch.tensor([length is not None for length in self.lengths], device=input_ids.device)
 
 
 def _finite(input_ids: Tensor, logits: Tensor) -> Tensor:

@@ -39,13 +39,15 @@ from minrl.trainer.generators.vllm_limits import (
     left_for_cache,
 )
 from minrl.trainer.generators.vllm_repairs import protect_transformers_classes, reset_expert_kernels
+from minrl.trainer.generators.vllm_stopping import generate_until_stop
 from minrl.trainer.generators.vllm_weights import CHECKED_TYPES, WeightSample
 from minrl.trainer.policy.adapter_weights import Adapter, Weights, pair_with_adapters
 from minrl.trainer.policy.ends import decode_response, ends_of, read_generation
 from minrl.trainer.policy.lengths import encode_within, positions_of, prompt_room
 from minrl.trainer.policy.model import load_shape
 from minrl.trainer.policy.prompts import with_thinking_tags
-from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.rollout import Continuation, Problem, Rollout
+from minrl.trainer.turns.stopping import make_stop_check
 
 if TYPE_CHECKING:
     from vllm import SamplingParams
@@ -99,8 +101,11 @@ class VllmGenerator:
         self._asleep: set[str] = set()
         self._adaptable: set[str] = set()  # names of weights
         self._has_warned = False
+        self._is_kept_awake = False
+        self._keeps_cache = False
         shape = load_shape(base)
         self._dtype = dtype
+        self._vocab_size = shape.get_text_config(decoder=True).vocab_size
         self._checks_weights = shape.model_type in CHECKED_TYPES
         self._ends = ends_of(read_generation(base, shape), shape, tokenizer)
         self._room = prompt_room(config, positions_of(shape), str(base), prompt_tokens)
@@ -170,17 +175,29 @@ class VllmGenerator:
             for problem, prompt in zip(problems, prompts, strict=True)
             for i in range(n)
         ]
+        checks = [make_stop_check(self._tokenizer, problem, how) for problem in problems for _ in range(n)]
         with self._guest():
             self._wake(*SLEEPING)
-            # Also needed without new weights: leftovers of an earlier call would change the last bits of a resumed
-            # trial.
-            self._llm.reset_prefix_cache()
-            outputs = iter(self._llm.generate(requests, params, use_tqdm=False))
+            if not self._keeps_cache:
+                # Also without new weights: leftovers of an earlier call would change the last bits of a resumed trial.
+                self._llm.reset_prefix_cache()
+            self._keeps_cache = self._is_kept_awake
+            if any(isinstance(problem, Continuation) and problem.stop_strings for problem in problems):
+                outputs = iter(generate_until_stop(self._llm, requests, params, checks))
+            else:
+                outputs = (output.outputs[0] for output in self._llm.generate(requests, params, use_tqdm=False))
             self._sleep()
         return [
-            [self._rollout(problem, tuple(prompt), i, next(outputs).outputs[0]) for i in range(n)]
+            [self._rollout(problem, tuple(prompt), i, next(outputs)) for i in range(n)]
             for problem, prompt in zip(problems, prompts, strict=True)
         ]
+
+    def keep_awake(self, is_kept: bool) -> None:
+        """Keeps the weights and the prefix cache between the calls of `sample`, until it is called with False."""
+        self._is_kept_awake = is_kept
+        self._keeps_cache = False
+        with self._guest():
+            self._sleep()
 
     def load_weights(self, weights: Weights) -> None:
         """Copies `weights`, in layer order and with tied ones under each of their names.
@@ -244,12 +261,15 @@ class VllmGenerator:
         from vllm import SamplingParams
 
         needs_logprobs = how.logprobs_of is None or problem.id in how.logprobs_of
+        stop_tokens = list(self._ends)
+        if isinstance(problem, Continuation):
+            stop_tokens += [token for token in problem.stop_tokens if token < self._vocab_size]
         return SamplingParams(
             temperature=how.temperature,
             top_p=how.top_p,
             top_k=0,
             max_tokens=self._room.limit_of(problem, prompt),
-            stop_token_ids=list(self._ends) if how.stops else [],
+            stop_token_ids=stop_tokens if how.stops else [],
             ignore_eos=not how.stops,
             seed=seed,
             logprobs=0 if needs_logprobs else None,  # 0 is only that of the sampled token
@@ -272,7 +292,7 @@ class VllmGenerator:
         )
 
     def _sleep(self) -> None:
-        if not self._config.sleep:
+        if not self._config.sleep or self._is_kept_awake:
             return
         note_gpu_memory()
         self._wake(*SLEEPING)  # vLLM cannot fall asleep while a part of it sleeps

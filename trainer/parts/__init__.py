@@ -17,6 +17,7 @@ from minrl.trainer.generators import Generator
 from minrl.trainer.rollout import Group
 from minrl.trainer.tasks import Task
 from minrl.trainer.tasks.order import ProblemOrder
+from minrl.trainer.turns.rules import Rules
 
 
 @dataclass(frozen=True)
@@ -35,3 +36,4 @@ class Parts:
     data: CheckedData | None = None
     regrade: Callable[[list[Group]], list[Group]] | None = None  # a rehearsal chooses the verdicts of training with it
     effects: Effects = field(default_factory=Effects)  # of a step function
+    rules: Rules | None = None

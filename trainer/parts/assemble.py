@@ -20,7 +20,7 @@ from minrl.trainer.data_check import check_data
 from minrl.trainer.engines.frozen import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.generators.build import build_generator
-from minrl.trainer.generators.episodes import Episodes, Rules
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.generators.reloading import Reloading
 from minrl.trainer.parts import Parts
 from minrl.trainer.parts.unread import unread_settings
@@ -37,6 +37,7 @@ from minrl.trainer.ranks.launch import Launcher, Seat
 from minrl.trainer.tasks import Task, load_task
 from minrl.trainer.tasks.order import ProblemOrder
 from minrl.trainer.tasks.verify import close as close_task
+from minrl.trainer.turns.rules import Rules
 
 log = logging.getLogger(__name__)
 
@@ -65,7 +66,7 @@ def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Map
         rules = Rules(config, parts.task, base, parts.data.prompts.longest, parts.effects.warn)
         if rules.has_turns:
             frozen.tokenizer = rules.tokenizer  # so that its prompts describe the tools, too
-        return replace(parts, generator=Episodes(parts.generator, rules), frozen=frozen)
+        return replace(parts, generator=Episodes(parts.generator, rules), frozen=frozen, rules=rules)
     except BaseException:
         close_parts(parts)
         raise

@@ -19,6 +19,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from pathlib import Path
 
+from jinja2 import TemplateError
 from transformers import GenerationConfig, PreTrainedConfig, PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError
@@ -64,11 +65,36 @@ def decode_response(tokenizer: PreTrainedTokenizerBase, response_ids: Sequence[i
     """
     said = response_ids[:-1] if response_ids and response_ids[-1] in ends else response_ids
     hidden = _hidden(tokenizer)
-    visible = [token for token in _first_turn(tokenizer, said) if token not in hidden]
+    visible = [token for token in first_turn_tokens(tokenizer, said) if token not in hidden]
     return str(tokenizer.decode(visible, skip_special_tokens=False))
 
 
-def _first_turn(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int]) -> Sequence[int]:
+def decode_transcript(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int], ends: Sequence[int]) -> str:
+    """The text of several turns and their replies, without the tokens that begin, end or pad messages."""
+    hidden = _hidden(tokenizer).union(ends)
+    return str(tokenizer.decode([token for token in tokens if token not in hidden], skip_special_tokens=False))
+
+
+def find_turn_end_tokens(tokenizer: PreTrainedTokenizerBase) -> list[int]:
+    """The tokens with which a model ends its turn, whether or not its files list them as EOS tokens."""
+    known = {token for token, text in _marks(tokenizer).items() if text not in TURN_STARTS}
+    return sorted(known.union(find_template_end_token(tokenizer)))
+
+
+def find_template_end_token(tokenizer: PreTrainedTokenizerBase) -> list[int]:
+    """The special token that the chat template writes after the model's answer; empty if it writes none."""
+    answer = "The model's answer"
+    chat = [{"role": "user", "content": "A question"}, {"role": "assistant", "content": answer}]
+    try:
+        text = str(tokenizer.apply_chat_template(chat, tokenize=False))
+    except (TemplateError, TypeError, ValueError):  # there is no template, or it needs other arguments
+        return []
+    rest = text.partition(answer)[2].lstrip()
+    added = tokenizer.added_tokens_decoder.items()
+    return [number for number, token in added if token.special and rest.startswith(token.content)]
+
+
+def first_turn_tokens(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int]) -> Sequence[int]:
     """The tokens before the model ends its turn, or begins one of the user."""
     marks = _marks(tokenizer)
     if marks.keys().isdisjoint(tokens):

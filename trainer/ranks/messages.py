@@ -15,7 +15,7 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from minrl.trainer.rollout import Episode, Scores
+from minrl.trainer.rollout import Episode, EpisodeHistory, Scores
 
 
 def packed(message: Any) -> bytes:
@@ -28,7 +28,7 @@ class _Pickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if _is_plain(value):
             return torch.from_numpy, (value.numpy(),)
-        if type(value) is Episode:  # no rank reads it, and its state may be anything
+        if type(value) in (Episode, EpisodeHistory):  # no rank reads them, and a state may be anything
             return type(None), ()
         if type(value) is Scores:
             rows = value.logprobs, value.entropies, value.ref_logprobs, value.values

@@ -229,7 +229,8 @@ def base_hash(config: TrialConfig) -> str:
 def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
     given = given_hash(config.model)
     module = module_of(config.task.name)
-    task = {key: value for key, value in content["task"].items() if key not in (*REWARD_SETTINGS, *EPISODE_LIMITS)}
+    left_out = (*REWARD_SETTINGS, *EPISODE_LIMITS, "stops")
+    task = {key: value for key, value in content["task"].items() if key not in left_out}
     task["params"] = base_parameters(config.task.name, task["params"])
     if "tool_params" in task:  # their names change what the model reads about the tools, but their values do not
         task["tool_params"] = sorted(task["tool_params"])

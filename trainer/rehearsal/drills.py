@@ -32,6 +32,7 @@ from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.step.state import load_method_state, method_state
 from minrl.trainer.step.sync_check import check_sync
 from minrl.trainer.tasks import foreign_modules
+from minrl.trainer.tasks.open_episodes import close_episodes
 from minrl.trainer.tasks.order import ProblemOrder
 from minrl.trainer.tasks.verify import TrainerState, verify
 from minrl.trainer.trial import memory
@@ -149,7 +150,8 @@ class Drills:
         if min(count * k, fitting) > rollout.prompts_per_step * rollout.n:
             self._events.send("doing", "the largest batch of an evaluation")
             batch = [self._prompts.longest_heldout[0], *problems[1 : min(count, math.ceil(fitting / k))]]
-            self._parts.generator.sample(batch, k, 0)
+            groups = self._parts.generator.sample(batch, k, 0)
+            close_episodes(rollout.episode for group in groups for rollout in group)
 
     def rare_batches(self) -> None:
         """Each variant gets a batch of mixed groups, of all-wrong ones, of all-correct ones, and of empty responses."""

@@ -46,6 +46,7 @@ from minrl.trainer.rehearsal.saved_weights import WeightChecksums, check_saved_w
 from minrl.trainer.rehearsal.staged import mixed
 from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.run import run_owned
+from minrl.trainer.tasks.open_episodes import close_episodes
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.determinism_check import weights_digest
 from minrl.trainer.trial.isolation import fresh_code
@@ -96,6 +97,7 @@ def resume(job: RehearsalJob, events: Events) -> None:
         with events.check("record a gradient for the comparison with float32"):
             problems = sorted(parts.order.batch(1), key=lambda problem: len(problem.prompt))[:2]
             samples = [rollout for group in parts.generator.sample(problems, 2, 0) for rollout in group]
+            close_episodes(rollout.episode for rollout in samples)
             _write_probe(job, parts, samples)
         with events.check("update on the longest sequences"):
             drills = Drills(job, parts, _base(job), samples, events)

@@ -33,6 +33,11 @@ class Clock:
         yield
         self.seconds[phase] = self.seconds.get(phase, 0.0) + time.perf_counter() - start
 
+    def move_seconds(self, seconds: float, source: str, target: str) -> None:
+        """Counts a part of the phase `source` as the phase `target`."""
+        self.seconds[source] -= seconds
+        self.seconds[target] = self.seconds.get(target, 0.0) + seconds
+
     @property
     def total(self) -> float:
         return sum(self.seconds.values())

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import accumulate, islice
@@ -24,6 +25,7 @@ from minrl.trainer.step.response import Response, as_scores, as_spared_scores, r
 from minrl.trainer.step.sparing import sampled_problems, score_sample
 from minrl.trainer.step.sync_check import check_sync
 from minrl.trainer.tasks.verify import TrainerState, verify
+from minrl.trainer.turns.branches import ParentIndex
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,6 +57,7 @@ class Collector:
         self._progress = progress
         self._reward_seed = derive(parts.config.seed, "assign", number)
         self._calls = 0
+        self.parents = ParentIndex()
         self.spares = spares_passes(parts.config)
         self.tokens = self.responses = 0
         self.has_batch = self.is_stale = self.has_updated = False
@@ -84,6 +87,12 @@ class Collector:
         self, problems: Sequence[Problem], sizes: Sequence[int], sampling: Sampling | None
     ) -> list[list[Response]]:
         """A group of each size for each problem."""
+        problems = [
+            self.parents.link_to_parent(problem)
+            if len(problem.prefix) and not self._parts.order.has(problem)
+            else problem
+            for problem in problems
+        ]
         asked = [(problem, size) for problem, size in zip(problems, sizes, strict=True) if size]
         if not asked:
             return [[] for _ in problems]
@@ -152,7 +161,7 @@ class Collector:
         distinct = _with_own_draws(problems)
         sampling = sampling or self._with_few_logprobs()
         how = () if sampling is None else (sampling,)
-        with self.clock("sample"):
+        with self._time_sampling():
             for number, n in enumerate(dict.fromkeys(sizes)):  # a sampler takes one size at a time
                 places = [place for place, size in enumerate(sizes) if size == n]
                 own_seed = derive(seed, n) if number else seed
@@ -161,7 +170,20 @@ class Collector:
         groups = [sampled[place] for place in range(len(problems))]
         self.responses += sum(sizes)
         self.tokens += sum(len(rollout.response_ids) for group in groups for rollout in group)
+        for group in groups:
+            for rollout in group:
+                self.parents.add(rollout.problem)
         return self.checked(groups)
+
+    @contextmanager
+    def _time_sampling(self) -> Iterator[None]:
+        """Counts the time of tools and replies as a phase of its own."""
+        rules = self._parts.rules
+        tool_seconds = 0.0 if rules is None else rules.replies.seconds
+        with self.clock("sample"):
+            yield
+        if rules is not None and rules.has_environment:
+            self.clock.move_seconds(rules.replies.seconds - tool_seconds, source="sample", target="tools")
 
     def _with_few_logprobs(self) -> Sampling | None:
         """vLLM takes seconds to return log-probabilities. If only `check_sync` reads them, it needs just a few."""

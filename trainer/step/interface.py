@@ -34,6 +34,7 @@ from minrl.trainer.step.response import Response, as_credit, as_group, finite, n
 from minrl.trainer.step.settings import OF_ASSIGN, OF_UPDATE, learning_rate, with_settings
 from minrl.trainer.step.sparing import completed, measured_only
 from minrl.trainer.step.tally import Tally, over_updates
+from minrl.trainer.turns.given_responses import attach_to_problems
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -224,7 +225,9 @@ class Step:
         asked = _problems(problems)
         if len(asked) != len(given):
             raise ConfigError(f"there are {len(asked)} problems for {len(given)} responses: give one for each response")
-        return self._frozen.after_prompts(given, asked)
+        assert self._parts.rules is not None
+        asked = list(map(self._collector.parents.link_to_parent, asked))
+        return attach_to_problems(self._parts.rules, given, asked, derive(self._config.seed, "given", self.number))
 
     # --- training -----------------------------------------------------------------------------------------------------
 

@@ -10,12 +10,13 @@ from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code import failure, place_of
 from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
 from minrl.trainer.tasks import EPISODE, BatchVerifier, GradingTask, Task, takes
+from minrl.trainer.tasks.open_episodes import close_ungraded_episodes, closing_episodes
 from minrl.trainer.tasks.rewards import TrainerState, grade, is_decided_by_task
 from minrl.trainer.tasks.scores import as_number, is_finite, shortened
+from minrl.trainer.tasks.thread_checks import watch_alarms
 from minrl.trainer.tasks.waiting import (
     SERVICE_HINT,
     FailedCallError,
-    alarms_watched,
     finish,
     is_async,
     results,
@@ -36,7 +37,7 @@ def verify(
     """Checks all responses, with the reward function in `config` or else by the task. Returns one `Group` per problem.
 
     `verify_all` gets all responses in one call. `verify` gets one response per call. If it waits for a service, many
-    calls run at the same time, with the limits in `config`.
+    calls run at the same time, with the limits in `config`. Afterwards, their episodes are closed.
 
     An error in the task ends the trial, because an error is not a wrong answer. Raises `ConfigError` if the task
     raises, exits, or returns anything but a `Verdict` (if it grades: a `Graded` that matches its threshold). Raises
@@ -44,7 +45,7 @@ def verify(
     """
     config = config or TaskConfig()
     flat = [rollout for rollouts in sampled for rollout in rollouts]
-    with alarms_watched():
+    with closing_episodes([rollout.episode for rollout in flat]), watch_alarms():
         found = (
             _by_task(task, flat, config)
             if config.reward is None
@@ -84,7 +85,8 @@ def _group(rollouts: Sequence[Rollout], found: Sequence[Graded | None], with_sco
 
 
 def close(task: Task) -> None:
-    """Ends processes of the task's answer checker."""
+    """Closes the task's remaining episodes, and ends the processes of its answer checker."""
+    close_ungraded_episodes(task)
     if isinstance(task, BatchVerifier):
         task.close()
     elif _waits(task) and callable(end := getattr(task, "close", None)):

@@ -13,20 +13,18 @@ import http.client
 import inspect
 import logging
 import random
-import signal
-import sys
-import threading
 import urllib.error
-from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from contextlib import suppress
 from functools import cache, partial
 from typing import Any
 
-from minrl.core.errors import ConfigError, ServiceError
-from minrl.core.former import hint
+from minrl.core.errors import ServiceError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.custom_code import is_failure
+from minrl.trainer.rollout import Episode
 from minrl.trainer.tasks.hangs import interrupt_hangs
+from minrl.trainer.tasks.open_episodes import WorkerThread, grade_in_episode_thread
 
 log = logging.getLogger(__name__)
 
@@ -93,10 +91,10 @@ def results(
 ) -> list[Any]:
     """The result of a plain or `async` function for each of `arguments`. Raises like `answers`.
 
-    Calls of a plain function run one after the other in this thread, unless it is `threaded`.
+    Calls of a plain function run one after the other, unless it is `threaded`.
     batch_size: the number of responses, if one call grades them all. `task.timeout_s` then does not apply.
     """
-    calls = [partial(function, *positional, **named) for positional, named in arguments]
+    calls = [_bind_arguments(function, positional, named) for positional, named in arguments]
     limit_s = config.hang_timeout_s * max(1, (batch_size or 1) / RESPONSES_PER_LIMIT)
     if threaded and not is_async(function):
         calls = [partial(in_thread, call) for call in calls]
@@ -106,6 +104,14 @@ def results(
         return answers(calls, config)
     with interrupt_hangs(limit_s):
         return answers(calls, config, limited=False)
+
+
+def _bind_arguments(function: Callable[..., Any], positional: Sequence[Any], named: Mapping[str, Any]) -> Call:
+    call = partial(function, *positional, **named)
+    episode = named.get("episode")
+    if isinstance(episode, Episode) and not is_async(function) and getattr(function, "threaded", True):
+        return partial(grade_in_episode_thread, episode, call)
+    return call
 
 
 def _call_in_order(calls: Sequence[Call], limit_s: float) -> list[Any] | None:
@@ -157,53 +163,20 @@ def _run(work: Coroutine[Any, Any, Any]) -> Any:
         asyncio._set_running_loop(outer)
 
 
-@contextmanager
-def alarms_watched() -> Iterator[None]:
-    """Reports time limits that were set with a signal outside the main thread, even if the code has caught the error.
+async def in_thread(call: Call, thread: WorkerThread | None = None) -> Any:
+    """The result of a plain function, from `thread` or a new one. If this is cancelled, nothing waits for the call."""
 
-    Reward functions often return 0 after any error, so all responses would seem wrong. Math-Verify cannot work there,
-    so this raises `ConfigError`. Other code may have a way without signals, and gets a warning.
-    """
-    usual, setters = signal.signal, set[str]()
-
-    def watched(number: int, handler: Any) -> Any:
-        if number == signal.SIGALRM and threading.current_thread() is not threading.main_thread():
-            setters.add(sys._getframe(1).f_globals.get("__name__", "").partition(".")[0])
-        return usual(number, handler)
-
-    signal.signal = watched  # type: ignore[assignment]  # the parameters have other names
-    try:
-        yield
-    finally:
-        signal.signal = usual
-    if "math_verify" in setters:
-        raise ConfigError(
-            "the reward calls Math-Verify in a thread, where its time limit fails: call it without a thread or "
-            "`threaded = True`, or pass parsing_timeout=None and timeout_seconds=None"
-        )
-    for name in sorted(setters):
-        hint(f"{name} sets a time limit with a signal, which fails in a thread: check the scores, or use no thread")
-
-
-async def in_thread(function: Callable[..., Any], *arguments: Any) -> Any:
-    """The result of a plain function. If this is cancelled, nothing waits for its thread."""
-    loop = asyncio.get_running_loop()
-    done: asyncio.Future[tuple[Any, BaseException | None]] = loop.create_future()
-
-    def report(value: Any, error: BaseException | None) -> None:
-        if not done.cancelled():
-            done.set_result((value, error))
-
-    def run() -> None:
+    def catch_error() -> tuple[Any, BaseException | None]:  # asyncio's futures reject or replace some errors
         try:
-            found = function(*arguments)
+            return call(), None
         except BaseException as error:
-            loop.call_soon_threadsafe(report, None, error)
-        else:
-            loop.call_soon_threadsafe(report, found, None)
+            return None, error
 
-    threading.Thread(target=run, name="minrl-verify-call", daemon=True).start()
-    value, error = await done
+    worker = thread or WorkerThread()
+    future = worker.submit(catch_error)
+    if thread is None:
+        worker.stop()
+    value, error = await asyncio.wrap_future(future)
     if error is not None:
         raise error
     return value

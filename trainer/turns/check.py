@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.schema import EPISODE_LIMITS
 from minrl.trainer.policy.prompts import encode_prefix, offer_tools, one_of_each_kind
 from minrl.trainer.rollout import Problem
+from minrl.trainer.tasks import EPISODE, takes
 from minrl.trainer.turns.tools import has_turns, own_tools, reply_of, schemas_of
 
 if TYPE_CHECKING:
@@ -25,21 +26,43 @@ def notes_on_task(task: object, config: TaskConfig) -> Iterator[str]:
         yield f"{name}.reply is never called, because it has no parameter episode: write reply(self, problem, episode)"
     if getattr(task, "tools", None) and not own_tools(task):
         yield f"the model cannot call {name}.tools, because that is not a list of functions"
+    for hook in ("start_episode", "close_episode"):
+        if hasattr(task, hook) and find_episode_method(task, hook) is None:
+            yield f"{name}.{hook} is never called, because it has no parameter episode: write {hook}(self, episode)"
+    stops_of(task, config)
+    if not _is_list_of_strings(getattr(task, "stops", None) or ()):
+        yield f"{name}.stops has no effect, because it is not a list of strings"
     if has_turns(task, config):
         schemas_of(task, config)
-        stops_of(task)
         return
     for setting in EPISODE_LIMITS:
         if getattr(config, setting) != getattr(TaskConfig, setting):
             yield f"task.{setting} has no effect, because the task has neither tools nor a reply"
 
 
-def stops_of(task: object) -> tuple[str, ...]:
-    """The texts that end a turn, too. Raises `ConfigError` if the task's `stops` are anything else."""
-    stops = getattr(task, "stops", ())
-    if not isinstance(stops, list | tuple) or not all(isinstance(each, str) and each for each in stops):
-        raise ConfigError(f'{type(task).__qualname__}.stops must be a list of texts, such as ["</search>"]')
-    return tuple(stops)
+def find_episode_method(task: object, name: str) -> Callable[..., Any] | None:
+    """The task's method with this name, if it takes an episode. A task may use the name for something else."""
+    method = getattr(task, name, None)
+    return method if callable(method) and takes(method, EPISODE) else None
+
+
+def stops_of(task: object, config: TaskConfig) -> tuple[str, ...]:
+    """The stop strings of the task and of `task.stops`. Raises `ConfigError` if they are not lists of strings.
+
+    A single-turn task may use the attribute `stops` for something else.
+    """
+    own = getattr(task, "stops", ())
+    if not _is_list_of_strings(own):
+        if has_turns(task, config):
+            raise ConfigError(f'{type(task).__qualname__}.stops must be a list of texts, such as ["</search>"]')
+        own = ()
+    if not _is_list_of_strings(config.stops or ()):
+        raise ConfigError(f'task.stops={config.stops} must have strings that are not empty, such as ["</answer>"]')
+    return tuple(dict.fromkeys([*own, *(config.stops or ())]))
+
+
+def _is_list_of_strings(value: object) -> bool:
+    return isinstance(value, list | tuple) and all(isinstance(item, str) and item for item in value)
 
 
 def dialogue_of(task: object, config: TaskConfig, tokenizer: PreTrainedTokenizerBase, ends: Sequence[int]) -> Dialogue:

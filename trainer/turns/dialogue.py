@@ -14,6 +14,7 @@ from os.path import commonprefix
 from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError, MissingError
+from minrl.trainer.policy.ends import find_template_end_token
 from minrl.trainer.policy.folder import TURN_ENDS
 from minrl.trainer.policy.prompts import has_chat_template, render_chat, template_takes_tools
 from minrl.trainer.rollout import PlayedTurn, Problem, ToolCall
@@ -56,7 +57,7 @@ class Dialogue:
         self._reader = CallReader(schemas)
         self._own_template = response_template
         self._model = tokenizer.name_or_path or "the model"
-        self._ends = _any_of({self._text([token]) for token in ends} | CLOSING)
+        self._ends = _any_of({self._text([token]) for token in (*ends, *find_template_end_token(tokenizer))} | CLOSING)
         self._specials = _any_of({token.content for token in tokenizer.added_tokens_decoder.values() if token.special})
 
     def is_chat(self, problem: Problem) -> bool:
@@ -115,13 +116,14 @@ class Dialogue:
     def between(self, problem: Problem, turn: PlayedTurn, end: int | None) -> tuple[int, ...]:
         """What the model reads after this turn, up to the start of its next one.
 
-        end: the token with which it has ended the turn; None after a stop text, where its message continues.
+        end: the token with which it has ended the turn; None after a stop string. A reply then continues the model's
+        message, but the results of a chat's tool calls always come as the template writes them.
         """
-        if end is not None and self.is_chat(problem):
-            sampled = self._text([end])
+        sampled = "" if end is None else self._text([end])
+        if self.is_chat(problem) and (end is not None or turn.calls):
             return self._encode(sampled, self._after_turn(problem, turn, sampled))
         text = "".join(f"[{call.result}]" for call in turn.calls) if turn.calls else turn.reply
-        return self._encode("" if end is None else self._text([end]), self._as_text(text))
+        return self._encode(sampled, self._as_text(text))
 
     def _after_turn(self, problem: Problem, turn: PlayedTurn, sampled: str) -> str:
         """The template's text after the model's message, without a closing token that the model has `sampled`."""

@@ -28,6 +28,7 @@ from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks import Task, load_task
 from minrl.trainer.tasks.prepared import PreparedProblem, write_prepared
 from minrl.trainer.tasks.verify import close
+from minrl.trainer.turns.rules import Rules
 
 TEMPLATE = "{% for m in messages %}<{{ m.role }}>{{ m.content }}{% endfor %}<assistant>"
 Configure = Callable[..., TrialConfig]
@@ -94,7 +95,7 @@ def test_form_and_end_are_learned(task: Task, given: Path) -> None:
     losses: list[float] = []
     fine_tune(
         model,
-        tokenizer,
+        Rules(compose([]), task, given),
         examples(task, "math", 0),
         SftRecipe(steps=40, batch_size=8, lr=0.01, warmup_steps=5),
         lambda step, steps, loss: losses.append(loss),
@@ -110,7 +111,7 @@ def test_form_and_end_are_learned(task: Task, given: Path) -> None:
 
 def test_only_fine_tuning_in_bfloat16_sees_the_loss_that_trials_in_bfloat16_get(task: Task, given: Path) -> None:
     """Steps too small to change a weight in bfloat16 lower the loss in float32 all the same."""
-    tokenizer, example = load_tokenizer(given), next(examples(task, "math", 0))
+    rules, example = Rules(compose([]), task, given), next(examples(task, "math", 0))
 
     def fall(dtype: Dtype) -> float:
         model = load_policy(given, torch.float32)
@@ -121,7 +122,7 @@ def test_only_fine_tuning_in_bfloat16_sees_the_loss_that_trials_in_bfloat16_get(
             weight.requires_grad_("_proj" in name)  # embeddings and norms are not rounded
         losses: list[float] = []
         recipe = SftRecipe(steps=3, batch_size=1, lr=2e-5, warmup_steps=1, dtype=dtype)
-        fine_tune(model, tokenizer, itertools.repeat(example), recipe, lambda step, steps, loss: losses.append(loss))
+        fine_tune(model, rules, itertools.repeat(example), recipe, lambda step, steps, loss: losses.append(loss))
         return losses[0] - losses[-1]
 
     assert fall(Dtype.float32) > 1e-3

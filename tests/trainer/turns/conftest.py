@@ -5,8 +5,10 @@ from pathlib import Path
 import pytest
 
 from minrl.trainer.config.compose import compose
-from minrl.trainer.generators.episodes import Episodes, Rules
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.tasks.open_episodes import OPEN_EPISODES, close_episodes
+from minrl.trainer.turns.rules import Rules
 from tests.small_model import write_model
 
 HERE = Path(__file__).parent
@@ -40,6 +42,8 @@ TEMPLATES = {
     "xml": with_calls(_XML),
     "alone": with_calls(_ALONE).replace("<|im_end|>", "<|eot_id|>"),
     "unknown": with_calls("CALL {{ c.function.name }} WITH {{ c.function.arguments | tojson }}"),
+    "base": with_calls(_JSON),  # its files do not list the template's end of a turn
+    "unusual base": with_calls(_JSON).replace("<|im_end|>", "<|over|>"),
     "forgets": with_calls(_JSON).replace("m.content", "m.content.split('</think>')[-1]"),
 }
 COUNTER = [
@@ -63,8 +67,10 @@ class Scripted:
         groups = []
         for problem in problems:
             self.contexts.append(tokenizer.decode(problem.tokens))
-            reason = "stop" if len(tokens) <= problem.limit else "length"
-            groups.append([Rollout(problem, i, problem.tokens, tokens[: problem.limit], "", reason) for i in range(n)])
+            begun = problem.tokens[problem.turn_start :]
+            turn = tokens[: self.rules.stop_condition.find_turn_length(begun + tokens) - len(begun)]
+            reason = "stop" if len(turn) <= problem.limit else "length"
+            groups.append([Rollout(problem, i, problem.tokens, turn[: problem.limit], "", reason) for i in range(n)])
         return groups
 
 
@@ -82,7 +88,8 @@ def models(tmp_path_factory):
         tokenizer = character_tokenizer()
         if template is not None:
             end = "<|eot_id|>" if name == "alone" else "<|im_end|>"
-            tokenizer.add_special_tokens({"additional_special_tokens": SPECIALS, "eos_token": end})
+            end = tokenizer.eos_token if "base" in name else end
+            tokenizer.add_special_tokens({"additional_special_tokens": [*SPECIALS, "<|over|>"], "eos_token": end})
             tokenizer.chat_template = template
             AutoConfig.from_pretrained(folder, vocab_size=len(tokenizer)).save_pretrained(folder)
         tokenizer.save_pretrained(folder)
@@ -93,15 +100,23 @@ def models(tmp_path_factory):
 def play(models):
     """Plays one episode of a task, or `n`, in which the policy writes `texts`. Returns the first rollout."""
 
-    def played(task, texts, *settings, model="plain", problem=PROBLEM, n=1):
+    def played(task, texts, *settings, model="plain", problem=PROBLEM, n=1, seed=0):
         config = compose(["rollout.max_response_length=600", *settings])
         played.warnings = []
         played.rules = Rules(config, task, models[model], warn=played.warnings.append)
         played.policy = Scripted(played.rules, texts)
-        [played.group] = Episodes(played.policy, played.rules).sample([problem], n, seed=0)
+        [played.group] = Episodes(played.policy, played.rules).sample([problem], n, seed)
         return played.group[0]
 
-    return played
+    yield played
+    close_episodes(list(OPEN_EPISODES))
+
+
+@pytest.fixture
+def runs(tmp_path, bases_dir):
+    (tmp_path / "runs").mkdir()
+    (tmp_path / "runs" / ".bases").symlink_to(bases_dir)
+    return tmp_path / "runs"
 
 
 @pytest.fixture

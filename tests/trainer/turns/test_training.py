@@ -20,13 +20,6 @@ from tests.trainer.step.conftest import flat, plain_model
 IDENTITY = TrialIdentity("sweep", "variant", 0, "0" * 16)
 
 
-@pytest.fixture
-def runs(tmp_path, bases_dir):
-    (tmp_path / "runs").mkdir()
-    (tmp_path / "runs" / ".bases").symlink_to(bases_dir)
-    return tmp_path / "runs"
-
-
 def trained(settings, path, bases_dir):
     *_, status = run_trial(compose(settings), IDENTITY, path, bases_dir, tracking=None)
     assert status.state == "done"
@@ -112,6 +105,7 @@ def test_a_killed_trial_with_a_stateful_tool_resumes_to_the_same_bytes(counter, 
 def test_evaluations_play_the_same_episodes_within_their_own_limit(counter, tmp_path, bases_dir):
     record = trained([*counter, "trainer.steps=1", "evaluation.max_response_length=14"], tmp_path / "trial", bases_dir)
     assert numbers(record)[0]["val/all/episode/turns"] > 1
+    assert record.metric_lines()[1].metrics["timing_s/tools"] > 0
     for row in read_samples(record.path / "samples" / "step_0.parquet"):
         turns = json.loads(row.turns)
         assert sum(turn["tokens"] for turn in turns) == len(row.token_ids)

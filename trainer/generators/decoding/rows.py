@@ -15,6 +15,7 @@ from minrl.trainer.config.sampling import PLAIN, Sampling
 from minrl.trainer.generators.decoding.cache import Cache
 from minrl.trainer.generators.decoding.network import Network
 from minrl.trainer.policy.packing import pack
+from minrl.trainer.turns.stopping import StopCheck
 
 PREFILL_TOKENS = 16_384  # prompt tokens in one pass, including padding
 LOGITS = 2**24  # logits at once; with their float64 sums about 300 MiB
@@ -24,7 +25,7 @@ LOGITS = 2**24  # logits at once; with their float64 sums about 300 MiB
 class Response:
     """One response that is being sampled: number `index` of its problem, of at most `limit` tokens.
 
-    `slot` holds its random numbers.
+    `slot` holds its random numbers. `stop_check` can end it before an EOS token.
     """
 
     index: int
@@ -35,6 +36,8 @@ class Response:
     logprobs: list[float] = field(default_factory=list)
     entropies: list[float] = field(default_factory=list)
     slot: int = 0
+    stop_check: StopCheck | None = None
+    is_stopped: bool = False
 
 
 Row = Sequence[Response]  # responses with the same prompt and the same tokens so far
@@ -130,7 +133,9 @@ class Decoding:
                 response.logprobs.append(logprob)
                 if entropies:
                     response.entropies.append(entropies[0][0])
-                if token in self._ends or len(response.tokens) == response.limit:
+                if response.stop_check is not None:
+                    response.is_stopped = response.stop_check(response.tokens)
+                if token in self._ends or response.is_stopped or len(response.tokens) == response.limit:
                     self._free.append(response.slot)
                 else:
                     by_token.setdefault(token, []).append(response)
