@@ -61,6 +61,7 @@ from minrl.trainer.record.samples import write_samples
 from minrl.trainer.record.solved import write_solved
 from minrl.trainer.record.sums import write_sums
 from minrl.trainer.record.task_sources import has_custom_code
+from minrl.trainer.record.undeclared import describe_undeclared_files
 from minrl.trainer.rollout import Problem
 from minrl.trainer.step.clock import Clock
 from minrl.trainer.step.state import load_method_state
@@ -370,8 +371,10 @@ class _Trial:
             return
         environment = self._record.environment()
         written = self._watch.written_files()
-        others = set(environment.get(CODE_WARNINGS, ())) - set(self._without_effect)
-        if (lines := self._watch.warnings(differs)) and (written or not others):
+        assert self._parts is not None
+        undeclared = describe_undeclared_files(self._config, self._parts.task)
+        others = set(environment.get(CODE_WARNINGS, ())) - {*self._without_effect, *undeclared}
+        if lines := undeclared + (self._watch.warnings(differs) if written or not others else []):
             environment[CODE_WARNINGS] = list(dict.fromkeys([*environment.get(CODE_WARNINGS, ()), *lines]))
             environment[WRITTEN] = sorted({*environment.get(WRITTEN, ()), *written})
             self._record.write_environment(environment)

@@ -35,6 +35,7 @@ from minrl.trainer.record.continuing import why_outdated
 from minrl.trainer.record.directory import TrialRecord
 from minrl.trainer.record.inputs import inputs
 from minrl.trainer.record.results import code_hash
+from minrl.trainer.record.undeclared import describe_undeclared_files
 from minrl.trainer.tasks import data_parameters
 from minrl.trainer.tracking.parent import ensure_parent
 from minrl.trainer.tracking.store import Tracking
@@ -239,6 +240,8 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
             if kind in to_run:
                 raise ConfigError(f"{submission.spec.source}: variant {trial.identity.variant}: {error}") from error
             notes.append(str(error))
+    for config in {repr(trial.config.task): trial.config for trial in trials}.values():
+        notes += describe_undeclared_files(config)
     for note in dict.fromkeys(notes):
         warn(escape_all(note), console)
 

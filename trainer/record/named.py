@@ -123,14 +123,20 @@ def _read(name: str, file: Path, mark: tuple[int, int]) -> tuple[tuple[str, ...]
 # --- files in parameters ----------------------------------------------------------------------------------------------
 
 
-def parameter_hashes(config: TrialConfig) -> dict[str, str]:
-    """The hash of each existing file or folder that a parameter of custom code names, by `FILE` and its setting."""
+def custom_parameters(config: TrialConfig) -> dict[str, Any]:
+    """The parameters of custom code, by their setting."""
     algorithm, task = config.algorithm, config.task
     given = {f"algorithm.{name}_params": getattr(algorithm, f"{name}_params") for name in ("step", "advantage", "loss")}
     given |= {"optim.optimizer_params": config.optim.optimizer_params, "task.reward_params": task.reward_params}
     given["task.tool_params"] = task.tool_params
     if task_file(task.name) is not None:  # those in its `DATA` are in the id already
         given["task.params"] = {key: it for key, it in task.params.items() if key not in data_parameters(task.name)}
+    return given
+
+
+def parameter_hashes(config: TrialConfig) -> dict[str, str]:
+    """The hash of each existing file or folder that a parameter of custom code names, by `FILE` and its setting."""
+    given = custom_parameters(config)
     found = {}
     for setting, text in (each for name, values in given.items() for each in texts_in(values, name)):
         if files := _files(setting, os.path.expanduser(text) if "\0" not in text else ""):
