@@ -33,6 +33,7 @@ from minrl.trainer.record.identity import base_hash, ids_of
 from minrl.trainer.record.owner import owned
 from minrl.trainer.record.reevaluation import all_lines
 from minrl.trainer.record.repair import repair
+from minrl.trainer.record.results import describe_earlier_episodes
 from minrl.trainer.record.task_sources import has_custom_code
 from minrl.trainer.tasks.permission import check_algorithm_code, check_code
 from minrl.trainer.trial.machine_needs import Workload, find_space_problems
@@ -104,9 +105,11 @@ def _train_rest(
     otherwise = why_outdated(record) if record.exists else None
     if otherwise is not None:
         print(f"this trial was started by an earlier version of minrl: {otherwise}. To train it again, add --name")
+    if status is not None:
+        _warn(describe_earlier_episodes(record.environment(), status.metrics), set())
     if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
         with warn_on_error("the search for warnings"):
-            _warn(trial_warnings(record, status), set())
+            _warn([*code_warnings(record), *trial_warnings(record, status)], set())
         print("already ", end="")
         _conclude(status, record, runs_dir)
         return 0

@@ -23,6 +23,7 @@ from minrl.trainer.record.directory import CODE_WARNINGS, DIED, PROGRAM, State, 
 from minrl.trainer.record.owner import doing, owner_alive
 from minrl.trainer.record.reevaluation import asked, final_metrics
 from minrl.trainer.record.repair import faults
+from minrl.trainer.record.results import describe_earlier_episodes
 from minrl.trainer.record.stop_request import requested_stop
 
 
@@ -203,6 +204,7 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
     signal_warnings: Sequence[str] = ()
     with warn_on_error("the search for warnings"):
         signal_warnings = trial_warnings(record, status) if status else ()
+    version_warnings = describe_earlier_episodes(environment, status.metrics) if status and environment else []
     return TrialRow(
         variant=entry["variant"],
         seed=entry["seed"],
@@ -221,7 +223,7 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
         doing=doing(record.path) if standing is TrialState.running else None,
         died=(environment or {}).get(DIED, 0),
         ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
-        warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings),
+        warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings, *version_warnings),
     )
 
 

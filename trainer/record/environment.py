@@ -22,7 +22,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.hub import cached_commit
 from minrl.trainer.config.machine import model_folder
 from minrl.trainer.record.own_code import CODE, code_of
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.record.results import EPISODE_VERSION, code_hash
 from minrl.trainer.record.task_sources import algorithm_code
 
 COMMIT = "MINRL_COMMIT"  # variable with the commit of sources sent to a cluster, and " dirty" if they had changed since
@@ -60,6 +60,7 @@ def environment() -> dict[str, Any]:
         "git_commit": commit,
         "git_dirty": dirty,
         "code_hash": code_hash(),
+        "episode_version": EPISODE_VERSION,
         "format": FORMAT,
     }
 

@@ -14,6 +14,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.answers.thinking import has_thinking_tag
 from minrl.trainer.config.hub import cached_folder
@@ -179,6 +180,9 @@ VERSIONS = (
     ),
 )
 
+# Settings do not show whether a custom task is multi-turn, so `VERSIONS` cannot select such trials.
+EPISODE_VERSION = 2
+
 # Labels for the training of base models, by the module of the task ("" for any other task). They are part of a base
 # model's hash. Change a label when that training changes on purpose, and base models are trained again.
 TOY_BASES = {
@@ -231,6 +235,18 @@ def computed_otherwise(environment: Mapping[str, Any], settings: Settings | None
     if label not in labels:
         return "it was computed by a version between two releases"
     return "; ".join(version.reason for version in _applying(VERSIONS[labels.index(label) + 1 :], settings)) or None
+
+
+def describe_earlier_episodes(environment: Mapping[str, Any], metrics: Mapping[str, float]) -> list[str]:
+    """A warning for a multi-turn trial that began before `EPISODE_VERSION`. metrics: its newest ones."""
+    turns = metrics.get(keys.EPISODE_TURNS)
+    has_only_prefixes = turns == 1 and metrics.get(keys.EPISODE_REPLY_TOKENS)
+    if turns is None or has_only_prefixes or environment.get("episode_version", 1) >= EPISODE_VERSION:
+        return []
+    return [
+        "an earlier version of minrl started this multi-turn trial, with other rules for rewards, ends of turns and "
+        "branches. See docs/upgrading.md before you compare it with new trials"
+    ]
 
 
 def _applying(versions: Sequence[Version], settings: Settings | None) -> list[Version]:
