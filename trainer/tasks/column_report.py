@@ -34,6 +34,9 @@ _OTHER_NAMES = re.compile(  # of solutions and metadata
     re.IGNORECASE,
 )
 _KEYWORD_NAMES = re.compile(r"(?:^|[\W_])(?:keywords|tags|labels|topics|categories|concepts)$", re.IGNORECASE)
+_TOOL_COLUMNS = re.compile(
+    r"(?:extra_info\.)?(?:tools|tool_schemas|tool_selection|tools_kwargs|interaction_kwargs|agent_name)", re.IGNORECASE
+)
 _WORD = re.compile(r"[\u3040-\u9fff]|[^\s\u3040-\u9fff]+")  # Chinese and Japanese have no spaces
 
 
@@ -83,11 +86,31 @@ def report_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]], 
             summary += f". {column} is empty in {empty:,} of the first {len(reader.sample):,} rows"
     # A template for the answer can read the choices without showing them.
     shown = roles | {"answer": ()} if len(reader.answer.columns) > 1 else roles
-    warnings = _warn_about_unused(reader, _find_unused(reader.columns, shown)) + _warn_about_cut_lists(reader)
+    tools = _find_tool_columns(reader, _find_unused(reader.columns, shown))
+    warnings = _warn_about_unused(reader, _find_unused(reader.columns, shown | {"tools": tools}))
+    warnings += _warn_about_cut_lists(reader)
+    if tools:
+        warnings.append(
+            f"{reader.source}: the tool settings in {', '.join(map(repr, tools))} are unused, so the model gets no "
+            "tools or replies from them. Give all rows the same tools with task.tools=FILE.py:FUNCTION"
+        )
     rows = [row for _, row in reader.sample]
     if message := describe_missing_header(reader.settings, reader.source, reader.columns, rows):
         warnings.insert(0, message)
     return ColumnReport(reader.source, summary, warnings)
+
+
+def _find_tool_columns(reader: RowReader, unused: Sequence[str]) -> list[str]:
+    """The columns with which TRL or verl would give a row its tools or its environment."""
+    return [
+        name
+        for name in filter(_TOOL_COLUMNS.fullmatch, unused)
+        if any(_names_tools(parse_collection(field(row, name))) for _, row in reader.sample)
+    ]
+
+
+def _names_tools(cell: object) -> bool:
+    return not is_empty(cell) and cell not in ([], {}, "single_turn_agent")
 
 
 def _warn_about_cut_lists(reader: RowReader) -> list[str]:

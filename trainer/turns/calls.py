@@ -73,8 +73,10 @@ class CallReader:
         self._validators = {name: Draft202012Validator(each) for name, each in self._parameters.items()}
 
     def in_chat(self, tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str) -> list[ToolCall]:
+        is_xml = template.get("fields", {}).get("tool_calls", {}).get("content") == "xml-inline"
         try:
-            return [self._checked(name, arguments) for name, arguments in parse_calls(tokenizer, template, text)]
+            calls = parse_calls(tokenizer, template, text)
+            return [self._checked(name, arguments, is_xml) for name, arguments in calls]
         except ValueError:
             return [malformed("the call cannot be read. It needs the name of a tool and its arguments")]
 
@@ -96,7 +98,7 @@ class CallReader:
             return [malformed("too many arguments", start[1])]
         return [self._checked(start[1], arguments)]
 
-    def _checked(self, name: Any, arguments: Any) -> ToolCall:
+    def _checked(self, name: Any, arguments: Any, is_xml: bool = False) -> ToolCall:
         if not isinstance(name, str) or name not in self._parameters:
             return malformed(f"unknown tool {shortened(str(name))}. The tools are {', '.join(self._parameters)}")
         properties = self._parameters[name].get("properties", {})
@@ -106,7 +108,7 @@ class CallReader:
         for key in arguments:
             if key not in properties:
                 return malformed(f"unknown argument {shortened(str(key))}", name)
-        values = {key: _converted(value, properties[key]) for key, value in arguments.items()}
+        values = {key: _converted(value, properties[key], is_xml) for key, value in arguments.items()}
         validator = self._validators[name]
         # transformers marks optional values with "nullable", which JSON Schema does not know.
         errors = [it for it in validator.iter_errors(values) if it.instance is not None or "nullable" not in it.schema]
@@ -125,11 +127,13 @@ def _literal_arguments(text: str) -> tuple[list[Any], dict[str, Any]]:
     raise ValueError("not a single call")
 
 
-def _converted(value: Any, schema: Mapping[str, Any]) -> Any:
+def _converted(value: Any, schema: Mapping[str, Any], is_xml: bool = False) -> Any:
     """The value in the type that the schema asks for, if possible. In XML, all values are text."""
     kinds = schema.get("type") or [each.get("type") for each in schema.get("anyOf", ())]
     if isinstance(kinds, str):
         kinds = [kinds]
+    if is_xml and value in ("null", "None") and (schema.get("nullable") or "null" in kinds):
+        return None
     if isinstance(value, str) and kinds and "string" not in kinds:
         with suppress(ValueError, RecursionError):
             value = json.loads({"True": "true", "False": "false", "None": "null"}.get(value, value))
