@@ -8,11 +8,13 @@
 | plain | `response` or `completion` | for each response |
 
 A function gets the arguments that it names. With ``**kwargs``, it also gets all others that its trainer would pass.
+Of a multi-turn episode, `response` has the last turn. The arguments of TRL and verl have all turns and tool results.
 """
 
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Callable, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass
@@ -22,7 +24,7 @@ from typing import Any, Protocol, runtime_checkable
 
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.former import hint
-from minrl.trainer.rollout import Episode, Problem, Rollout
+from minrl.trainer.rollout import Episode, PlayedTurn, Problem, Rollout
 from minrl.trainer.tasks import EPISODE
 
 TEXTS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
@@ -30,6 +32,11 @@ OF_TRL = ("prompts", "completions", "completion_ids")
 OF_VERL = ("data_source", "solution_str", "ground_truth", "extra_info")
 OF_BATCH = tuple(f"{name}s" for name in OF_VERL)
 TURNS = 2  # verl's `num_turns` counts the model's messages and those before them
+EPISODES = "episodes"
+NOT_PASSED = ("environments", "reward_router_address", "reward_model_tokenizer")  # TRL or verl may pass these
+_CALL_MARKUP = re.compile(  # in tags, as Llama 3 writes it, or in plain text
+    r'<tool_call>.*?(?:</tool_call>|\Z)|\A\s*(?:<\|python_tag\|>)?\{\s*"(?:name|type)".*|\[\w+\(.*\)\]\s*\Z', re.DOTALL
+)
 OPENRLHF = (
     "OpenRLHF's form, whose `queries` begin with the prompt. minrl passes responses alone: rename `queries` to "
     "`completions` and `labels` to the column of answers, and return a list of numbers (docs/reference/rewards.md)"
@@ -151,8 +158,10 @@ class RewardFunction:
             Form.plain: [*columns, "prompt"],
         }[form]
         known = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]
-        if EPISODE in self.named and self.named[EPISODE].default is inspect.Parameter.empty:
-            known.append(EPISODE)
+        for name in (EPISODE, EPISODES) if self.is_batched(rows[0]) else (EPISODE,):
+            # With a default such as 0, the name means something else.
+            if name in self.named and not isinstance(self.named[name].default, int | float | str):
+                known.append(name)
         for name, parameter in self.named.items():
             if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
                 raise ConfigError(f"{self.given} has {OPENRLHF}")
@@ -167,6 +176,11 @@ class RewardFunction:
                     f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
                     f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
                 )
+            if name in (EPISODE, EPISODES, *NOT_PASSED) and name not in (*known, *params):
+                hint(
+                    f"{self.given} keeps its default {name}={parameter.default!r}, because minrl does not pass this "
+                    "argument (docs/reference/rewards.md)"
+                )
         names = [name for name in self.named if name in known]
         if self.takes_any:
             names = [*passed, *names]
@@ -174,10 +188,24 @@ class RewardFunction:
         same = {name: shared[name] for name in names if name in shared}
         same |= {name: value for name, value in params.items() if self.takes_any or name in self.named}
         own = [name for name in names if name not in same]
+        self._note_transcripts(own, rollouts, rows[0])
         each = [{name: _value(name, form, *pair) for name in own} for pair in zip(rollouts, rows, strict=True)]
         if self.is_batched(rows[0]):
             return [{name: [values[name] for values in each] for name in own} | same]
         return [values | same for values in each]
+
+    def _note_transcripts(self, names: Sequence[str], rollouts: Sequence[Rollout], row: Row) -> None:
+        for name in names:
+            is_text = name.startswith("solution_str") or (name == "completions" and isinstance(row.prompt, str))
+            if is_text and any(map(_is_multi_turn, rollouts)):
+                hint(
+                    f"{name} of {self.given} has the whole episode, so tool output and replies can earn the reward. "
+                    "For only the model's last turn, add a parameter response"
+                )
+
+
+def _is_multi_turn(rollout: Rollout) -> bool:
+    return rollout.episode is not None and len(rollout.episode.turns) > 1
 
 
 def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
@@ -186,38 +214,60 @@ def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
         name = name.removesuffix("s")
     if name == "response" and form is Form.plain:
         return rollout.problem.thinking_tag + rollout.response
-    if name == "solution_str" or (form is Form.plain and name in TEXTS):
+    if name in TEXTS and (form is Form.plain or name not in row.columns):
         return rollout.response
+    if name == "solution_str" or (name == "completions" and isinstance(row.prompt, str)):
+        return rollout.transcript if _is_multi_turn(rollout) else rollout.response
     if name == "completions":
-        return rollout.response if isinstance(row.prompt, str) else _as_messages(rollout.as_episode())
-    if name == EPISODE and name not in row.columns:
+        return _as_messages(rollout.as_episode())
+    if name in (EPISODE, EPISODES) and name not in row.columns:
         return rollout.as_episode()
     if name == "completion_ids":
-        return list(rollout.response_ids)
+        return list(rollout.completion_ids if _is_multi_turn(rollout) else rollout.response_ids)
     if name in ("prompt", "prompts"):
         return deepcopy(row.prompt)
     if name == "extra_info" and form in (Form.verl, Form.verl_batch):
-        info = row.extra_info or {}
-        turns = TURNS * len(rollout.as_episode().turns)
-        added = {"rollout_reward_scores": {}, **({"num_turns": turns} if form is Form.verl else {})}  # as verl does
-        return deepcopy(added | info if isinstance(info, dict) else info)
+        return deepcopy(_complete_extra_info(row.extra_info or {}, form, rollout))
     if name == "ground_truth" and (form is not Form.trl or name not in row.columns):
         return deepcopy(_ground_truth(row))
     return deepcopy(row.columns.get(name, row.source if name == "data_source" else None))
+
+
+def _complete_extra_info(info: Any, form: Form, rollout: Rollout) -> Any:
+    """Adds the keys that verl's reward managers and its tool loop add."""
+    if not isinstance(info, dict):
+        return info
+    info = {"rollout_reward_scores": {}} | info
+    if form is Form.verl_batch:
+        return info
+    if rollout.episode is None:
+        return {"num_turns": TURNS} | info
+    return {"tool_rewards": [], "turn_scores": [], **info, "num_turns": TURNS * len(rollout.episode.turns)}
+
+
+def _build_message(turn: PlayedTurn) -> dict[str, Any]:
+    """As in TRL, calls move from `content` to `tool_calls`, unless they cannot be read."""
+    functions = [{"name": call.name, "arguments": deepcopy(call.arguments)} for call in turn.calls if call.name]
+    if not functions:
+        return {"role": "assistant", "content": turn.text}
+    thinking, tag, text = turn.text.rpartition("</think>")
+    return {
+        "role": "assistant",
+        "content": (thinking + tag + _CALL_MARKUP.sub("", text)).strip(),
+        "tool_calls": [{"type": "function", "function": function} for function in functions],
+    }
 
 
 def _as_messages(episode: Episode) -> list[dict[str, Any]]:
     """The model's messages with the results and replies between them, as TRL's functions get them."""
     messages: list[dict[str, Any]] = []
     for turn in episode.turns:
-        messages.append({"role": "assistant", "content": turn.text})
+        messages.append(_build_message(turn))
         if turn.calls:
-            functions = [{"name": call.name, "arguments": deepcopy(call.arguments)} for call in turn.calls]
-            messages[-1]["tool_calls"] = [{"type": "function", "function": each} for each in functions]
             messages += [{"role": "tool", "name": call.name, "content": call.result} for call in turn.calls]
         elif turn.reply is not None:
             messages.append({"role": "user", "content": turn.reply})
-    while messages[-1]["role"] != "assistant":  # functions expect the model's message last
+    while messages[-1]["role"] != "assistant":  # TRL also leaves out results that the model has not read
         messages.pop()
     return messages
 
