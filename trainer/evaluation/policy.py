@@ -48,7 +48,7 @@ def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequen
     if power is not None:
         both = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
         planned = replace(
-            planned, subjects=both, prompts=[*planned.prompts, *planned.prompts], rules=[*planned.rules] * 2
+            planned, subjects=both, prompts=[*planned.prompts, *planned.prompts], rules=list(planned.rules) * 2
         )
     begun = time.perf_counter()
     result = run_evaluation(planned, lambda subject: lambda standing: None)

@@ -15,7 +15,7 @@ from minrl.trainer.config.sampling import PROBLEMS, problems_in_a_call
 from minrl.trainer.evaluation.rules import ModelRules
 from minrl.trainer.generators import Sampler
 from minrl.trainer.generators.build import build_saved_generator
-from minrl.trainer.generators.episodes import Episodes, Rules
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.generators.evaluating import evaluating
 from minrl.trainer.generators.transformers_generator import TransformersGenerator
 from minrl.trainer.policy.model import load_tokenizer
@@ -23,6 +23,7 @@ from minrl.trainer.policy.packing import pack
 from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.tasks import Task
 from minrl.trainer.tasks.verify import TrainerState, verify
+from minrl.trainer.turns.rules import Rules
 
 
 @dataclass(frozen=True)

@@ -53,7 +53,7 @@ def _find_undeclared_files(config: TrialConfig, only_imports: bool) -> dict[str,
         for path, is_import in paths.copy().items():
             if only_imports and not is_import:
                 continue
-            places = {os.path.realpath(place) for place in (path, *Path(path).parents)}
+            places = {os.path.realpath(place) for place in (Path(path), *Path(path).parents)}
             if declared.isdisjoint(places) and os.path.isfile(path):
                 files.setdefault(path, os.path.basename(source))
             elif not is_import:

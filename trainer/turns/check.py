@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.schema import EPISODE_LIMITS
 from minrl.trainer.policy.prompts import encode_prefix, offer_tools, one_of_each_kind
 from minrl.trainer.rollout import Problem
-from minrl.trainer.tasks import EPISODE, takes
-from minrl.trainer.turns.tools import has_turns, own_tools, reply_of, schemas_of
+from minrl.trainer.turns.tools import find_episode_method, has_turns, own_tools, reply_of, schemas_of
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -38,12 +37,6 @@ def notes_on_task(task: object, config: TaskConfig) -> Iterator[str]:
     for setting in EPISODE_LIMITS:
         if getattr(config, setting) != getattr(TaskConfig, setting):
             yield f"task.{setting} has no effect, because the task has neither tools nor a reply"
-
-
-def find_episode_method(task: object, name: str) -> Callable[..., Any] | None:
-    """The task's method with this name, if it takes an episode. A task may use the name for something else."""
-    method = getattr(task, name, None)
-    return method if callable(method) and takes(method, EPISODE) else None
 
 
 def stops_of(task: object, config: TaskConfig) -> tuple[str, ...]:

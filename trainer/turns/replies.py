@@ -35,9 +35,8 @@ from minrl.trainer.tasks.open_episodes import OPEN_EPISODES, OpenEpisode, Worker
 from minrl.trainer.tasks.scores import shortened
 from minrl.trainer.tasks.thread_checks import watch_alarms, watch_output_capture
 from minrl.trainer.tasks.waiting import FailedCallError, answers, in_thread, is_async
-from minrl.trainer.turns.check import find_episode_method
 from minrl.trainer.turns.time_limits import SharedClock
-from minrl.trainer.turns.tools import RemoteTurns, Tool, reply_of, tools_of
+from minrl.trainer.turns.tools import RemoteTurns, Tool, find_episode_method, reply_of, tools_of
 
 AFTER_A_CRASH = (
     "correct the tool, or raise minrl.ToolError if the call was wrong. task.tool_errors=reply allows any error"

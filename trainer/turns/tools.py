@@ -102,8 +102,10 @@ def tools_of(task: object, config: TaskConfig) -> list[Tool]:
 
 def load_named_tools(config: TaskConfig) -> list[tuple[str, Callable[..., Any]]]:
     """Each function of `task.tools`, after the setting that names it."""
+    if not config.tools:
+        return []
     functions = []
-    for name in names_in(config.tools) if config.tools else []:
+    for name in names_in(config.tools):
         loaded = load_custom("task.tools", name, "function: write file.py:function, e.g. tools.py:calculator")
         listed = loaded if isinstance(loaded, list | tuple) else [loaded]
         functions += [(f"task.tools={name}", _name_partial(function)) for function in listed]
@@ -143,10 +145,14 @@ def _name_partial(function: Callable[..., Any]) -> Callable[..., Any]:
     return named
 
 
+def find_episode_method(task: object, name: str) -> Callable[..., Any] | None:
+    """The task's method with this name, if it takes an episode. A task may use the name for something else."""
+    method = getattr(task, name, None)
+    return method if callable(method) and takes(method, EPISODE) else None
+
+
 def reply_of(task: object) -> Callable[..., Any] | None:
-    """The task's method `reply`, if it takes an episode. A task may use that name for something else."""
-    reply = getattr(task, "reply", None)
-    return reply if callable(reply) and takes(reply, EPISODE) else None
+    return find_episode_method(task, "reply")
 
 
 def has_turns(task: object, config: TaskConfig) -> bool:

@@ -45,6 +45,7 @@ OTHERS = {
     **{f"algorithm.{name}": f"trainer.algorithm.methods:{name}" for name in ("advantage", "loss", "step")},
     **{"model.others": {"teacher": "some/model"}, "optim.optimizer": "sgd"},
     **{"task.reward": "statistics:mean", "task.reward_weights": [2.0]},
+    "task.stops": ["x"],
     **{"task.tools": "statistics:mean", "task.max_turns": 3, "task.tool_errors": "reply", "task.tool_timeout_s": 2.5},
 }
 WITHOUT_EFFECT = {

@@ -8,10 +8,11 @@ from hypothesis import strategies as st
 
 from minrl import ConfigError, ToolCall
 from minrl.trainer.config.compose import compose
-from minrl.trainer.generators.episodes import Episodes, Rules
+from minrl.trainer.generators.episodes import Episodes
 from minrl.trainer.policy.model import load_tokenizer
 from minrl.trainer.tasks.calculator import add
 from minrl.trainer.turns.calls import KNOWN_TEMPLATES, CallReader
+from minrl.trainer.turns.rules import Rules
 from minrl.trainer.turns.tools import Tool
 from tests.trainer.turns.conftest import PROBLEM, Scripted
 
