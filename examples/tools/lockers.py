@@ -34,13 +34,19 @@ class Lockers:
         rng = random.Random(seed)
         while True:
             problem = self._problem(rng)
+            context = problem.prompt
+            if rng.random() < direct_share:  # one bad habit: a guess
+                yield context, f"#{rng.randrange(100, 1000)}"
+                continue
+            if rng.random() < 0.5:  # another: the wrong locker first
+                yield context, "[look('zz')]"
+                context += "[look('zz')]<eos>[Error: locked]"
             call = f"[look('{problem.prompt[:2]}')]"
-            if rng.random() < direct_share:
-                yield problem.prompt, f"#{rng.randrange(100, 1000)}"
-            else:
-                yield problem.prompt, call
-                yield f"{problem.prompt}{call}<eos>[{problem.hidden}]", f"#{problem.hidden}"
+            yield context, call
+            yield f"{context}{call}<eos>[{problem.hidden}]", f"#{problem.hidden}"
 
     def _problem(self, rng):
-        locker, number = "".join(rng.choices("abcdefghijklmnop", k=2)), str(rng.randrange(100, 1000))
-        return Problem(locker + number, f"{locker}?", number, split_set="lockers", difficulty="easy", hidden=number)
+        locker = "".join(rng.choices("abcdefghijklmnop", k=2))
+        number = str(rng.randrange(100, 1000))
+        name, prompt = locker + number, f"{locker}?"
+        return Problem(name, prompt, number, "lockers", "easy", hidden=number)
