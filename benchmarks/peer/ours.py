@@ -14,6 +14,7 @@ from pathlib import Path
 import torch
 
 from benchmarks.peer.meter import Meter, forget_peak
+from benchmarks.peer.tool_work import SEARCHED_PAGES
 from benchmarks.peer.turns import Answer, serve
 from benchmarks.peer.work import Work, never_ending, read_work
 from minrl.core import keys
@@ -46,7 +47,7 @@ def configuration(work: Work, algorithm: str) -> TrialConfig:
     rollout = replace(config.rollout, n=work.n, prompts_per_step=work.prompts, max_response_length=work.length)
     return replace(
         config,
-        task=TaskConfig(work.task, work.params),
+        task=TaskConfig(work.task, work.params, max_turns=work.turns),
         model=replace(config.model, path=work.model),
         rollout=rollout,
         engine=engine,
@@ -70,6 +71,7 @@ def main() -> None:
     def one_round() -> Answer:
         prompts = encode_prompts(tokenizer, parts.order.batch(progress.step + 1))
         generated, trained = progress.generated_tokens, progress.trained_tokens
+        SEARCHED_PAGES.clear()
         meter.begin("sampling")
         metrics = train_step(
             progress.step + 1, parts, progress, lambda told: meter.enter(PHASES[told.partition(" ")[0]])
@@ -80,6 +82,8 @@ def main() -> None:
             "prompt_tokens": work.n * sum(map(len, prompts)),
             "response_tokens": progress.generated_tokens - generated,
             "trained_tokens": progress.trained_tokens - trained,
+            "reply_tokens": work.prompts * work.n * metrics.get(keys.EPISODE_REPLY_TOKENS, 0),
+            "tool_calls": len(SEARCHED_PAGES),
             "updates": work.updates - metrics[keys.BATCH_EMPTY_UPDATES],
             "accuracy": metrics[keys.REWARD_ACCURACY],
         }

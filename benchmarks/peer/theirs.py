@@ -23,6 +23,7 @@ from transformers import AutoModelForCausalLM, AutoTokenizer, TrainerCallback
 from trl import GRPOConfig, GRPOTrainer
 
 from benchmarks.peer.meter import Meter, forget_peak
+from benchmarks.peer.tool_work import RESPONSE_TEMPLATE, SEARCHED_PAGES
 from benchmarks.peer.turns import Answer, pipe_ends
 from benchmarks.peer.work import Work, read_work
 from minrl.trainer.policy.prompts import prompt_texts
@@ -57,6 +58,29 @@ class Metered(GRPOTrainer):  # type: ignore[misc]
         answer = super()._generate_and_score_completions(inputs)
         self.meter.enter("updating")
         return answer
+
+
+class MeteredWithTools(Metered):
+    """Counts the tokens of all turns. Parsing and running the calls count as sampling, as on minrl's side."""
+
+    def _generate_single_turn(self, *given: Any, **named: Any) -> Any:
+        return GRPOTrainer._generate_single_turn(self, *given, **named)
+
+    def _generate(self, *given: Any, **named: Any) -> Any:
+        self.meter.enter("sampling")
+        with self.as_ours:
+            answer = super()._generate(*given, **named)
+        self.meter.enter("scoring")
+        return answer
+
+    def _generate_and_score_completions(self, inputs: Any) -> Any:
+        SEARCHED_PAGES.clear()
+        batch = super()._generate_and_score_completions(inputs)
+        sampled = int((batch["completion_mask"] * batch["tool_mask"]).sum())
+        self.counted["response_tokens"] = sampled
+        self.counted["reply_tokens"] = int(batch["completion_mask"].sum()) - sampled
+        self.counted["tool_calls"] = len(SEARCHED_PAGES)
+        return batch
 
 
 class Turns(TrainerCallback):  # type: ignore[misc]
@@ -123,12 +147,19 @@ def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered,
         tokenizer.pad_token = tokenizer.eos_token
     model = AutoModelForCausalLM.from_pretrained(work.model, dtype=torch.float32, attn_implementation="sdpa")
     problems, task = work.problems(steps), work.load()
-    rows = {
+    rows: dict[str, list[Any]] = {
         "prompt": [text.text for text in prompt_texts(tokenizer, problems)],
         "number": list(range(len(problems))),
     }
+    if tools := list(getattr(task, "tools", ())):
+        trainer = MeteredWithTools
+        tokenizer.response_template = RESPONSE_TEMPLATE
+        rows["prompt"] = [[{"role": "user", "content": problem.prompt}] for problem in problems]
+        others |= {"tools": tools, "args": settings(work, folder, steps, max_tool_calling_iterations=work.turns - 1)}
 
-    def reward(completions: list[str], number: list[int], **named: Any) -> list[float]:
+    def reward(completions: list[Any], number: list[int], **named: Any) -> list[float]:
+        if tools:
+            completions = [messages[-1]["content"] for messages in completions]
         verdicts = [task.verify(problems[i], text) for i, text in zip(number, completions, strict=True)]
         plain = [verdict.verdict if isinstance(verdict, Graded) else verdict for verdict in verdicts]
         return [1.0 if verdict is Verdict.correct else -1.0 for verdict in plain]

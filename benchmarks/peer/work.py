@@ -48,6 +48,7 @@ class Work:
     device: str = "cpu"
     threads: int = 1
     seed: int = 0
+    turns: int = 10  # the limit for a task with tools
 
     def write(self, file: Path) -> Path:
         file.write_text(json.dumps(asdict(self)))
