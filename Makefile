@@ -25,7 +25,7 @@ CHOSEN := $(if $(THOROUGH),, and not thorough)
 # For `make check`: the formulas, the layers and the public names. Each of these files takes seconds.
 CORE_TESTS := tests/trainer/algorithm tests/analysis/statistics tests/compatibility/test_names.py tests/test_architecture.py
 TEST_TOOLS := pytest pytest-timeout pytest-xdist hypothesis jsonschema pillow nbformat nbclient playwright axe-playwright-python
-RESULT_TESTS := tests/analysis tests/dashboards tests/core tests/api/test_results.py tests/trainer/tracking
+RESULT_TESTS := tests/analysis tests/dashboards tests/core tests/api/test_results.py tests/trainer/records/tracking
 SWEEP_TESTS := tests/sweeps/test_sweep.py tests/sweeps/test_interrupt.py tests/sweeps/ray_tune/test_tuner.py tests/dashboards/test_ui.py
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs

@@ -29,11 +29,11 @@ from benchmarks.peer.turns import Answer, rounds, sides
 from benchmarks.peer.work import LONG, LONG_WORK, MIDDLE, SMALL, Work
 from benchmarks.results import PEAK, PROCESSOR, WALL, Writer, ratios, read, summary, values
 from minrl.core.errors import ConfigError
-from minrl.trainer.bases.ensure import ensure_base
-from minrl.trainer.bases.given import fetch
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import multiplies_bfloat16
+from minrl.trainer.models.pretrained import fetch
+from minrl.trainer.trial.base_models.ensure import ensure_base
 
 TRL = "TRL"
 BFLOAT16 = "grpo in bfloat16"

@@ -16,12 +16,12 @@ from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
-from minrl.trainer.policy.model import load_tokenizer
-from minrl.trainer.policy.prompts import render_chat, template_takes_tools
+from minrl.trainer.models.build import load_tokenizer
+from minrl.trainer.models.prompts import render_chat, template_takes_tools
 from minrl.trainer.rollout import PlayedTurn, Problem, ToolCall
+from minrl.trainer.sampling.multi_turn.chat_format import CLOSING, Dialogue
+from minrl.trainer.sampling.multi_turn.check import dialogue_of
 from minrl.trainer.tasks.calculator import add
-from minrl.trainer.turns.check import dialogue_of
-from minrl.trainer.turns.dialogue import CLOSING, Dialogue
 
 VOCABULARY = "HuggingFaceTB/SmolLM2-135M-Instruct"
 LEFT_OUT = re.compile(r"training|_v\d+$|vl|llava|idefics")  # TRL's own variants, further revisions, and images

@@ -21,12 +21,12 @@ from minrl.core.addresses import default_uri
 from minrl.core.files import write_sealed
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.planning.trials import read_plan
-from minrl.trainer.record.directory import MIRROR, TrialRecord
-from minrl.trainer.record.reevaluation import all_lines
-from minrl.trainer.tracking.contents import end_of, end_tags, files_of, params_of, points_of, read_mark, tags_of
-from minrl.trainer.tracking.database import ARTIFACTS
-from minrl.trainer.tracking.parent import ensure_parent, finish_parent, mirror_sweep, prepare_store
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.records.directory import MIRROR, TrialRecord
+from minrl.trainer.records.reevaluation import all_lines
+from minrl.trainer.records.tracking.contents import end_of, end_tags, files_of, params_of, points_of, read_mark, tags_of
+from minrl.trainer.records.tracking.database import ARTIFACTS
+from minrl.trainer.records.tracking.parent import ensure_parent, finish_parent, mirror_sweep, prepare_store
+from minrl.trainer.records.tracking.store import Tracking
 
 Row = Mapping[str, Any]
 

@@ -20,12 +20,12 @@ from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.recorded import settings_of
 from minrl.sweeps.planning.trials import Trial, describe, expand, of_what, write_plan
-from minrl.trainer.record.directory import HELDOUT, MetricLine, State, Status, TrialRecord
-from minrl.trainer.record.reevaluation import write as write_final
-from minrl.trainer.record.results import code_hash
-from minrl.trainer.record.samples import SampleRow, write_samples
-from minrl.trainer.record.solved import write_solved
-from minrl.trainer.record.sums import write_sums
+from minrl.trainer.records.checksums import write_sums
+from minrl.trainer.records.directory import HELDOUT, MetricLine, State, Status, TrialRecord
+from minrl.trainer.records.reevaluation import write as write_final
+from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.samples import SampleRow, write_samples
+from minrl.trainer.records.solve_counts import write_solved
 from minrl.trainer.rollout import Group, Problem, Verdict
 
 SEEDS = 10

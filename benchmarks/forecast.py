@@ -43,10 +43,10 @@ from minrl.sweeps.studies.explain.variants import Batch, unseen, why_not
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose, flatten
 from minrl.trainer.config.machine import multiplies_bfloat16
-from minrl.trainer.record.directory import TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import trial_id
+from minrl.trainer.records.directory import TrialIdentity, TrialRecord
+from minrl.trainer.records.trial_ids import trial_id
 from minrl.trainer.rollout import Verdict
-from minrl.trainer.run import run_trial
+from minrl.trainer.trial.run import run_trial
 
 ARCHIVES = Path(minrl.__file__).parent / "analysis" / "shipped"
 MEASURED = Path(__file__).parent / "measured" / "explain" / "forecast.csv"

@@ -28,10 +28,10 @@ from minrl.core.text_table import TextTable
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.generators import Generator
-from minrl.trainer.generators.build import build_generator
-from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
+from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
 from minrl.trainer.rollout import Problem
+from minrl.trainer.sampling import Generator
+from minrl.trainer.sampling.build import build_generator
 
 BACKENDS = ("transformers", "native", "vllm")
 

@@ -18,15 +18,15 @@ from typing import cast
 
 from minrl.core.allocator import keep_freed_memory
 from minrl.core.text_table import aligned
-from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.generators.episodes import Episodes
-from minrl.trainer.parts.assemble import build_parts, close_parts
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.rehearsal.plain import PlainComparison, compare_with_plain
-from minrl.trainer.rehearsal.probe import ProbedEngine, probe_engine
-from minrl.trainer.rehearsal.probe_batch import build_probe_batch
+from minrl.trainer.engines.distributed.launch import LocalLauncher
+from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.build import build_parts, close_parts
+from minrl.trainer.trial.rehearsal.float32_check import PlainComparison, compare_with_plain
+from minrl.trainer.trial.rehearsal.probe import ProbedEngine, probe_engine
+from minrl.trainer.trial.rehearsal.probe_batch import build_probe_batch
 
 HEADING = ["batch", "nats (limit)", "direction (limit)", "size (limit)", "most of a limit", "where", "not checked"]
 

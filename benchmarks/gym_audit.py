@@ -26,7 +26,7 @@ from unittest.mock import patch
 
 from minrl.core.errors import ConfigError
 from minrl.core.text_table import Cell, Styled, TextTable
-from minrl.trainer.answers.processes import ProcessPool
+from minrl.trainer.rewards.answers.processes import ProcessPool
 from minrl.trainer.tasks.environments import SAME_EVERYWHERE, gym_items
 from minrl.trainer.tasks.environments.gym_audit import AUDIT
 from minrl.trainer.tasks.environments.gym_items import Item, Part, make

@@ -31,8 +31,8 @@ from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedTokenizerFast
 from minrl.core import keys
 from minrl.core.text_table import Cell, TextTable
 from minrl.sweeps.file.spec import SPECS_DIR
-from minrl.trainer.record.directory import State, TrialRecord
-from minrl.trainer.record.reevaluation import final_metrics
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.reevaluation import final_metrics
 
 STEPS, PROBLEMS = 40, 8
 PATIENCE_S = 90  # after SIGKILL, Ray's agents need a minute to end

@@ -17,12 +17,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from minrl.core.text_table import Cell, TextTable
-from minrl.trainer.answers import Expects, Reference
-from minrl.trainer.answers.forms import near_misses, other_forms
-from minrl.trainer.answers.pool import CheckerPool
+from minrl.trainer.data.cleaning.reference_checker import versions
+from minrl.trainer.data.prepared import read_expects, read_prepared
+from minrl.trainer.rewards.answers import Expects, Reference
+from minrl.trainer.rewards.answers.forms import near_misses, other_forms
+from minrl.trainer.rewards.answers.pool import CheckerPool
 from minrl.trainer.rollout import Verdict
-from minrl.trainer.tasks.cleaning.judge import versions
-from minrl.trainer.tasks.prepared import read_expects, read_prepared
 
 JUDGEMENTS = Path(__file__).parents[1] / "tests" / "trainer" / "answers" / "judgements.csv"
 

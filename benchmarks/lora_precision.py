@@ -33,13 +33,13 @@ from minrl.core.text_table import Cell, TextTable
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Dtype, GeneratorBackend
 from minrl.trainer.config.compose import compose
-from minrl.trainer.generators.build import build_generator
-from minrl.trainer.generators.decoding.cache import Cache
-from minrl.trainer.generators.decoding.network import Network
-from minrl.trainer.policy import lora
-from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
-from minrl.trainer.policy.model import load_policy
-from minrl.trainer.tasks import load_task
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.models import lora
+from minrl.trainer.models.build import load_policy
+from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
+from minrl.trainer.sampling.build import build_generator
+from minrl.trainer.sampling.decoding.kv_cache import Cache
+from minrl.trainer.sampling.decoding.network import Network
 
 CPU = torch.device("cpu")
 SETTINGS = ("scale=smollm2_135m", "task=word_problems", "model.lora_rank=32", "optim.lr=1e-5")

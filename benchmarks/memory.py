@@ -5,9 +5,9 @@
 It compares all logits at once, logits in chunks, and Liger-Kernel if it is installed. The model is narrow (hidden size
 128, one layer), so that the head needs nearly all memory. A pass calculates log-probabilities with gradients and
 entropies without, then the gradients, on one CPU thread in float32. Each row is a separate process. The peak is its
-resident memory minus the memory before the pass. "bound" is the estimate of `trainer.forecast.memory` for the logits of
-a chunk, plus the head's gradient and the one that is added to it. With --csv, as in `make bench`, it compares a
-vocabulary of 1,000 with the large one, using chunks of one size.
+resident memory minus the memory before the pass. "bound" is the estimate of `trainer.trial.forecast.memory` for the
+logits of a chunk, plus the head's gradient and the one that is added to it. With --csv, as in `make bench`, it compares
+a vocabulary of 1,000 with the large one, using chunks of one size.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ from transformers import PreTrainedModel
 from benchmarks.results import PEAK, Writer
 from minrl.core.text_table import TextTable
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.forecast.memory import LOGITS_BYTES
-from minrl.trainer.policy.collate import TokenBatch, collate
-from minrl.trainer.policy.logprob import logprobs_and_entropies, response_states
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.collate import TokenBatch, collate
+from minrl.trainer.models.logprobs import logprobs_and_entropies, response_states
 from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.trial.forecast.memory import LOGITS_BYTES
 
 SHAPE = ModelConfig(hidden_size=128, intermediate_size=128, num_layers=1, num_heads=2)
 RESPONSE = 256

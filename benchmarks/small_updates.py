@@ -25,20 +25,20 @@ from torch.nn import functional
 
 from minrl.core.seeds import parse_seeds
 from minrl.core.text_table import Cell, TextTable
-from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config.compose import compose
-from minrl.trainer.generators.decoding import projection
+from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import train_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.policy import lora
-from minrl.trainer.policy.adapter_weights import Adapter
-from minrl.trainer.policy.model import load_policy
-from minrl.trainer.policy.saving import copy_settings, save_model
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.record.checkpoint import TrialProgress
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.models import lora
+from minrl.trainer.models.adapter_weights import Adapter
+from minrl.trainer.models.build import load_policy
+from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.rewards.grading import verify
+from minrl.trainer.sampling.decoding import projection
+from minrl.trainer.step.components import Parts
 from minrl.trainer.trial.averaging import WeightAverage
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.build import build_parts
 
 SETTINGS = ("algorithm=grpo", "rollout.prompts_per_step=16", "trainer.steps=100", "optim.warmup_updates=0")
 # Of Qwen2.5-Math-1.5B at the GPU scales. The standard deviation of its weights is an assumption.

@@ -29,16 +29,16 @@ from minrl.analysis.statistics.means import Array
 from minrl.core import keys
 from minrl.core.seeds import derive, parse_seeds
 from minrl.core.text_table import TextTable
-from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.sampling import PROBLEMS
+from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.evaluation.final import final_seed
 from minrl.trainer.loop import train_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.record.checkpoint import TrialProgress
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.rewards.grading import verify
+from minrl.trainer.step.components import Parts
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.build import build_parts
 
 VARIANTS = ("grpo", "raftpp")
 DECAY = {"grpo": 2.0, "raftpp": 1.3}  # the learning rate at the start, as a multiple of the constant one

@@ -26,14 +26,14 @@ from benchmarks.page import spread, table
 from benchmarks.peer.ours import configuration, fixed_length
 from benchmarks.peer.turns import environment
 from benchmarks.peer.work import LONG, LONG_WORK
+from minrl.trainer.engines.distributed.launch import LocalLauncher
+from minrl.trainer.engines.distributed.messages import packed
 from minrl.trainer.loop import train_step
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.policy.logprob import score_targets
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.ranks.messages import packed
-from minrl.trainer.record.checkpoint import TrialProgress
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.models.logprobs import score_targets
+from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rollout import Problem, Rollout, Scores
+from minrl.trainer.trial.build import build_parts
 
 ROUNDS = 5
 PRODUCTS = ("aten::mm", "aten::addmm", "aten::bmm", "aten::baddbmm")

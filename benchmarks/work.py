@@ -29,28 +29,28 @@ from minrl.sweeps.file.changes import Changes, changed
 from minrl.sweeps.file.spec import find_spec, load_spec
 from minrl.sweeps.planning.economy import BY_SCALE, economical
 from minrl.sweeps.planning.trials import expand
-from minrl.trainer.algorithm.batch import MiniBatch
-from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Dtype, EngineBackend, Ratio, Rejected
 from minrl.trainer.config.compose import compose
+from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines.deepspeed_shard import Shard
+from minrl.trainer.engines.distributed.launch import LocalLauncher, read_seat
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.forecast.fitting import with_settings
-from minrl.trainer.forecast.scenarios import LOG_LENGTH_STD, NUMINA_MEDIANS, PROMPT_TOKENS
-from minrl.trainer.forecast.shapes import shape_of
 from minrl.trainer.loop import train_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.parts.assemble import build_parts, close_parts
-from minrl.trainer.parts.member import follow
-from minrl.trainer.policy.attention import compute_dtype
-from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
-from minrl.trainer.policy.lora import load_models
-from minrl.trainer.policy.model import architecture
-from minrl.trainer.ranks.launch import LocalLauncher, read_seat
-from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.build import architecture
+from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
+from minrl.trainer.models.lora import load_models
+from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, Verdict
-from minrl.trainer.tasks.order import ProblemOrder
+from minrl.trainer.step.components import Parts
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.build import build_parts, close_parts
+from minrl.trainer.trial.forecast.fitting import with_settings
+from minrl.trainer.trial.forecast.scenarios import LOG_LENGTH_STD, NUMINA_MEDIANS, PROMPT_TOKENS
+from minrl.trainer.trial.forecast.shapes import shape_of
+from minrl.trainer.trial.rank_worker import follow
 
 SETTINGS = (
     "model.hidden_size=64",

@@ -25,7 +25,7 @@ SERVER.set_forkserver_preload(
         "transformers.models.llama.modeling_llama",
         "transformers.models.qwen2.modeling_qwen2",
         "minrl.cli.train",
-        "minrl.trainer.run",
+        "minrl.trainer.trial.run",
         "minrl.sweeps.ray_tune.submission",
         "minrl.sweeps.ray_tune.tuner",
         __name__,

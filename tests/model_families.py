@@ -224,7 +224,7 @@ def write_family(family, folder):
     import transformers
     from safetensors.torch import load_file, save_file
 
-    from minrl.trainer.policy.model import character_tokenizer
+    from minrl.trainer.models.build import character_tokenizer
 
     model_class = getattr(transformers, family.architecture)
     settings = copy.deepcopy(family.config)
@@ -293,7 +293,7 @@ def logprob_gap(first, second):
 
 def update_once(engine, lr):
     """One update on responses that are longer than the sliding window."""
-    from minrl.trainer.algorithm.batch import MiniBatch, Sample
+    from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
     from minrl.trainer.config import AlgorithmConfig
     from minrl.trainer.rollout import Problem, Rollout
 

@@ -22,7 +22,7 @@ from torch import Tensor, nn
 from torch.utils import checkpoint
 from torch.utils._pytree import tree_leaves
 
-from minrl.trainer.algorithm.second_device import Mixed, SecondDevice
+from minrl.trainer.algorithm.fake_device import Mixed, SecondDevice
 
 EVENTS_VARIABLE = "SIMULATED_GPU_EVENTS"
 CUDA_ANSWERS = {
@@ -44,7 +44,7 @@ VLLM_CPU_OPTIONS = {
 SITECUSTOMIZE = """
 import sys
 
-if "minrl.trainer.rehearsal.stages" in sys.orig_argv or "minrl.trainer.parts.member" in sys.orig_argv:
+if "minrl.trainer.trial.rehearsal.stages" in sys.orig_argv or "minrl.trainer.trial.rank_worker" in sys.orig_argv:
     from tests.simulated_gpu import start_simulation
 
     start_simulation()
@@ -72,16 +72,16 @@ def _log_event(kind: str, value: object) -> None:
 def start_simulation() -> None:
     """Lasts until this process ends."""
     from minrl.trainer.engines import deepspeed_shard
-    from minrl.trainer.generators import vllm_generator
-    from minrl.trainer.policy.cpu_bfloat16 import speed_up_bfloat16
+    from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
+    from minrl.trainer.sampling import vllm_sampler
 
     device, patch = SecondDevice("cuda:0"), pytest.MonkeyPatch()
     device.found = _RaisingList()
     _report_gpus(patch)
     _redirect_torch_to_cpu(patch)
     speed_up_bfloat16(torch.bfloat16, torch.device("cpu"))
-    load_vllm = _on_true_device(vllm_generator.load_vllm)
-    patch.setattr(vllm_generator, "load_vllm", lambda: partial(_start_vllm, load_vllm()))
+    load_vllm = _on_true_device(vllm_sampler.load_vllm)
+    patch.setattr(vllm_sampler, "load_vllm", lambda: partial(_start_vllm, load_vllm()))
     patch.setenv("DS_ACCELERATOR", "cpu")
     patch.setattr(deepspeed_shard, "_initialize", partial(_start_deepspeed, deepspeed_shard._initialize, device))
     device.__enter__()

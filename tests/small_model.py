@@ -10,7 +10,7 @@ TEMPLATE = "{% for m in messages %}[{{ m.role }}]{{ m.content }}{% endfor %}[ass
 
 
 def write_model(folder, positions=256, shape=SHAPE):
-    from minrl.trainer.policy.model import build_model, character_tokenizer
+    from minrl.trainer.models.build import build_model, character_tokenizer
 
     tokenizer = character_tokenizer()
     build_model(replace(shape, max_positions=positions), tokenizer, seed=0).save_pretrained(folder)

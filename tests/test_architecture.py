@@ -71,40 +71,77 @@ def test_configuration_names_and_pure_parts_import_without_torch() -> None:
         "minrl.trainer.config",
         *(f"minrl.trainer.config.{name}" for name in ("validate", "compose", "machine")),
     )
-    records = ("minrl.trainer.record.identity", "minrl.trainer.record.directory", "minrl.trainer.trial.preflight")
+    records = ("minrl.trainer.records.trial_ids", "minrl.trainer.records.directory", "minrl.trainer.trial.preflight")
     pure = (
         "minrl.core.keys",
         "minrl.trainer.rollout",
-        "minrl.trainer.forecast.estimate",
+        "minrl.trainer.trial.forecast.estimate",
         "minrl.trainer.tasks.arithmetic",
     )
     others = ("minrl.trainer.algorithm.advantage", "minrl.sweeps.file.spec")  # a sweep's grid also needs no Ray
     assert heavy_ones(*configuration, *records, *pure, *others, allowed={"hydra"}) == {}
 
 
-# By folder, in addition to all of minrl/core.
-LIGHT = {
-    "analysis/measures": "x_axis",
-    "minrl/cli": "data model",
-    "sweeps/file": "command spec",
-    "sweeps/planning": "trials",
-    "sweeps/planning/estimate": "needs",
-    "trainer/algorithm": "advantage batch custom preference",
-    "trainer/config": (
-        "accelerators compose effect machine preset_files pretrained program sampling schema shell shell_code validate"
-    ),
-    "trainer/evaluation": "settings size",
-    "trainer/forecast": "estimate fitting memory placement shapes work",
-    "trainer/policy": "folder lengths packing prompts sharing tree",
-    "trainer/record": "contents environment identity inputs own_code results sources stop_request task_sources",
-    "trainer": "rollout",
-    "trainer/tasks": "__init__ majority overlap prepared sample",
-}
+# In addition to all of minrl/core.
+LIGHT = (
+    "analysis/measures/x_axis.py",
+    "minrl/cli/data.py",
+    "minrl/cli/model.py",
+    "sweeps/file/command.py",
+    "sweeps/file/spec.py",
+    "sweeps/planning/estimate/needs.py",
+    "sweeps/planning/trials.py",
+    "trainer/algorithm/advantage.py",
+    "trainer/algorithm/custom_functions.py",
+    "trainer/algorithm/mini_batches.py",
+    "trainer/algorithm/preference_pairs.py",
+    "trainer/config/accelerators.py",
+    "trainer/config/compose.py",
+    "trainer/config/external_trainer.py",
+    "trainer/config/machine.py",
+    "trainer/config/preset_files.py",
+    "trainer/config/pretrained.py",
+    "trainer/config/sampling.py",
+    "trainer/config/schema.py",
+    "trainer/config/shell.py",
+    "trainer/config/shell_code.py",
+    "trainer/config/unused_settings.py",
+    "trainer/config/validate.py",
+    "trainer/custom_code/approved_hashes.py",
+    "trainer/custom_code/file_hashes.py",
+    "trainer/custom_code/source_hashes.py",
+    "trainer/custom_code/task_loading.py",
+    "trainer/custom_code/trial_hashes.py",
+    "trainer/data/heldout_sample.py",
+    "trainer/data/overlap.py",
+    "trainer/data/prepared.py",
+    "trainer/evaluation/majority_vote.py",
+    "trainer/evaluation/settings.py",
+    "trainer/evaluation/size.py",
+    "trainer/models/config_files.py",
+    "trainer/models/packing.py",
+    "trainer/models/prefix_tree.py",
+    "trainer/models/prompt_lengths.py",
+    "trainer/models/prompt_sharing.py",
+    "trainer/models/prompts.py",
+    "trainer/records/environment.py",
+    "trainer/records/input_hashes.py",
+    "trainer/records/result_versions.py",
+    "trainer/records/stop_request.py",
+    "trainer/records/trial_ids.py",
+    "trainer/rollout.py",
+    "trainer/trial/forecast/compute_time.py",
+    "trainer/trial/forecast/estimate.py",
+    "trainer/trial/forecast/fitting.py",
+    "trainer/trial/forecast/memory.py",
+    "trainer/trial/forecast/placement.py",
+    "trainer/trial/forecast/shapes.py",
+)
 
 
 def test_light_modules_import_without_torch_ray_and_mlflow() -> None:
     """Python cannot import a name that is None in `sys.modules`, and its traceback shows who has tried."""
-    paths = [ROOT / folder / f"{name}.py" for folder, names in LIGHT.items() for name in names.split()]
+    paths = [ROOT / path for path in LIGHT]
     modules = ["benchmarks.machine", *map(module_of, [*paths, *sources("minrl/core")])]
     script = f"import sys; sys.modules.update(torch=None, ray=None, mlflow=None); import {', '.join(modules)}"
     result = subprocess.run([sys.executable, "-c", script], cwd=ROOT, capture_output=True, text=True)
@@ -113,9 +150,9 @@ def test_light_modules_import_without_torch_ray_and_mlflow() -> None:
 
 # What draws tables and bars, what reads: imported by commands when they run.
 SHOWING = (
-    "minrl.trainer.display.progress",
-    "minrl.trainer.display.tables",
-    "minrl.trainer.display.evaluation",
+    "minrl.trainer.trial.display.progress",
+    "minrl.trainer.trial.display.tables",
+    "minrl.trainer.evaluation.display",
     "minrl.cli.responses",
 )
 

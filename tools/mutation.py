@@ -56,22 +56,22 @@ ALGORITHM, ENGINES = "tests/trainer/algorithm/test_", "tests/trainer/engines/tes
 MEASURES, STATISTICS, CLAIMS = (f"tests/analysis/{name}/test_" for name in ("measures", "statistics", "claims"))
 TESTS = {  # module: files of its tests, the nearest first
     "trainer/loop.py": ["tests/trainer/test_loop.py"],
-    "trainer/step/measure.py": ["tests/trainer/step/test_measure.py"],
+    "trainer/step/rollout_metrics.py": ["tests/trainer/step/test_rollout_metrics.py"],
     "trainer/step/collect.py": ["tests/trainer/test_loop.py"],
     "trainer/algorithm/advantage.py": [
         f"{ALGORITHM}{name}.py" for name in ("advantage", "preference", "custom", "kl_reward")
     ],
-    "trainer/algorithm/batch.py": [f"{ALGORITHM}batch.py"],
-    "trainer/algorithm/critic.py": [f"{ALGORITHM}critic.py"],
+    "trainer/algorithm/mini_batches.py": [f"{ALGORITHM}mini_batches.py"],
+    "trainer/algorithm/gae.py": [f"{ALGORITHM}gae.py"],
     "trainer/algorithm/loss.py": [
         f"{ALGORITHM}loss.py",
         f"{ALGORITHM}preference.py",
         f"{ENGINES}tis.py",
         f"{ENGINES}custom_loss.py",
     ],
-    "trainer/algorithm/preference.py": [f"{ALGORITHM}preference.py"],
+    "trainer/algorithm/preference_pairs.py": [f"{ALGORITHM}preference_pairs.py"],
     "trainer/algorithm/zero_variance.py": [f"{ALGORITHM}zero_variance.py"],
-    "trainer/engines/passes.py": [
+    "trainer/engines/forward_backward.py": [
         *(f"{ENGINES}{name}.py" for name in ("passes", "tis", "custom_loss", "lora", "torch_engine")),
         f"{ALGORITHM}preference.py",
     ],

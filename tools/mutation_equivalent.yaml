@@ -76,7 +76,7 @@ analysis/statistics/power.py:
 trainer/algorithm/advantage.py:
   Where no group passes, every advantage becomes 0:
   - 'assign: [0.0] -> [1.0]'
-trainer/algorithm/critic.py:
+trainer/algorithm/gae.py:
   One token is as little to compare with as none:
   - '_whiten: torch.zeros(0) -> torch.zeros(1)'
 trainer/algorithm/loss.py:
@@ -94,7 +94,7 @@ trainer/algorithm/zero_variance.py:
   In a group of equal rewards all are kept or none, and any reward stands for all:
   - 'weigh_uniform: all(credit.kept) -> any(credit.kept)'
   - 'weigh_uniform: credit.rewards[0] -> credit.rewards[1]'
-trainer/engines/passes.py:
+trainer/engines/forward_backward.py:
   A gradient that is multiplied by 0 costs memory and changes nothing:
   - 'Passes._loss: algorithm.entropy_coeff > 0 -> algorithm.entropy_coeff >= 0'
   On the CPU, where tests run, tensors are there already:

@@ -22,7 +22,16 @@ import pytest
 from tests.command import Command
 
 SHOWN = 25  # rows of each table
-PACKAGES = ("torch", "transformers", "mlflow", "ray.tune", "pandas", "plotly", "minrl.trainer.run", "minrl.cli.sweep")
+PACKAGES = (
+    "torch",
+    "transformers",
+    "mlflow",
+    "ray.tune",
+    "pandas",
+    "plotly",
+    "minrl.trainer.trial.run",
+    "minrl.cli.sweep",
+)
 
 Times = dict[str, list[float]]  # name: seconds, once for each time it happened
 

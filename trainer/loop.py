@@ -10,15 +10,15 @@ from collections.abc import Callable
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
-from minrl.trainer.algorithm.custom import step_function
+from minrl.trainer.algorithm.custom_functions import step_function
 from minrl.trainer.config.choices import Rejected
-from minrl.trainer.custom_code import reported_at_line
-from minrl.trainer.parts import Parts
-from minrl.trainer.record.checkpoint import TrialProgress
-from minrl.trainer.step.clock import Clock, OnPhase
+from minrl.trainer.custom_code.loading import reported_at_line
+from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.step.collect import Collector, refresh_interval
+from minrl.trainer.step.components import Parts
 from minrl.trainer.step.interface import Step
-from minrl.trainer.step.tally import Tally
+from minrl.trainer.step.step_metrics import Tally
+from minrl.trainer.step.timer import Clock, OnPhase
 
 
 def default_step(step: Step) -> None:

@@ -36,9 +36,9 @@ class Verdict(StrEnum):
 class Graded(PickledByPosition):
     """The result of a task that grades. `score` is finite, and higher for a better response.
 
-    Such a task declares a `threshold` (`trainer.tasks.GradingTask`). If it is a number, exactly the responses with at
-    least this score are correct. `parts` are the named scores that `score` consists of, before weighting. Each is
-    logged.
+    Such a task declares a `threshold` (`trainer.custom_code.task_protocols.GradingTask`). If it is a number, exactly
+    the responses with at least this score are correct. `parts` are the named scores that `score` consists of, before
+    weighting. Each is logged.
     """
 
     verdict: Verdict
@@ -74,7 +74,7 @@ class Problem(PickledByPosition):
     - `difficulty`: its difficulty in that set, free text; reports are grouped by it
     - `chat`: True for a message that needs the model's chat template, after the `system` text if there is one; models
       without a template are rejected. False for plain text to continue. None for the model's template if it has one.
-    - `expects`, `tolerance`: see `trainer.answers.Reference`, for an answer checker that uses them
+    - `expects`, `tolerance`: see `trainer.rewards.answers.Reference`, for an answer checker that uses them
     - `turns`: the earlier messages of a chat as (role, content), between `system` and `prompt`
     - `thinking_tag`: set by samplers if the whole prompt ends with a tag such as ``<think>``, so that responses lack it
     - `prefix`: a forced beginning of the response, as text or as token ids. It is graded, but not trained on.
@@ -238,8 +238,9 @@ class Rollout(PickledByPosition):
     """One sampled response, as the generator returns it.
 
     - prompt_ids, response_ids: token ids without padding. If finish_reason is "stop", response_ids ends with one of the
-      model's end-of-sequence tokens (`trainer.policy.ends`). If it is "length", the limit on tokens was reached, and if
-      it is "turns", that on turns. response_ids are only the tokens that the policy has sampled, in all its turns.
+      model's end-of-sequence tokens (`trainer.models.eos_tokens`). If it is "length", the limit on tokens was reached,
+      and if it is "turns", that on turns. response_ids are only the tokens that the policy has sampled, in all its
+      turns.
     - response: the text of the last turn, without the end-of-sequence token
     - logprobs: log-probability of each response token under the policy, from generators that return it (vLLM and
       `native`)
@@ -360,7 +361,7 @@ class Scores(PickledByPosition):
     All fields have one tensor of shape [T] per response, on the CPU. `logprobs` and `entropies` are under the policy at
     the time of scoring. Scored before the first update of a step, they are the old log-probabilities. `values` are a
     critic's predictions of the return. For the responses in `told`, log-probabilities and entropies come from the
-    generator. A score that nothing needs may be an empty tensor (`trainer.step.sparing`).
+    generator. A score that nothing needs may be an empty tensor (`trainer.step.partial_scoring`).
     """
 
     logprobs: Sequence[Tensor]

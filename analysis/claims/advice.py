@@ -27,7 +27,7 @@ from minrl.analysis.runs.archive import BUILT_IN, ENDING
 from minrl.analysis.runs.completeness import RunState, completeness
 from minrl.analysis.runs.names import kinds_of
 from minrl.analysis.runs.replicates import seed_range
-from minrl.trainer.config.names import Names, description_of
+from minrl.trainer.config.run_names import Names, description_of
 
 FEWEST_STEPS = round(1 / WINDOW_SHARE)  # in a shorter run, no step counts as early
 FIRST_SEEDS = 4  # added to runs that are too few for a test

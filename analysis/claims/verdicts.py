@@ -21,7 +21,7 @@ from minrl.analysis.compare.width import Width
 from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.statistics.means import ALPHA, LEVEL, About, Estimate, Heterogeneity, as_float
 from minrl.core.positional import accept_positional
-from minrl.trainer.config.names import Names, description_of
+from minrl.trainer.config.run_names import Names, description_of
 
 
 @dataclass(frozen=True)

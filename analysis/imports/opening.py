@@ -28,7 +28,7 @@ from minrl.core.commands import command as full_command
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import local_path, read_json
 from minrl.core.values import few
-from minrl.trainer.record.plan import PLAN_FILE
+from minrl.trainer.records.plan import PLAN_FILE
 
 if TYPE_CHECKING:
     from minrl.analysis.imports.study import Reading

@@ -24,9 +24,9 @@ from minrl.analysis.runs.names import model_and_task
 from minrl.analysis.runs.stores.points import matches
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.names import model_name
+from minrl.trainer.config.run_names import model_name
 from minrl.trainer.config.schema import LOOSE_CLEANING
-from minrl.trainer.record.results import current_labels
+from minrl.trainer.records.result_versions import current_labels
 
 log = logging.getLogger(__name__)
 

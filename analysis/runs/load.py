@@ -21,7 +21,7 @@ from minrl.core.addresses import public, sqlite_file
 from minrl.core.commands import command
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import plural
-from minrl.trainer.record.plan import PLAN_FILE
+from minrl.trainer.records.plan import PLAN_FILE
 
 OnRead = Callable[[int, int], None]  # arguments: runs read so far, runs to read
 

@@ -11,7 +11,7 @@ import pandas as pd
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.columns import read_columns
 from minrl.core import keys
-from minrl.trainer.config.names import Names, description_of, names_of
+from minrl.trainer.config.run_names import Names, description_of, names_of
 
 NAMES = ("model", "task", "heldout")
 _DESCRIBING = ("model.", "task.", "evaluation.", "program.command")  # settings that describe the model and the task

@@ -13,7 +13,7 @@ SAMPLES, SOLVED, FINAL, AVERAGED = "samples", "eval", "final", "averaged"  # fol
 
 
 def read_samples(sources: Sequence[Runs], seeds: Collection[int] | None = None, step: Step = "last") -> pd.DataFrame:
-    """One row per recorded response, with the columns of `trainer.record.samples.SampleRow`.
+    """One row per recorded response, with the columns of `trainer.records.samples.SampleRow`.
 
     The arguments, the first columns and the errors are those of `read_recorded`.
     """

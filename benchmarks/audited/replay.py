@@ -11,11 +11,11 @@ import torch
 from minrl.sweeps.studies.audit.model import first_weights, write_model
 from minrl.sweeps.studies.audit.recording import Recording, Sampled
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.policy.model import load_policy
+from minrl.trainer.models.build import load_policy
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 PROBLEM = Problem("", "", "", "", "")

@@ -18,7 +18,7 @@ from benchmarks.gpu.card import Kept, arguments
 from benchmarks.gpu.rig import SMOLLM2, TINY, random_model
 from benchmarks.parts import LEFT_OUT
 from benchmarks.results import PEAK, WALL, Writer, ratios, read, summary, values
-from minrl.trainer.policy.model import character_tokenizer
+from minrl.trainer.models.build import character_tokenizer
 
 PHASES = ("sampling", "scoring", "updating")
 NEEDS = ("hydra", "omegaconf")  # for minrl's trainer

@@ -23,7 +23,7 @@ from transformers import AttentionInterface
 
 from benchmarks.gpu.card import Kept, arguments, peak_gib, product_flops, published_flops, reset_peak, seconds_of
 from benchmarks.gpu.rig import QWEN_1_5B, TINY, Rig, build, flops_of_update, written
-from minrl.trainer.policy.rows import ROWS
+from minrl.trainer.models.tree_attention import ROWS
 from minrl.trainer.rollout import Group
 
 VARLEN, PADDED = "varlen", "sdpa"

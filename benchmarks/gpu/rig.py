@@ -13,17 +13,17 @@ from transformers import AutoModelForCausalLM, PreTrainedModel
 
 from benchmarks.peer.work import Coin, never_ending
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import MiniBatch, cut
+from minrl.trainer.algorithm.mini_batches import MiniBatch, cut
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.choices import Architecture, Baseline, Normalize
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.forecast.shapes import Shape, shape_of
-from minrl.trainer.generators.native_generator import NativeGenerator
-from minrl.trainer.policy.attention import attend_by, compute_dtype
-from minrl.trainer.policy.model import architecture, character_tokenizer
-from minrl.trainer.policy.recompute import enable_recompute
+from minrl.trainer.models.attention import attend_by, compute_dtype
+from minrl.trainer.models.build import architecture, character_tokenizer
+from minrl.trainer.models.gradient_checkpointing import enable_recompute
+from minrl.trainer.rewards.grading import verify
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.sampling.native_sampler import NativeGenerator
+from minrl.trainer.trial.forecast.shapes import Shape, shape_of
 
 GRPO = AlgorithmConfig(baseline=Baseline.group_mean, normalize=Normalize.group_std)
 SMOLLM2 = ModelConfig(

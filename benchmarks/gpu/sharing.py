@@ -78,7 +78,7 @@ def run(name: str, folder: Path, *arguments: str) -> tuple[float, list[float]]:
     subprocess.run(command, check=True, cwd=folder, env=environment())
     seconds = time.monotonic() - begun
     # Imported here, because it needs Hydra.
-    from minrl.trainer.record.directory import TrialRecord
+    from minrl.trainer.records.directory import TrialRecord
 
     records = [TrialRecord(file.parent) for file in (folder / name).rglob("metrics.jsonl")]
     lines = [line.metrics for record in records for line in record.metric_lines()]

@@ -18,11 +18,11 @@ from benchmarks.peer.turns import ROOT, environment
 from benchmarks.peer.work import Work, read_work
 from minrl.core import keys
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import cut
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.ranks.launch import LocalLauncher
+from minrl.trainer.algorithm.mini_batches import cut
+from minrl.trainer.engines.distributed.launch import LocalLauncher
+from minrl.trainer.rewards.grading import verify
 from minrl.trainer.rollout import Group
-from minrl.trainer.tasks.verify import verify
+from minrl.trainer.trial.build import build_parts
 
 UPDATES = 3
 EQUAL = 1e-5

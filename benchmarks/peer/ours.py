@@ -20,12 +20,12 @@ from minrl.core import keys
 from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
 from minrl.trainer.config.choices import Dtype
 from minrl.trainer.config.compose import compose
+from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import train_step
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.policy.model import build_model, character_tokenizer, load_tokenizer
-from minrl.trainer.policy.prompts import encode_prompts
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.models.build import build_model, character_tokenizer, load_tokenizer
+from minrl.trainer.models.prompts import encode_prompts
+from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.trial.build import build_parts
 from minrl.trainer.trial.memory import start_afresh
 
 PHASES = {"sampling": "sampling", "checking": "verifying", "scoring": "scoring", "updating": "updating"}

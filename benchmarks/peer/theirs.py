@@ -25,7 +25,7 @@ from trl import GRPOConfig, GRPOTrainer
 from benchmarks.peer.meter import Meter, forget_peak
 from benchmarks.peer.turns import Answer, pipe_ends
 from benchmarks.peer.work import Work, read_work
-from minrl.trainer.policy.prompts import prompt_texts
+from minrl.trainer.models.prompts import prompt_texts
 from minrl.trainer.rollout import Graded, Verdict
 
 

@@ -15,9 +15,10 @@ import torch
 from transformers import PreTrainedModel
 
 from minrl.trainer.config import ModelConfig, TaskConfig
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks import Task, load_task
-from minrl.trainer.tasks.order import ProblemOrder
 
 CONSTANT, NEVER = 1.0, -1000.0  # for `never_ending`; a token with a logit of -40 is sampled once in e^40 tokens
 SMALL = ModelConfig(max_positions=256)  # the built-in toy model, 0.2 M parameters

@@ -28,7 +28,7 @@ from minrl.core.moved import OWN
 from minrl.core.nonfatal import NonfatalStream, protect_output
 from minrl.core.signals import repeat_lost_interrupts, signals_blocked
 from minrl.core.terminal import guarded
-from minrl.trainer.custom_code import custom_errors
+from minrl.trainer.custom_code.loading import custom_errors
 
 CALL, RESULT = "call", "result"  # files in a folder that only this user can read
 

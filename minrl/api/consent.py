@@ -1,7 +1,7 @@
 """Decides whether code in the current folder may run if a sweep file or a trial's record names it.
 
-`trainer.tasks.permission` allows what needs no question. Other modules may just happen to be in the folder where the
-command runs. They run if trials in the runs folder have run the same code, or if the user agrees.
+`trainer.custom_code.permission` allows what needs no question. Other modules may just happen to be in the folder where
+the command runs. They run if trials in the runs folder have run the same code, or if the user agrees.
 """
 
 from __future__ import annotations
@@ -12,9 +12,9 @@ from pathlib import Path
 
 import typer
 
-from minrl.trainer.custom_code import look_beside
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.own_code import FOLDER, code_names, file_in, is_found_in, may_run, remember
+from minrl.trainer.custom_code.approved_hashes import FOLDER, code_names, file_in, is_found_in, may_run, remember
+from minrl.trainer.custom_code.loading import look_beside
+from minrl.trainer.records.directory import TrialRecord
 
 
 def with_consent(allowed: Sequence[str], names: Iterable[str], runs_dir: Path, beside: Path | None = None) -> list[str]:

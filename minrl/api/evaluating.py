@@ -11,10 +11,10 @@ from rich.console import Console
 
 from minrl.api.consent import allow_recorded
 from minrl.core.terminal import open_console
-from minrl.trainer.display.evaluation import describe, print_measures, shown_standing, warnings
+from minrl.trainer.evaluation.display import describe, print_measures, shown_standing, warnings
+from minrl.trainer.evaluation.evaluated_model import find_owner
 from minrl.trainer.evaluation.results import write_results
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, EvaluationResult, plan, run_evaluation
-from minrl.trainer.evaluation.subject import find_owner
 
 
 def request_of(

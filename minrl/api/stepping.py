@@ -13,20 +13,20 @@ from minrl.api.arguments import PathLike, runs_folder
 from minrl.api.training import Settings, as_overrides
 from minrl.core.errors import ConfigError
 from minrl.core.terminal import open_console
-from minrl.trainer.algorithm.batch import MiniBatch
-from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.schema import references
-from minrl.trainer.display.progress import shown_base_training
+from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import begin_step, end_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.parts.assemble import build_parts, close_parts
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Scores
+from minrl.trainer.step.components import Parts
 from minrl.trainer.step.interface import Step
 from minrl.trainer.step.response import Response
-from minrl.trainer.trial.edits import reload_edited
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.build import build_parts, close_parts
+from minrl.trainer.trial.code_reloading import reload_edited
+from minrl.trainer.trial.display.progress import shown_base_training
 from minrl.trainer.trial.preflight import check_prompts, checks_here
 
 log = logging.getLogger(__name__)

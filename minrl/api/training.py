@@ -29,10 +29,10 @@ from minrl.core.values import read_yaml, scalar
 from minrl.sweeps.file.spec import LABEL, NAME_CODE
 from minrl.sweeps.planning.trials import as_override
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code import is_file_name, module_file, package_spec
-from minrl.trainer.evaluation.place import check_out
-from minrl.trainer.record.directory import State, TrialRecord
-from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.custom_code.loading import is_file_name, module_file, package_spec
+from minrl.trainer.evaluation.output_folder import check_out
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.reevaluation import all_lines
 
 Numbers = str | int | Iterable[int]
 Settings = str | Sequence[str] | Mapping[str, Any]
@@ -211,7 +211,7 @@ def train(
     require_full("minrl.train")
     overrides = as_overrides(settings)
     options = name, runs_folder(runs_dir), tracking_address(tracking_uri), offline
-    path, code = call_in_child("minrl.trainer.single:train_single", overrides, *options, path=_folders(overrides))
+    path, code = call_in_child("minrl.trainer.trial.single:train_single", overrides, *options, path=_folders(overrides))
     record = TrialRecord(path.absolute())
     status = record.status()
     if code or status is None or not status.state.final or status.state is State.failed:

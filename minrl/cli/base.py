@@ -22,7 +22,7 @@ def base_command(overrides: Overrides = None, runs_dir: RunsDir = Path("runs")) 
     from minrl.core.errors import ConfigError
     from minrl.trainer.config import is_trained_first
     from minrl.trainer.config.compose import compose
-    from minrl.trainer.config.effect import UNREAD_BY_BASE, note_unread
+    from minrl.trainer.config.unused_settings import UNREAD_BY_BASE, note_unread
 
     config = compose(overrides or [])
     if not is_trained_first(config.model):
@@ -34,9 +34,9 @@ def base_command(overrides: Overrides = None, runs_dir: RunsDir = Path("runs")) 
     note_unread(overrides or [], UNREAD_BY_BASE)
     from minrl.core.files import read_json
     from minrl.core.terminal import open_console
-    from minrl.trainer.bases.ensure import ensure_base
-    from minrl.trainer.display.progress import shown_base_training
-    from minrl.trainer.display.tables import base_table
+    from minrl.trainer.trial.base_models.ensure import ensure_base
+    from minrl.trainer.trial.display.progress import shown_base_training
+    from minrl.trainer.trial.display.tables import base_table
 
     with shown_base_training(open_console()) as on_step:
         folder = ensure_base(config, runs_dir / ".bases", on_step)

@@ -118,11 +118,11 @@ def prepare_command(
     from minrl.core.files import local_path
     from minrl.core.terminal import open_console
     from minrl.sweeps.file.spec import find_spec, load_spec, shipped_specs
-    from minrl.trainer.prepare.display import prepare_and_show
-    from minrl.trainer.prepare.prepare import Request
-    from minrl.trainer.prepare.sets import NOT_OWN, OwnColumns, data_set
-    from minrl.trainer.tasks.cleaning.counts import MOST_LOST
-    from minrl.trainer.tasks.columns import parse_options
+    from minrl.trainer.data.cleaning.counts import MOST_LOST
+    from minrl.trainer.data.columns import parse_options
+    from minrl.trainer.data.prepare.display import prepare_and_show
+    from minrl.trainer.data.prepare.prepare import Request
+    from minrl.trainer.data.prepare.published_datasets import NOT_OWN, OwnColumns, data_set
 
     settings = parse_options(question, answer, choices, answer_format).with_question_file(question_file)
     own = OwnColumns(tuple(question_column or ()), answer_column, answer_pattern, expects, settings)

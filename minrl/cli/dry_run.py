@@ -21,7 +21,7 @@ from minrl.sweeps.running.preparation import Submission, check_all_data, find_ma
 from minrl.sweeps.storage.bases import describe_bases
 from minrl.sweeps.storage.sharing import finished
 from minrl.trainer.config.accelerators import Machine, machine_of
-from minrl.trainer.forecast.estimate import TrialEstimate
+from minrl.trainer.trial.forecast.estimate import TrialEstimate
 from minrl.trainer.trial.preflight import first_prompt
 
 

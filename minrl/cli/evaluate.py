@@ -12,7 +12,7 @@ import typer
 from minrl.cli.options import AllowCode, Overrides, RunsDir
 from minrl.core.errors import ConfigError
 from minrl.core.files import output_path
-from minrl.trainer.evaluation.place import check_out
+from minrl.trainer.evaluation.output_folder import check_out
 
 if TYPE_CHECKING:
     from minrl.trainer.evaluation.run import EvaluationRequest
@@ -128,7 +128,7 @@ def _evaluate(asked: EvaluationRequest, show: int, out: Path | None, as_json: bo
     from minrl.api.evaluating import evaluated
     from minrl.cli.responses import show_responses
     from minrl.core.terminal import open_console
-    from minrl.trainer.display.evaluation import print_measures, warnings
+    from minrl.trainer.evaluation.display import print_measures, warnings
     from minrl.trainer.evaluation.results import summary, write_results
 
     console = open_console(stderr=as_json)

@@ -218,7 +218,7 @@ def _add_manual_hint(message: str) -> str:
 
 
 def _run() -> None:
-    from minrl.trainer.custom_code import custom_errors  # needs only the standard library
+    from minrl.trainer.custom_code.loading import custom_errors  # needs only the standard library
 
     try:
         with custom_errors():

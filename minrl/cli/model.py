@@ -37,7 +37,7 @@ def fetch_command(
     run without a network. The model is stored in the cache of the Hub (HF_HOME),
     with a link in <runs>/models/<name>.
     """
-    from minrl.trainer.bases.given import fetch
+    from minrl.trainer.models.pretrained import fetch
 
     if wheel is not None:
         print("note: --wheel has no effect: the model comes from the Hugging Face Hub", file=sys.stderr)
@@ -59,9 +59,9 @@ def merge_command(
     """
     from minrl.core.errors import ConfigError
     from minrl.trainer.config.machine import ADAPTER
-    from minrl.trainer.record.adapter_base import base_of
-    from minrl.trainer.record.directory import AVERAGED_POLICY, POLICIES, TrialRecord
-    from minrl.trainer.record.sums import SUMS, write_sums
+    from minrl.trainer.records.adapter_base import base_of
+    from minrl.trainer.records.checksums import SUMS, write_sums
+    from minrl.trainer.records.directory import AVERAGED_POLICY, POLICIES, TrialRecord
 
     policy = folder if (folder / ADAPTER).is_dir() else folder / "policy"
     if not (policy / ADAPTER / "adapter_config.json").is_file():
@@ -73,7 +73,7 @@ def merge_command(
         return
     trial = TrialRecord(policy.parent.parent if policy.parent.name == POLICIES else policy.parent)
     base = base or base_of(policy, trial)
-    from minrl.trainer.policy.lora_files import merge_saved
+    from minrl.trainer.models.lora_files import merge_saved
 
     for each in left:
         merge_saved(each, base)

@@ -52,7 +52,7 @@ def reevaluate_command(
     from minrl.sweeps.storage.objects import Storage
     from minrl.sweeps.studies.reevaluation import reevaluate
     from minrl.trainer.evaluation.size import Size
-    from minrl.trainer.record.directory import TrialRecord
+    from minrl.trainer.records.directory import TrialRecord
 
     console = open_console()
     records = [TrialRecord(row.path) for row in read_ledger(runs_dir / named_sweep(sweep, runs_dir))]

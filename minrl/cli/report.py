@@ -56,7 +56,7 @@ def report_command(
     write_page(shown, path)
     typer.echo(str(path))
     if log:
-        from minrl.trainer.tracking.parent import attach  # only here, because importing MLflow takes seconds
+        from minrl.trainer.records.tracking.parent import attach  # only here, because importing MLflow takes seconds
 
         for sweep in shown.stored:
             attach(shown.tracking_uri, sweep, [path])

@@ -30,7 +30,7 @@ def train_command(
     again to resume. The trained model is in <runs>/single/<trial>/policy, in
     Hugging Face format.
     """
-    from minrl.trainer.single import train_single
+    from minrl.trainer.trial.single import train_single
 
     _, code = train_single(overrides or [], name, runs_dir, tracking_uri, offline)
     if code:

@@ -80,11 +80,11 @@ def _page(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
 
     Raises `ConfigError` if the store lacks a sweep that the user named.
     """
-    from minrl.trainer.tracking.store import (
+    from minrl.trainer.records.tracking.store import (  # only here, because `--help` should not wait for MLflow
         one_line,
         store_errors,
-    )  # only here, because `--help` should not wait for MLflow
-    from minrl.trainer.tracking.view import PAGE, sweep_page
+    )
+    from minrl.trainer.records.tracking.view import PAGE, sweep_page
 
     chosen = sweep or (newest_sweep(runs_dir) if sweep_names(runs_dir) else None)
     try:
@@ -118,10 +118,10 @@ def _check_store(uri: str) -> None:
             "or name another with --runs-dir or --tracking-uri"
         )
     if os.access(file, os.W_OK) and os.access(file.parent, os.W_OK):
-        from minrl.trainer.tracking.store import (
+        from minrl.trainer.records.tracking.store import (  # only here, because `--help` should not wait for it
             answering,
             prepare_file,
-        )  # only here, because `--help` should not wait for it
+        )
 
         with answering(uri):
             prepare_file(uri)

@@ -1,7 +1,7 @@
 """Keeps the imports of earlier releases working, which had four packages at the top, such as `trainer`.
 
 A former name gives the same module object as today's. moved.json lists the modules that have moved within minrl, and
-the types and functions that were renamed. If a user has a module with one of the four names, that module comes first.
+the names that have changed in each. If a user has a module with one of the four names, that module comes first.
 """
 
 from __future__ import annotations
@@ -20,6 +20,8 @@ from typing import Any
 
 PACKAGES = ("trainer", "sweeps", "analysis", "dashboards")
 OWN = Path(__file__).parents[1]
+# These never had a name without ``minrl.``. So a setting with ``trainer.rewards`` still means the user's own module.
+NEWER_PACKAGES = ("trainer.data.", "trainer.models.", "trainer.records.", "trainer.rewards.", "trainer.sampling.")
 PUBLIC_IN_ANALYSIS = ("open_study", "Study", "PairedDifference")
 
 
@@ -35,12 +37,19 @@ def own_module(name: str) -> str | None:
     """Today's name of a module that a setting names, if it is part of minrl. Imports nothing."""
     if name.partition(".")[0] == "minrl":
         return name
-    return current_name(name) if name.startswith("trainer.") and _exists(current_name(name)) else None
+    return current_name(name) if _is_short_name(name) and _exists(current_name(name)) else None
 
 
 def stored_name(name: str) -> str:
     """A module of the trainer, or ``module:name``, as ids and stored settings write it: without ``minrl.``."""
-    return name.removeprefix("minrl.") if name.startswith("minrl.trainer.") else name
+    short = name.removeprefix("minrl.")
+    return short if _is_short_name(short) else name
+
+
+def _is_short_name(name: str) -> bool:
+    """Whether settings can mean a module of minrl's trainer by this name."""
+    module = name.partition(":")[0]
+    return module.startswith("trainer.") and not f"{module}.".startswith(NEWER_PACKAGES)
 
 
 def users_spec(package: str) -> ModuleSpec | None:
@@ -58,9 +67,12 @@ def keep_former_names(name: str) -> None:
     """Each package with former names calls this with the name under which it is being imported."""
     if _FormerNames not in sys.meta_path:
         sys.meta_path.insert(0, _FormerNames)  # first, or Python would load a second copy of a package's modules
+        for loaded, module in list(sys.modules.items()):
+            if loaded.startswith("minrl."):
+                _add_former_attributes(module)
     package = name.removeprefix("minrl.")
     if name != package:
-        vars(sys.modules[name])["__getattr__"] = partial(_former_attribute, package)
+        _add_former_attributes(sys.modules[name])
     elif (theirs := users_spec(package)) is not None:
         sys.modules[name] = _Shared(theirs)
     else:
@@ -95,6 +107,19 @@ class _Shared(ModuleType):
         return _former_attribute(self.__name__, name)
 
 
+class _LoaderWithAliases(SourceFileLoader):
+    """Loads a module of minrl, in which the former names of its functions, classes and modules work, too."""
+
+    def create_module(self, spec: ModuleSpec) -> ModuleType:
+        module = ModuleType(spec.name)
+        _add_former_attributes(module)
+        return module
+
+
+def _add_former_attributes(module: ModuleType) -> None:
+    vars(module).setdefault("__getattr__", partial(_former_attribute, module.__name__.removeprefix("minrl.")))
+
+
 class _FormerNames:
     """Finds and loads modules by their former names."""
 
@@ -104,8 +129,13 @@ class _FormerNames:
         if path is None or name.partition(".")[0] not in ("minrl", *PACKAGES):
             return None
         parent = sys.modules.get(name.rpartition(".")[0])
+        if name != former and getattr(parent, "__name__", None) == name.rpartition(".")[0]:
+            spec = PathFinder.find_spec(name, path)
+            if spec is not None and isinstance(spec.loader, SourceFileLoader):
+                spec.loader = _LoaderWithAliases(name, spec.loader.path)
+                return spec
         if name != former:  # ``from sweeps.progress import ledger`` asks by the package's current name
-            is_former = former in _table()["modules"] and not _exists(name)
+            is_former = current_name(former) != name
         elif isinstance(parent, _Shared):
             is_former = PathFinder.find_spec(name, path) is None
             if not is_former:
@@ -130,25 +160,37 @@ class _FormerNames:
     @staticmethod
     def exec_module(empty: ModuleType) -> None:
         module = importlib.import_module(current_name(empty.__name__.removeprefix("minrl.")))
-        for former, now in _table()["names"].get(module.__name__.removeprefix("minrl."), {}).items():
-            vars(module).setdefault(former, getattr(module, now))
         sys.modules[empty.__name__] = module
-        if not hasattr(module, "__path__"):  # one release may have had a package of this name, and another a module
-            for former in _table()["modules"]:
-                package, _, child = former.rpartition(".")
-                if package == empty.__name__.removeprefix("minrl."):
-                    module.__path__ = []
-                    vars(module).setdefault(child, importlib.import_module(current_name(former)))
+        was_package = any(
+            former.startswith(f"{empty.__name__.removeprefix('minrl.')}.") for former in _table()["modules"]
+        )
+        if was_package and not hasattr(module, "__path__"):
+            module.__path__ = []
 
 
-def _former_attribute(package: str, name: str) -> Any:
-    if package == "analysis" and name == "__all__":
+def _former_attribute(module: str, name: str) -> Any:
+    """What `name` meant in `module`, which is today's name without ``minrl.``."""
+    if module == "analysis" and name == "__all__":
         return list(PUBLIC_IN_ANALYSIS)
-    if package == "analysis" and name in PUBLIC_IN_ANALYSIS:
+    if module == "analysis" and name in PUBLIC_IN_ANALYSIS:
         return getattr(sys.modules["minrl"], name)
-    if f"{package}.{name}" in _table()["modules"] and not _exists(f"minrl.{package}.{name}"):
-        return importlib.import_module(f"minrl.{package}.{name}")
-    raise AttributeError(f"module {package!r} has no attribute {name!r}")
+    if target := _table()["names"].get(module, {}).get(name):
+        home, _, current = target.rpartition(":")
+        return getattr(importlib.import_module(f"minrl.{home or module}"), current)
+    for package in _former_packages().get(name, ()):
+        if current_name(package) == f"minrl.{module}" and not _exists(f"minrl.{module}.{name}"):
+            return importlib.import_module(f"minrl.{package}.{name}")
+    raise AttributeError(f"module 'minrl.{module}' has no attribute {name!r}")
+
+
+@cache
+def _former_packages() -> dict[str, list[str]]:
+    """For the last part of each former module's name, the packages that had such a module."""
+    packages: dict[str, list[str]] = {}
+    for former in _table()["modules"]:
+        package, _, child = former.rpartition(".")
+        packages.setdefault(child, []).append(package)
+    return packages
 
 
 def _exists(module: str) -> bool:

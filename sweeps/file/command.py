@@ -11,7 +11,7 @@ from typing import Any
 from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import Unquoted, only_spelling, scalar, written
 from minrl.sweeps.file.values import duration
-from minrl.trainer.config.program import OWN_FIELDS, RESULTS, ProgramConfig, as_list, check_fields, fields_of
+from minrl.trainer.config.external_trainer import OWN_FIELDS, RESULTS, ProgramConfig, as_list, check_fields, fields_of
 
 LOGS = ("trl", "verl", "mlflow", "tensorboard", "wandb", "jsonl", "table")
 OF_A_COMMAND = ("resume", "evaluate", "metrics", "time_limit", "silence")

@@ -35,9 +35,9 @@ from minrl.sweeps.file.values import (
     tuned,
     whole,
 )
+from minrl.trainer.config.external_trainer import ProgramConfig
 from minrl.trainer.config.model import at_step
-from minrl.trainer.config.program import ProgramConfig
-from minrl.trainer.custom_code import module_file, names_in
+from minrl.trainer.custom_code.loading import module_file, names_in
 
 SPECS_DIR = Path(__file__).parents[1] / "specs"
 LABEL = re.compile(r"[A-Za-z0-9_.+-]+")

@@ -13,9 +13,9 @@ from minrl.core.files import write_atomically
 from minrl.core.terminal import escape_all
 from minrl.sweeps.file.command import setting
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec
-from minrl.trainer.config.program import placeholders
-from minrl.trainer.record.identity import digest, program_code
-from minrl.trainer.record.own_code import ALLOWED, entries
+from minrl.trainer.config.external_trainer import placeholders
+from minrl.trainer.custom_code.approved_hashes import ALLOWED, entries
+from minrl.trainer.records.trial_ids import digest, program_code
 
 ALLOW_COMMAND = "--allow-command"
 

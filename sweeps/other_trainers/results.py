@@ -18,9 +18,9 @@ from minrl.analysis.imports.options import ReadOptions
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.values import few
-from minrl.trainer.record.directory import FINAL, MetricLine, TrialRecord
-from minrl.trainer.record.reevaluation import write_metrics
-from minrl.trainer.record.solved import SCHEMA, write_table
+from minrl.trainer.records.directory import FINAL, MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import write_metrics
+from minrl.trainer.records.solve_counts import SCHEMA, write_table
 
 _ACCURACY = re.compile(rf"val/(?P<set>[^/]+)/{keys.AVERAGE_AT}(?P<k>\d+)")
 _MOST_RESPONSES = 256
@@ -66,7 +66,10 @@ def record_results(record: TrialRecord, folder: Path, step: int, asked: Mapping[
 
 
 def _solved(problems: pa.Table | None, key_of: Mapping[str, str]) -> pd.DataFrame | None:
-    """The rows of `trainer.record.solved`. None unless each set has results, and these are shares of few responses."""
+    """The rows of `trainer.records.solve_counts`.
+
+    None unless each set has results, and these are shares of few responses.
+    """
     if problems is None or not key_of:
         return None
     table = problems.to_pandas()

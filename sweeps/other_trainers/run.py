@@ -20,17 +20,17 @@ from minrl.sweeps.other_trainers.results import record_results
 from minrl.sweeps.planning.commands import OUTPUT, command_of, evaluation_id
 from minrl.sweeps.planning.named_files import NAMED, named_files, note_read, note_written
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.program import RESULTS, read_words
-from minrl.trainer.record.directory import MIRROR, PROGRAM, MetricLine, State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.record.environment import environment
-from minrl.trainer.record.identity import program_code
-from minrl.trainer.record.owner import heartbeat, owned
-from minrl.trainer.record.reevaluation import all_lines, asked, drop
-from minrl.trainer.record.sums import SUMS, write_sums
-from minrl.trainer.tracking.background import BackgroundMirror
-from minrl.trainer.tracking.mirror import Mirror
-from minrl.trainer.tracking.store import Tracking
-from minrl.trainer.trial.ending import End, end_of
+from minrl.trainer.config.external_trainer import RESULTS, read_words
+from minrl.trainer.records.checksums import SUMS, write_sums
+from minrl.trainer.records.directory import MIRROR, PROGRAM, MetricLine, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.environment import environment
+from minrl.trainer.records.owner import heartbeat, owned
+from minrl.trainer.records.reevaluation import all_lines, asked, drop
+from minrl.trainer.records.tracking.background import BackgroundMirror
+from minrl.trainer.records.tracking.mirror import Mirror
+from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.trial_ids import program_code
+from minrl.trainer.trial.early_stopping import End, end_of
 
 POLL_S = 0.5
 READ_EVERY_S = 2.0  # if reading the logs is slow, wait twenty times as long as it takes

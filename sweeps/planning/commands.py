@@ -15,9 +15,9 @@ from minrl.sweeps.file.values import StopRules
 from minrl.sweeps.planning.named_files import named_files
 from minrl.trainer.config import ProgramConfig, TrialConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.program import PORT, RESULTS, fields_of, filled, placeholders
+from minrl.trainer.config.external_trainer import PORT, RESULTS, fields_of, filled, placeholders
 from minrl.trainer.config.shell import Place, Quotes
-from minrl.trainer.record.identity import digest, program_code
+from minrl.trainer.records.trial_ids import digest, program_code
 
 MODEL = "external"  # placeholder for a model that minrl neither creates nor reads
 OUTPUT = "output"  # {dir}: the folder within the trial's folder for the command's files

@@ -13,13 +13,13 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.files import local_path
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import tasks_of
-from minrl.trainer.prepare.display import describe_split, prepare_and_show
-from minrl.trainer.prepare.needed import NeededSet, needed_sets, other_set, split_of
-from minrl.trainer.prepare.prepare import Request, find_columns
-from minrl.trainer.prepare.sets import DATA_SETS, NOT_OWN, OwnColumns, data_set
-from minrl.trainer.prepare.sources import Source, open_source
-from minrl.trainer.tasks import data_parameters, data_paths
-from minrl.trainer.tasks.prepared import read_manifest, was_excluded
+from minrl.trainer.custom_code.task_loading import data_parameters, data_paths
+from minrl.trainer.data.prepare.display import describe_split, prepare_and_show
+from minrl.trainer.data.prepare.prepare import Request, find_columns
+from minrl.trainer.data.prepare.published_datasets import DATA_SETS, NOT_OWN, OwnColumns, data_set
+from minrl.trainer.data.prepare.required_datasets import NeededSet, needed_sets, other_set, split_of
+from minrl.trainer.data.prepare.sources import Source, open_source
+from minrl.trainer.data.prepared import read_manifest, was_excluded
 
 
 @dataclass(frozen=True)

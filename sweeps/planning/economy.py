@@ -15,7 +15,7 @@ from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.config.compose import compose, key_of
-from minrl.trainer.forecast.recomputation import RECOMPUTATION_KEYS, choose_recomputation
+from minrl.trainer.trial.forecast.recomputation import RECOMPUTATION_KEYS, choose_recomputation
 
 # Curves get cheap evaluations. At the paper's sizes, the end gets at least its 16 responses to each problem.
 _ON_BENCHMARKS = ("rollout.score_problems=64", "evaluation.every=10", "evaluation.k=4", "evaluation.final_k=32")

@@ -16,15 +16,15 @@ from minrl.core.errors import ConfigError, DamagedError, nearest
 from minrl.core.nonfatal import warn_on_error
 from minrl.core.values import settings
 from minrl.sweeps.planning.trials import PLAN_FILE, read_plan
-from minrl.trainer.display.no_signal import trial_warnings
-from minrl.trainer.display.progress import held_out_accuracy
-from minrl.trainer.record.continuing import has_more_steps, why_outdated
-from minrl.trainer.record.directory import CODE_WARNINGS, DIED, PROGRAM, State, Status, TrialRecord
-from minrl.trainer.record.owner import doing, owner_alive
-from minrl.trainer.record.reevaluation import asked, final_metrics
-from minrl.trainer.record.repair import faults
-from minrl.trainer.record.results import describe_earlier_episodes
-from minrl.trainer.record.stop_request import requested_stop
+from minrl.trainer.records.directory import CODE_WARNINGS, DIED, PROGRAM, State, Status, TrialRecord
+from minrl.trainer.records.owner import doing, owner_alive
+from minrl.trainer.records.reevaluation import asked, final_metrics
+from minrl.trainer.records.repair import faults
+from minrl.trainer.records.result_versions import describe_earlier_episodes
+from minrl.trainer.records.resuming import has_more_steps, why_outdated
+from minrl.trainer.records.stop_request import requested_stop
+from minrl.trainer.trial.display.no_signal import trial_warnings
+from minrl.trainer.trial.display.progress import held_out_accuracy
 
 
 class TrialState(StrEnum):
@@ -53,7 +53,8 @@ class TrialRow:
     doing: the current activity of a running trial within a step.
     died: how often the trial's process has died and another one has resumed it.
     ended_at: the last step of a trial that was done, if the sweep now has more steps.
-    warnings: why the trial has no signal to learn from (`trainer.display.no_signal`), and those about its custom code.
+    warnings: why the trial has no signal to learn from (`trainer.trial.display.no_signal`), and those about its custom
+    code.
     """
 
     variant: str

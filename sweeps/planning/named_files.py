@@ -14,9 +14,9 @@ from pathlib import Path
 from typing import Any
 
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.program import read_words, scripts, texts_of
-from minrl.trainer.record.contents import hashes
-from minrl.trainer.record.directory import PROGRAM, TrialRecord
+from minrl.trainer.config.external_trainer import read_words, scripts, texts_of
+from minrl.trainer.custom_code.file_hashes import hashes
+from minrl.trainer.records.directory import PROGRAM, TrialRecord
 
 NAMED, WROTE = "named", "wrote"  # in the entry `PROGRAM` of environment.json
 _PLACEHOLDER = re.compile(r"{{|}}|{(\w+)(?::([^{}]*))?}")

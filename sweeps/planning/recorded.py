@@ -21,9 +21,12 @@ from minrl.sweeps.planning.named_files import NAMED, has_read, named_files
 from minrl.sweeps.planning.trials import Trial, expand, read_plan
 from minrl.trainer.config import TrialConfig, is_trained_first
 from minrl.trainer.config.compose import from_dict, key_of, to_dict
-from minrl.trainer.config.program import fields_of
-from minrl.trainer.record.base import kept_base
-from minrl.trainer.record.continuing import (
+from minrl.trainer.config.external_trainer import fields_of
+from minrl.trainer.records.base_model import kept_base
+from minrl.trainer.records.directory import PROGRAM, TrialRecord
+from minrl.trainer.records.input_hashes import INPUTS, changed_inputs
+from minrl.trainer.records.result_versions import VERSIONS
+from minrl.trainer.records.resuming import (
     begun_with,
     earlier_defaults,
     same_experiment,
@@ -31,10 +34,7 @@ from minrl.trainer.record.continuing import (
     with_changes,
     with_defaults,
 )
-from minrl.trainer.record.directory import PROGRAM, TrialRecord
-from minrl.trainer.record.identity import ids_of, program_code, trial_id
-from minrl.trainer.record.inputs import INPUTS, changed_inputs
-from minrl.trainer.record.results import VERSIONS
+from minrl.trainer.records.trial_ids import ids_of, program_code, trial_id
 
 
 @dataclass(frozen=True)

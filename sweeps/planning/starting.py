@@ -23,8 +23,8 @@ from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, forecast_totals
 from minrl.sweeps.planning.seed_budget import fit_seeds_to_budget
 from minrl.sweeps.planning.trials import Trial, expand
 from minrl.trainer.config.preset_files import PRESETS_DIR, presets
-from minrl.trainer.display.tables import size
-from minrl.trainer.prepare.needed import needed_sets
+from minrl.trainer.data.prepare.required_datasets import needed_sets
+from minrl.trainer.trial.display.tables import size
 
 LONG_S = 7 * 24 * 3600  # from here on, the output names the cost of a seed
 

@@ -26,18 +26,18 @@ from minrl.sweeps.planning import commands as external
 from minrl.sweeps.planning.named_files import named_files
 from minrl.trainer.config import ProgramConfig, TaskConfig, TrialConfig, is_trained_first
 from minrl.trainer.config.compose import compose, compose_seeds, flatten
-from minrl.trainer.config.effect import refuse_unread, unread_in
-from minrl.trainer.config.names import Names, description_of
 from minrl.trainer.config.preset_files import GROUPS, precompose
+from minrl.trainer.config.run_names import Names, description_of
 from minrl.trainer.config.schema import START_FROM, TRUNKS, references
 from minrl.trainer.config.trunks import NO_FORKS, Forks, is_inherited, with_trunks
-from minrl.trainer.record.directory import TrialIdentity
-from minrl.trainer.record.identity import ids_of
-from minrl.trainer.record.plan import PLAN_COPY as PLAN_COPY
-from minrl.trainer.record.plan import PLAN_FILE as PLAN_FILE
-from minrl.trainer.record.plan import read_plan as read_plan
-from minrl.trainer.record.plan import write_plan as write_plan
-from minrl.trainer.tasks.permission import check_algorithm_code, check_code
+from minrl.trainer.config.unused_settings import refuse_unread, unread_in
+from minrl.trainer.custom_code.permission import check_algorithm_code, check_code
+from minrl.trainer.records.directory import TrialIdentity
+from minrl.trainer.records.plan import PLAN_COPY as PLAN_COPY
+from minrl.trainer.records.plan import PLAN_FILE as PLAN_FILE
+from minrl.trainer.records.plan import read_plan as read_plan
+from minrl.trainer.records.plan import write_plan as write_plan
+from minrl.trainer.records.trial_ids import ids_of
 from minrl.trainer.trial.preflight import checks, names_before
 
 

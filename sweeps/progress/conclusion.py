@@ -22,10 +22,10 @@ from minrl.sweeps.planning.trials import Trial, differences
 from minrl.sweeps.progress.late import HELD_OUT, Late, late_means
 from minrl.sweeps.progress.table import Outcome, common_and_own, count_states, not_done, print_details, summary_table
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.config.names import with_final
-from minrl.trainer.record.directory import State, TrialRecord
-from minrl.trainer.tracking.parent import Results, finish_parent, mirror_sweep
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.config.run_names import with_final
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.tracking.parent import Results, finish_parent, mirror_sweep
+from minrl.trainer.records.tracking.store import Tracking
 
 SEEDS = 5  # enough to show a large difference
 

@@ -1,4 +1,4 @@
-"""Applies `trainer.display.no_signal` to runs that were read as data frames, from archives for example."""
+"""Applies `trainer.trial.display.no_signal` to runs that were read as data frames, from archives for example."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pandas as pd
 
 from minrl.analysis.runs import Runs
 from minrl.core import keys
-from minrl.trainer.display.no_signal import is_read, is_suspect, no_signal
+from minrl.trainer.trial.display.no_signal import is_read, is_suspect, no_signal
 
 
 def logged_warnings(runs: Runs) -> dict[str, list[str]]:

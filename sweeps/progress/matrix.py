@@ -17,7 +17,7 @@ from rich.text import Text
 
 from minrl.core import keys
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
-from minrl.trainer.display.progress import held_out_accuracy, number
+from minrl.trainer.trial.display.progress import held_out_accuracy, number
 
 COLOURS = {
     TrialState.running: "cyan",

@@ -18,8 +18,8 @@ from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.progress.late import SHOWN, levels
 from minrl.sweeps.progress.matrix import COLOURS, mean, metric, share_done
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
-from minrl.trainer.display.progress import held_out_accuracy
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.trial.display.progress import held_out_accuracy
 
 LONG_STEP_S = 10.0  # after this time in a step, a running trial is shown with its current activity
 NAMED = 4  # maximum number of trials that are described individually

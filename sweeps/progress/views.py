@@ -23,7 +23,7 @@ from minrl.sweeps.progress.late import SHOWN
 from minrl.sweeps.progress.matrix import matrix, metric, share_done
 from minrl.sweeps.progress.stalls import StallWatch
 from minrl.sweeps.progress.table import details, headline, warning_lines
-from minrl.trainer.display.progress import PROGRESS_DISPLAY, held_out_accuracy
+from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY, held_out_accuracy
 
 SUMMARY_EVERY_S = 30.0
 DETAILS = 5  # maximum number of details in a live display

@@ -28,7 +28,7 @@ from minrl.core.signals import signals_blocked
 from minrl.sweeps.ray_tune.usage_stats import disable_usage_stats
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.record.owner import is_alive
+from minrl.trainer.records.owner import is_alive
 
 ENVIRONMENT = {
     "RAY_AIR_NEW_OUTPUT": "0",

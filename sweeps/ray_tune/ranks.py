@@ -19,11 +19,11 @@ from ray.util import get_current_placement_group, get_node_ip_address
 from ray.util.scheduling_strategies import PlacementGroupSchedulingStrategy
 
 from minrl.trainer.config import ResourcesConfig, TrialConfig
-from minrl.trainer.custom_code import hide_no_package
-from minrl.trainer.record.log import log_to
+from minrl.trainer.custom_code.loading import hide_no_package
+from minrl.trainer.records.log import log_to
 
 if TYPE_CHECKING:  # the driver of a sweep uses `placement` and needs no torch
-    from minrl.trainer.ranks.launch import Seat
+    from minrl.trainer.engines.distributed.launch import Seat
 
 
 def placement(config: TrialConfig, gpus: float | None = None) -> tune.PlacementGroupFactory:
@@ -36,7 +36,7 @@ def placement(config: TrialConfig, gpus: float | None = None) -> tune.PlacementG
 
 
 class RayLauncher:
-    """A `trainer.ranks.launch.Launcher` for trials under Tune. Ray assigns the devices of each rank."""
+    """A `trainer.engines.distributed.launch.Launcher` for trials under Tune. Ray assigns the devices of each rank."""
 
     def __init__(self, resources: ResourcesConfig, log: Path) -> None:
         self.host: str = get_node_ip_address()
@@ -77,7 +77,7 @@ class _Follower:
         hide_no_package()
         log_to(log)
         # Imported in the actor, because a trial with a single rank needs no DeepSpeed.
-        from minrl.trainer.parts.member import follow
+        from minrl.trainer.trial.rank_worker import follow
 
         follow(seat)
 

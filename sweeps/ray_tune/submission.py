@@ -34,8 +34,8 @@ from minrl.sweeps.storage.shared_folder import SharedFolder, StoredFolder
 from minrl.sweeps.storage.sharing import sent_in_background, take_over
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.storage.sync import StorageSync
-from minrl.trainer.display.progress import PROGRESS_DISPLAY
-from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
 if TYPE_CHECKING:
     from minrl.sweeps.storage.archives import Archived

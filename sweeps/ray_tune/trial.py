@@ -9,7 +9,7 @@ from ray.tune import Trainable
 
 from minrl.sweeps.ray_tune.ranks import RayLauncher
 from minrl.sweeps.running.job import Job, Steps
-from minrl.trainer.custom_code import hide_no_package
+from minrl.trainer.custom_code.loading import hide_no_package
 
 
 class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types

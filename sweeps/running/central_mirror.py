@@ -14,9 +14,9 @@ from minrl.core.addresses import sqlite_file
 from minrl.core.errors import ConfigError, DamagedError
 from minrl.core.locks import local_lock_option, lock
 from minrl.core.repeater import Repeater
-from minrl.trainer.record.directory import MIRROR, TrialRecord
-from minrl.trainer.tracking.mirror import Mirror
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.records.directory import MIRROR, TrialRecord
+from minrl.trainer.records.tracking.mirror import Mirror
+from minrl.trainer.records.tracking.store import Tracking
 
 EVERY_S = 5.0
 

@@ -16,7 +16,7 @@ from minrl.sweeps.progress.notice import news, tell
 from minrl.sweeps.progress.table import Outcome
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.records.tracking.store import Tracking
 
 
 def conclude(

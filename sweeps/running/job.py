@@ -16,16 +16,16 @@ from minrl.sweeps.storage.trial import SyncedTrialStorage, TrialStorage
 from minrl.trainer.config import ResourcesConfig, TrialConfig, is_trained_first
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.trunks import NO_FORKS, Forks, all_trunks
-from minrl.trainer.custom_code import look_beside
-from minrl.trainer.record.directory import Status, TrialIdentity
-from minrl.trainer.record.inputs import refuse_changed
-from minrl.trainer.record.log import LOG_FILE, log_to
-from minrl.trainer.record.stop_request import requested_stop
-from minrl.trainer.record.task_sources import has_custom_code
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.custom_code.loading import look_beside
+from minrl.trainer.custom_code.trial_hashes import has_custom_code
+from minrl.trainer.records.directory import Status, TrialIdentity
+from minrl.trainer.records.input_hashes import refuse_changed
+from minrl.trainer.records.log import LOG_FILE, log_to
+from minrl.trainer.records.stop_request import requested_stop
+from minrl.trainer.records.tracking.store import Tracking
 
 if TYPE_CHECKING:  # it brings torch
-    from minrl.trainer.ranks.launch import Launcher
+    from minrl.trainer.engines.distributed.launch import Launcher
 
 log = logging.getLogger(__name__)
 
@@ -88,10 +88,10 @@ def _keeps_models(config: TrialConfig) -> bool:
 
 @cache
 def load_trainer() -> Callable[..., Generator[Status, None, None]]:
-    """Returns `trainer.run.run_trial`. The first call takes seconds, mostly for PyTorch and transformers."""
+    """Returns `trainer.trial.run.run_trial`. The first call takes seconds, mostly for PyTorch and transformers."""
     gc.disable()  # garbage collection would take a tenth of the time and free nothing
     try:
-        from minrl.trainer.run import run_trial  # only in the trial's process, because the driver needs no torch
+        from minrl.trainer.trial.run import run_trial  # only in the trial's process, because the driver needs no torch
     finally:
         gc.freeze()
         gc.enable()
@@ -99,7 +99,7 @@ def load_trainer() -> Callable[..., Generator[Status, None, None]]:
 
 
 class Steps:
-    """The steps of `trainer.run.run_trial`, or of a custom trainer, for one job.
+    """The steps of `trainer.trial.run.run_trial`, or of a custom trainer, for one job.
 
     launcher: makes what starts the other ranks, from the trial's resources and its log; default: processes on this
     machine.
@@ -144,7 +144,7 @@ class Steps:
         try:
             if not self._has_begun:
                 if has_custom_code(self._job.config):
-                    from minrl.trainer.trial.isolation import fresh_code  # only here, because it brings torch
+                    from minrl.trainer.custom_code.isolation import fresh_code  # only here, because it brings torch
 
                     fresh_code(self._job.config)  # before the next line imports a custom task
                 refuse_changed(self._job.config, self._job.inputs)

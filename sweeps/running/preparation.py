@@ -30,15 +30,15 @@ from minrl.sweeps.storage.bases import missing_bases
 from minrl.sweeps.storage.objects import Storage
 from minrl.sweeps.storage.other_cleaning import describe_unshared, sets_cleaning
 from minrl.sweeps.storage.sharing import finished
-from minrl.trainer.custom_code import looked_beside
-from minrl.trainer.record.continuing import why_outdated
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.inputs import inputs
-from minrl.trainer.record.results import code_hash
-from minrl.trainer.record.undeclared import describe_undeclared_files
-from minrl.trainer.tasks import data_parameters
-from minrl.trainer.tracking.parent import ensure_parent
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.custom_code.loading import looked_beside
+from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.input_hashes import inputs
+from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.resuming import why_outdated
+from minrl.trainer.records.tracking.parent import ensure_parent
+from minrl.trainer.records.tracking.store import Tracking
 from minrl.trainer.trial.machine_needs import Workload, find_setup_problems, find_space_problems
 from minrl.trainer.trial.preflight import data_settings, summarize_data
 
@@ -212,7 +212,7 @@ def _find_too_few_cores(submission: Submission, trials: Sequence[Trial]) -> Iter
 
 
 def check_all_data(submission: Submission, trials: Sequence[Trial], console: Console) -> None:
-    """Checks the data of each kind of trial (`trainer.data_check`), and that all are evaluated alike. Prints notes.
+    """Checks the data of each kind of trial (`trainer.data.check`), and that all are evaluated alike. Prints notes.
 
     Raises `ConfigError` if a trial that has to run could not use its data. Data that are not on this machine are
     skipped: `Submission.trials` reports them.

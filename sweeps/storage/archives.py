@@ -34,7 +34,8 @@ from minrl.sweeps.storage.sharing import HALF_COPIED
 from minrl.trainer.config.compose import flatten, to_dict
 from minrl.trainer.config.schema import defaults
 from minrl.trainer.evaluation.size import Size
-from minrl.trainer.record.directory import (
+from minrl.trainer.records.checksums import write_sums
+from minrl.trainer.records.directory import (
     BASE_WEIGHTS,
     HELDOUT,
     MODEL_CONTENTS,
@@ -45,10 +46,9 @@ from minrl.trainer.record.directory import (
     Status,
     TrialRecord,
 )
-from minrl.trainer.record.identity import names_data_file, program_code
-from minrl.trainer.record.reevaluation import write_metrics
-from minrl.trainer.record.results import computed_otherwise
-from minrl.trainer.record.sums import write_sums
+from minrl.trainer.records.reevaluation import write_metrics
+from minrl.trainer.records.result_versions import computed_otherwise
+from minrl.trainer.records.trial_ids import names_data_file, program_code
 
 # A trial's id does not depend on these, but its results do.
 LENGTH_AND_EVALUATION = ("trainer.steps", "evaluation.every", "evaluation.final_k", "evaluation.final_problems")

@@ -121,7 +121,9 @@ def _train_base(name: str, config: TrialConfig, bases_dir: Path, answer: Connect
     """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
     for request in REQUESTS:  # the driver receives them too, and then ends this process
         signal.signal(request, signal.SIG_IGN)
-    from minrl.trainer.bases.ensure import ensure_base  # only in this process, because the driver needs no torch
+    from minrl.trainer.trial.base_models.ensure import (
+        ensure_base,  # only in this process, because the driver needs no torch
+    )
 
     try:
         ensure_base(config, bases_dir, lambda step, steps, loss: answer.send(step / steps), name)

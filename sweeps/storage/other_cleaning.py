@@ -18,7 +18,7 @@ from minrl.sweeps.planning.trials import Trial, read_plan
 from minrl.sweeps.storage.sharing import finished
 from minrl.trainer.config.compose import key_of
 from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
-from minrl.trainer.record.identity import ids_of, names_data_file
+from minrl.trainer.records.trial_ids import ids_of, names_data_file
 
 CLEANINGS = {  # the override, and its values of `task.clean` and `task.clean_version`
     "task.clean=true task.clean_version=2": (True, EXACT_CLEANING),

@@ -15,7 +15,7 @@ from minrl.core.errors import MachineError
 from minrl.core.files import write_json
 from minrl.core.repeater import Repeater
 from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
-from minrl.trainer.record.owner import HEARTBEAT_S, REMOTE_SILENCE_S, is_alive
+from minrl.trainer.records.owner import HEARTBEAT_S, REMOTE_SILENCE_S, is_alive
 
 PROCESS = "process.json"  # its time is the worker's newest heartbeat
 LATE_S = 3 * HEARTBEAT_S  # a network file system may show a heartbeat a minute late

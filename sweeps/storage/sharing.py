@@ -16,11 +16,11 @@ from minrl.core.errors import DamagedError
 from minrl.core.files import link_or_copy, write_sealed
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, read_rows, sweep_names
 from minrl.sweeps.planning.trials import Trial, read_plan
-from minrl.trainer.record.base import kept_base
-from minrl.trainer.record.directory import MIRROR, TrialRecord
-from minrl.trainer.record.owner import ALIVE
-from minrl.trainer.tracking.parent import mirror_sweep
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.records.base_model import kept_base
+from minrl.trainer.records.directory import MIRROR, TrialRecord
+from minrl.trainer.records.owner import ALIVE
+from minrl.trainer.records.tracking.parent import mirror_sweep
+from minrl.trainer.records.tracking.store import Tracking
 
 HALF_COPIED = ".taking"
 

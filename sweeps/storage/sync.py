@@ -13,8 +13,8 @@ from minrl.core.repeater import Repeater
 from minrl.sweeps.storage.objects import Copy, Storage
 from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
 from minrl.sweeps.storage.trial import BASES, STOP_OBJECT, fetch_base, has_base, send_base
-from minrl.trainer.record.directory import POLICIES
-from minrl.trainer.record.stop_request import STOP
+from minrl.trainer.records.directory import POLICIES
+from minrl.trainer.records.stop_request import STOP
 
 log = logging.getLogger(__name__)
 

@@ -16,9 +16,9 @@ from minrl.core.files import atomic_folder
 from minrl.sweeps.storage.bases import wait_for_base
 from minrl.sweeps.storage.objects import Copy, Storage, Uploader
 from minrl.sweeps.storage.stopping import stop_requested
-from minrl.trainer.record.log import LOG_FILE
-from minrl.trainer.record.owner import HEARTBEAT_S, is_alive, wait_until_left
-from minrl.trainer.record.stop_request import STOP
+from minrl.trainer.records.log import LOG_FILE
+from minrl.trainer.records.owner import HEARTBEAT_S, is_alive, wait_until_left
+from minrl.trainer.records.stop_request import STOP
 
 SCRATCH = "MINRL_SCRATCH"  # sets a folder on a node's fast disk; by default the system's temporary folder
 BASES = ".bases"

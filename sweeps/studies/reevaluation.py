@@ -19,15 +19,14 @@ from minrl.sweeps.running.repair.leftovers import locked
 from minrl.sweeps.storage.objects import Copy, Storage
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.custom_code import looked_beside
+from minrl.trainer.custom_code.approved_hashes import CODE
+from minrl.trainer.custom_code.loading import looked_beside
+from minrl.trainer.custom_code.task_loading import close, load_task
 from minrl.trainer.evaluation.settings import configure, named_modules, with_sampling
 from minrl.trainer.evaluation.size import Size
-from minrl.trainer.record.directory import AVERAGED_POLICY, RESTORED, TrialRecord
-from minrl.trainer.record.inputs import INPUTS, changed_grading, is_data
-from minrl.trainer.record.own_code import CODE
-from minrl.trainer.record.reevaluation import FILE, asked
-from minrl.trainer.tasks import load_task
-from minrl.trainer.tasks.verify import close
+from minrl.trainer.records.directory import AVERAGED_POLICY, RESTORED, TrialRecord
+from minrl.trainer.records.input_hashes import INPUTS, changed_grading, is_data
+from minrl.trainer.records.reevaluation import FILE, asked
 
 WAIT_S = 0.5
 
@@ -193,8 +192,8 @@ def _resources(config: TrialConfig) -> dict[str, float]:
 
 def evaluate_job(job: Job) -> list[str]:
     """Evaluates one trial in a Ray process, stores the result in its folder, and returns warnings."""
-    from minrl.trainer.custom_code import hide_no_package, look_beside
-    from minrl.trainer.evaluation.policy import evaluate_policy  # only here, because the driver needs no PyTorch
+    from minrl.trainer.custom_code.loading import hide_no_package, look_beside
+    from minrl.trainer.trial.reevaluate import evaluate_policy  # only here, because the driver needs no PyTorch
 
     hide_no_package()
     if job.beside is not None:

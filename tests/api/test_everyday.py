@@ -16,8 +16,8 @@ from minrl.core.errors import ConfigError, MachineError
 from minrl.core.values import parse_yaml
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.schema import sleeps
-from minrl.trainer.forecast.estimate import estimate
-from minrl.trainer.tasks.data_files import read_data_file
+from minrl.trainer.data.files import read_data_file
+from minrl.trainer.trial.forecast.estimate import estimate
 from minrl.trainer.trial.memory import shortage
 
 

@@ -10,7 +10,7 @@ import torch
 
 from benchmarks.lora_precision import measure, train_adapters
 from minrl.trainer.config.compose import compose
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
 
 
 @pytest.mark.both_transformers  # that environment has vLLM

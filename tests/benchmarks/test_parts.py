@@ -14,8 +14,8 @@ from benchmarks.bench import PARTS
 from benchmarks.gpu.rig import TINY, flops_of_update, written
 from benchmarks.peer.environment import trl_python
 from benchmarks.results import read
-from minrl.trainer.forecast.shapes import shape_of
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.trial.forecast.shapes import shape_of
 
 if TYPE_CHECKING:
     from tests.benchmarks.conftest import RunModule

@@ -21,10 +21,10 @@ from benchmarks.results import PROCESSOR, Writer, read, values
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.compose import compose
-from minrl.trainer.generators.native_generator import NativeGenerator
-from minrl.trainer.generators.transformers_generator import TransformersGenerator
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
 from minrl.trainer.rollout import Verdict
+from minrl.trainer.sampling.native_sampler import NativeGenerator
+from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
 
 LENGTH = 20
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=64, num_layers=2, num_heads=2, max_positions=128)

@@ -2,7 +2,7 @@
 
 from minrl.sweeps.file.spec import find_spec, load_spec
 from minrl.sweeps.planning.trials import expand
-from minrl.trainer.record.continuing import changed
+from minrl.trainer.records.resuming import changed
 from tests.conftest import ROOT
 
 

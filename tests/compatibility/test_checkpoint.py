@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.record.checkpoint import TrialProgress, load_checkpoint
+from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint
 from tests.compatibility.conftest import HERE
 
 

@@ -21,7 +21,7 @@ from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.running.preparation import Submission, announce
 from minrl.sweeps.storage.archives import restore
 from minrl.sweeps.storage.sharing import finished
-from minrl.trainer.tasks import load_task
+from minrl.trainer.custom_code.task_loading import load_task
 
 SETTINGS = {"four": "task.clean=false", "five": "task.clean_version=1"}
 each_release = pytest.mark.parametrize("sweep", SETTINGS)

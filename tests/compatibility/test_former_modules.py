@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import importlib.util
+import json
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
 
+from minrl.core import moved
 from minrl.core.moved import own_module, stored_name
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.identity import trial_id
+from minrl.trainer.records.trial_ids import trial_id
 
 pytestmark = pytest.mark.long  # each needs a new interpreter
 
@@ -65,6 +68,7 @@ for name in json.load(open({str(EARLIER)!r})):
     [
         "from minrl.api.reading import RunsRequest",
         "from minrl.api import reading",
+        "from minrl.trainer.tasks import load_task, order; from minrl.trainer.record import identity",
         "from minrl.sweeps.reuse import archived_trials, archives, recorded, sharing",
     ],
 )
@@ -93,7 +97,7 @@ def test_their_trainer_runs_only_if_it_is_used(tmp_path, environment) -> None:
     assert shown.split() == ["first", "runs", "7"]
 
 
-@pytest.mark.parametrize("module", ["trainer", "trainer.losses"])
+@pytest.mark.parametrize("module", ["trainer", "trainer.losses", "trainer.rewards"])
 def test_a_custom_loss_in_their_trainer_is_found_and_hashed(tmp_path, environment, module) -> None:
     script = f"""
 from minrl.trainer.config.compose import compose
@@ -106,6 +110,17 @@ print(trial_id(compose(["algorithm.loss={module}:loss"])))
     first, second = (python(tmp_path, environment, {file: text}, "-P", "-c", script) for text in (LOSS, LOSS + "x = 1"))
     assert first.split()[0] == module
     assert first != second
+
+
+def test_every_former_name_in_the_table_gives_an_object() -> None:
+    table = json.loads(Path(moved.__file__).with_suffix(".json").read_text())
+    for former in table["modules"]:
+        assert importlib.util.find_spec(moved.current_name(former)), former
+    for name, aliases in table["names"].items():
+        if "vllm_adapters" in name or ".verifiers_" in name:  # these need their packages, or a process of their own
+            continue
+        module = importlib.import_module(f"minrl.{name}")
+        assert [alias for alias in aliases if not hasattr(module, alias)] == [], name
 
 
 def test_settings_name_built_in_code_by_either_name() -> None:

@@ -11,7 +11,7 @@ import pytest
 from minrl.sweeps.file.spec import find_spec, load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.identity import digest, ids_of
+from minrl.trainer.records.trial_ids import digest, ids_of
 from tests.in_process import own_modules
 
 RECORDED = json.loads(Path(__file__).with_name("ids.json").read_text())

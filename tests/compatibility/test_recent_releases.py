@@ -17,8 +17,8 @@ from minrl.analysis.runs.explanation import FILE, FOLDER, read_explanation
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.running.preparation import Submission
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.run import run_trial
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored
 from tests.in_process import own_modules, run_minrl
 

@@ -11,10 +11,10 @@ import pytest
 from minrl.core import keys
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.running.preparation import Submission, announce
-from minrl.trainer.record.base import BASE_ID, describe_base, kept_base
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.results import code_hash
-from minrl.trainer.run import run_trial
+from minrl.trainer.records.base_model import BASE_ID, describe_base, kept_base
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.trial.run import run_trial
 from tests.compatibility.conftest import Stored
 
 BASES = {"6d0a0c2": "8aaf02689d2f9622", "1564c43": "7f92195f01977d8a"}

@@ -23,7 +23,7 @@ MODULES = (
 )
 PROGRAM = """
 import pathlib, sys
-from minrl.trainer.custom_code import custom_file, load_custom
+from minrl.trainer.custom_code.loading import custom_file, load_custom
 for module in sys.argv[1:]:
     assert load_custom("task.reward", f"{module}:OWNER", "function") == "user", module
     assert custom_file(f"{module}:OWNER")[1].is_relative_to(pathlib.Path.cwd()), module

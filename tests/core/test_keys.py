@@ -7,8 +7,8 @@ import random
 from mlflow.utils.validation import _validate_metric_name
 
 from minrl.core import keys
+from minrl.trainer.evaluation.during_training import _accuracies
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
-from minrl.trainer.trial.evaluate import _accuracies
 
 ODD = [
     "a/b",

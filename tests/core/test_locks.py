@@ -18,8 +18,8 @@ from minrl.core.locks import local_lock_option, lock, locked
 from minrl.sweeps.running.central_mirror import turn
 from minrl.sweeps.running.repair.leftovers import SweepRunningError, joined
 from minrl.sweeps.running.repair.leftovers import locked as sweep_locked
-from minrl.trainer.bases.kept import made_once
-from minrl.trainer.record.owner import owned
+from minrl.trainer.records.cached_folders import made_once
+from minrl.trainer.records.owner import owned
 
 
 @pytest.fixture(params=["flock", "noflock"])

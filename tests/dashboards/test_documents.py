@@ -23,7 +23,7 @@ from minrl.dashboards.documents.settings import packages
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.imported import archived_rows
-from minrl.trainer.display.no_signal import no_signal
+from minrl.trainer.trial.display.no_signal import no_signal
 
 
 @pytest.fixture(scope="module")

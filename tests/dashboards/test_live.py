@@ -19,12 +19,12 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.history import add_note
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.results import code_hash
-from minrl.trainer.run import run_trial
-from minrl.trainer.tracking import mirror
-from minrl.trainer.tracking.parent import ensure_parent
-from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.tracking import mirror
+from minrl.trainer.records.tracking.parent import ensure_parent
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.trial.run import run_trial
 from tests.dashboards.browsing import opened, until
 from tests.sweeps.conftest import SECOND_LONG
 

@@ -26,11 +26,11 @@ from minrl.core.errors import ConfigError
 from minrl.dashboards.ports import free_port
 from minrl.sweeps.planning.trials import write_plan
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import trial_id
-from minrl.trainer.record.owner import is_alive
-from minrl.trainer.tracking.parent import mirror_sweep
-from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.owner import is_alive
+from minrl.trainer.records.tracking.parent import mirror_sweep
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.trial_ids import trial_id
 from tests.dashboards.browsing import until
 from tests.sweeps.conftest import start_python
 

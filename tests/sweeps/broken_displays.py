@@ -12,8 +12,8 @@ PACKAGES = (
     "sweeps.planning.estimate",
     "sweeps.planning.power",
     "sweeps.progress",
-    "trainer.forecast",
-    "trainer.display",
+    "trainer.trial.forecast",
+    "trainer.trial.display",
 )
 MODULES = ("sweeps.studies.rehearsal.display", "sweeps.studies.rehearsal.totals")
 # These catch the errors of the others.

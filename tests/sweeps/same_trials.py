@@ -10,7 +10,7 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 
 
 def assert_same_trials(expected: Path, found: Path) -> None:

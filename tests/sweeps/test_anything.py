@@ -30,7 +30,7 @@ from minrl.sweeps.planning.trials import Trial, entries, expand
 from minrl.trainer.config import defaults
 from minrl.trainer.config.compose import from_dict, to_dict
 from minrl.trainer.config.preset_files import GROUPS, presets
-from minrl.trainer.record.identity import trial_id
+from minrl.trainer.records.trial_ids import trial_id
 
 USUAL = 60
 CASES = int(os.environ.get("MINRL_CASES", USUAL))

@@ -14,8 +14,8 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.evaluated_alike import evaluation_warnings
 from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.trainer.config.compose import compose, flatten
-from minrl.trainer.record.results import code_hash
-from minrl.trainer.run import run_trial
+from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.trial.run import run_trial
 
 # Whether a response is correct depends on its temperature, top-p and length, and on the problem.
 CODE = """

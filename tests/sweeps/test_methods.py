@@ -10,10 +10,10 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.forecast.estimate import estimate
-from minrl.trainer.forecast.shapes import shape_of
-from minrl.trainer.record.directory import TrialRecord
-from tests.trainer.test_run import numbers, policy
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.shapes import shape_of
+from tests.trainer.trial.test_run import numbers, policy
 
 METHODS = """
 import os, random, signal, torch

@@ -5,7 +5,7 @@ The manual's table of families comes from `tests.model_families.FAMILIES`.
 
 import pytest
 
-from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.records.directory import State, TrialRecord
 from tests.model_families import FAMILIES, load_as_user, logprob_gap, write_family
 from tests.small_model import small_settings, sums, write_rows
 from tests.sweeps.studies.rehearsal.test_rehearsal import in_this_process  # noqa: F401

@@ -19,7 +19,7 @@ from minrl.sweeps.progress.late import late_means
 from minrl.sweeps.running.job import Job
 from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tune
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 from tests.analysis.runs.stores.readers import assert_equal_readers
 from tests.sweeps.without_ray import recorded, run_jobs
 

@@ -11,7 +11,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.conftest import ROOT, start_python
 from tests.sweeps.ray_nodes import SIGNED, head
 

@@ -15,10 +15,10 @@ import pytest
 
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import TrialIdentity
-from minrl.trainer.record.identity import trial_id
-from minrl.trainer.record.owner import is_alive
-from minrl.trainer.run import run_trial
+from minrl.trainer.records.directory import TrialIdentity
+from minrl.trainer.records.owner import is_alive
+from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.trial.run import run_trial
 from tests.command import Started
 
 TIMEOUT_S = 300.0

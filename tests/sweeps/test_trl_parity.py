@@ -7,7 +7,7 @@ import pytest
 from minrl.sweeps.file.spec import find_spec, load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
 
 pytest.importorskip("trl")
 

@@ -10,7 +10,7 @@ import pytest
 
 from minrl.core import keys
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 
 pytestmark = [
     pytest.mark.vllm,

@@ -11,7 +11,7 @@ import pytest
 
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.running.workers.leases import LEASES
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 from tests.command import Started
 from tests.sweeps.conftest import ROOT
 from tests.sweeps.test_shared_folder import AHEAD_S, SITE

@@ -15,8 +15,8 @@ import pytest
 
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.record.directory import State, Status, TrialRecord
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.records.directory import State, Status, TrialRecord
+from minrl.trainer.records.result_versions import code_hash
 
 if TYPE_CHECKING:  # it brings Ray, which most tests need not import
     from minrl.sweeps.running.job import Job
@@ -97,7 +97,7 @@ class BasesHere(NoBases):
     """The same for trials that are trained: the bases are made first, in this process."""
 
     def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None:
-        from minrl.trainer.bases.ensure import ensure_base  # here, for it brings PyTorch
+        from minrl.trainer.trial.base_models.ensure import ensure_base  # here, for it brings PyTorch
 
         for config in bases.values():
             ensure_base(config, bases_dir)

@@ -72,8 +72,8 @@ def modules_of_its_own() -> Iterator[None]:
 @pytest.fixture
 def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
     """Answers are compared in this process, by the same code: each process of a pool would first import SymPy."""
-    from minrl.trainer.answers.processes import ProcessPool
-    from minrl.trainer.answers.worker import check
+    from minrl.trainer.rewards.answers.processes import ProcessPool
+    from minrl.trainer.rewards.answers.worker import check
 
     def ask(pool: ProcessPool, requests: Sequence[str]) -> list[str]:
         return [check(*json.loads(request)) for request in requests]

@@ -1,6 +1,6 @@
 """Starts the other ranks of an engine as forks of a process that has imported PyTorch and transformers.
 
-`trainer.ranks.launch.LocalLauncher` starts each as a program, which imports them for seconds.
+`trainer.engines.distributed.launch.LocalLauncher` starts each as a program, which imports them for seconds.
 """
 
 from __future__ import annotations
@@ -9,13 +9,13 @@ import time
 from collections.abc import Sequence
 from multiprocessing.process import BaseProcess
 
-from minrl.trainer.parts.member import follow
-from minrl.trainer.ranks.launch import Seat
+from minrl.trainer.engines.distributed.launch import Seat
+from minrl.trainer.trial.rank_worker import follow
 from tests.command import SERVER  # a process of pytest has one such server, with one list of what it imports
 
 
 class ForkedLauncher:
-    """A `trainer.ranks.launch.Launcher`."""
+    """A `trainer.engines.distributed.launch.Launcher`."""
 
     host = "127.0.0.1"
 

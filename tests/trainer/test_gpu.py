@@ -11,20 +11,20 @@ import torch
 from transformers.utils import is_flash_attn_2_available
 
 from minrl.core import keys
-from minrl.trainer.algorithm.batch import MiniBatch, Sample
-from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
 from minrl.trainer.config import ModelConfig, TrialConfig
+from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.generators.transformers_generator import TransformersGenerator
-from minrl.trainer.policy.adapter_weights import Adapter, adapted_linear
-from minrl.trainer.policy.collate import collate
-from minrl.trainer.policy.logprob import logprobs_and_entropies
-from minrl.trainer.policy.model import build_model, load_pair, load_policy, load_tokenizer
-from minrl.trainer.policy.recompute import enable_recompute
-from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.models.adapter_weights import Adapter, adapted_linear
+from minrl.trainer.models.build import build_model, load_pair, load_policy, load_tokenizer
+from minrl.trainer.models.collate import collate
+from minrl.trainer.models.gradient_checkpointing import enable_recompute
+from minrl.trainer.models.logprobs import logprobs_and_entropies
+from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.run import run_trial
-from minrl.trainer.tasks import load_task
+from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.run import run_trial
 
 pytestmark = [
     pytest.mark.gpu,

@@ -19,15 +19,15 @@ from transformers import get_scheduler
 from minrl.core import keys
 from minrl.core.seeds import derive
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import train_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
-from minrl.trainer.step.clock import Clock
+from minrl.trainer.step.components import Parts
 from minrl.trainer.step.settings import learning_rate
-from minrl.trainer.tasks.order import ProblemOrder
+from minrl.trainer.step.timer import Clock
 
 PROBLEMS = [Problem(str(i), f"{i}=", "1", "set", "level") for i in range(12)]
 PROMPT = (5, 6, 7)

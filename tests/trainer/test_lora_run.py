@@ -10,9 +10,9 @@ import pytest
 
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.sums import changed
-from tests.trainer.test_run import numbers, policy, run, start, steps_taken
+from minrl.trainer.records.checksums import changed
+from minrl.trainer.records.directory import TrialRecord
+from tests.trainer.trial.test_run import numbers, policy, run, start, steps_taken
 
 pytest.importorskip("peft")  # in an environment that was made before LoRA
 

@@ -14,18 +14,18 @@ from transformers.generation.logits_process import TemperatureLogitsWarper, TopP
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import cut
+from minrl.trainer.algorithm.mini_batches import cut
 from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.sampling import GREEDY, Sampling
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.generators import Generator
-from minrl.trainer.generators.decoding.rows import shaped
-from minrl.trainer.generators.evaluating import evaluating
-from minrl.trainer.generators.native_generator import NativeGenerator
-from minrl.trainer.generators.transformers_generator import TransformersGenerator
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
+from minrl.trainer.sampling import Generator
+from minrl.trainer.sampling.decoding.scheduler import shaped
+from minrl.trainer.sampling.for_evaluation import evaluating
+from minrl.trainer.sampling.native_sampler import NativeGenerator
+from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
 
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2, initializer_range=0.15)
 PROBLEMS = [Problem(f"p{i}", f"{i}+{i}=", "", "set", "level") for i in range(4)]

@@ -15,8 +15,8 @@ from minrl.core import keys
 from minrl.core.errors import SyncError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
-from minrl.trainer.run import run_trial
+from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.trial.run import run_trial
 
 pytestmark = [
     pytest.mark.vllm,

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.upstream
 
 def test_revision(initialised_database: Path) -> None:
     """Without a known revision, the small installation cannot read a store. Users: analysis/runs/stores/sqlite.py and
-    trainer/tracking/database.py.
+    trainer/records/tracking/database.py.
     """
     from mlflow.store.db.utils import _get_latest_schema_revision
 
@@ -26,8 +26,8 @@ def test_revision(initialised_database: Path) -> None:
 
 
 def test_locations_of_artifacts(initialised_database: Path) -> None:
-    """User: trainer/tracking/database.py corrects these columns after a runs folder was moved."""
-    from minrl.trainer.tracking.database import _PLACES
+    """User: trainer/records/tracking/database.py corrects these columns after a runs folder was moved."""
+    from minrl.trainer.records.tracking.database import _PLACES
 
     columns = "SELECT t.name, c.name FROM sqlite_master t, pragma_table_info(t.name) c WHERE t.type = 'table'"
     with closing(sqlite3.connect(initialised_database)) as database:

@@ -50,7 +50,7 @@ def last_line(script: str, folder: Path, **environment: str) -> str:
 
 def test_path_of_workers(tmp_path: Path) -> None:
     """Ray puts the driver's current directory first on the path of its workers, where a user's `profile.py` hides
-    Python's own. Workarounds: trainer/custom_code.py and sweeps/ray_tune/connection.py.
+    Python's own. Workarounds: trainer/custom_code/loading.py and sweeps/ray_tune/connection.py.
     """
     script = f"import sys\n{START}\nprint(ray.get(ray.remote(lambda: sys.path[0]).remote()))"
     assert last_line(script, tmp_path) == str(tmp_path)

@@ -8,14 +8,14 @@ pytestmark = pytest.mark.upstream
 
 
 def test_a_group_is_only_in_the_tables_that_minrl_swaps() -> None:
-    """A new table would mix the groups of two worlds. Users: trainer/ranks/world.py and
-    trainer/generators/own_process.py.
+    """A new table would mix the groups of two worlds. Users: trainer/engines/distributed/process_group.py and
+    trainer/sampling/vllm_isolation.py.
     """
     import torch.distributed as dist
     from torch.distributed import distributed_c10d as c10d
 
-    from minrl.trainer.generators.own_process import GROUPS
-    from minrl.trainer.ranks.world import _TABLES
+    from minrl.trainer.engines.distributed.process_group import _TABLES
+    from minrl.trainer.sampling.vllm_isolation import GROUPS
 
     def sizes() -> dict[str, int]:
         return {name: len(table) for name, table in vars(c10d).items() if isinstance(table, dict)}

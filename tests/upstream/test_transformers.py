@@ -25,7 +25,7 @@ print(before, "deepspeed" in sys.modules)
 
 
 def test_deepspeed_import(tmp_path: Path) -> None:
-    """`save_pretrained` imports DeepSpeed, even for a model on one process. Workaround: trainer/policy/saving.py."""
+    """`save_pretrained` imports DeepSpeed, even for a model on one process. Workaround: trainer/models/saving.py."""
     pytest.importorskip("accelerate")
     pytest.importorskip("deepspeed")
     output = subprocess.check_output([sys.executable, "-c", SAVE], cwd=tmp_path, text=True)
@@ -33,7 +33,7 @@ def test_deepspeed_import(tmp_path: Path) -> None:
 
 
 def test_dequantized_models_are_saved_with_scales(tmp_path: Path) -> None:
-    """It is quantized again, and config.json does not say so. Workaround: trainer/policy/loading.py."""
+    """It is quantized again, and config.json does not say so. Workaround: trainer/models/loading.py."""
     from safetensors.torch import load_file
 
     from tests.model_families import FAMILIES, load_as_user, write_family

@@ -18,7 +18,7 @@ from hydra import compose, initialize_config_dir
 
 from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.planning.trials import expand
-from minrl.trainer.config.program import filled
+from minrl.trainer.config.external_trainer import filled
 
 pytestmark = pytest.mark.upstream
 

@@ -16,8 +16,8 @@ import psutil
 import yaml
 
 from minrl.core import keys
-from minrl.trainer.record.directory import State, TrialRecord
-from minrl.trainer.record.reevaluation import final_metrics
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.reevaluation import final_metrics
 from tests.command import Command
 from tests.sweeps.conftest import SECOND_LONG
 

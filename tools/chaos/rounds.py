@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from minrl.trainer.bases.kept import ANSWERS
+from minrl.trainer.records.cached_folders import ANSWERS
 from tools.chaos.kinds import KINDS, unmount
 from tools.chaos.place import ARTIFACTS, Numbers, Place, WrongEndError, assert_whole
 

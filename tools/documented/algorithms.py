@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 
-from minrl.trainer.algorithm.custom import CustomFunction, advantage_function, loss_function
+from minrl.trainer.algorithm.custom_functions import CustomFunction, advantage_function, loss_function
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import (
     Baseline,

@@ -20,8 +20,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
-from minrl.trainer.algorithm.custom import custom_advantages
-from minrl.trainer.algorithm.preference import pairs
+from minrl.trainer.algorithm.custom_functions import custom_advantages
+from minrl.trainer.algorithm.preference_pairs import pairs
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import Baseline, Normalize, Objective, Rejected, Reward, Sign
 from minrl.trainer.rollout import Group, Verdict
@@ -55,7 +55,7 @@ class Credit:
 
     - `kept`: which samples take part in the update. With rejected=zero_advantage, rejected samples are kept with
       advantage 0.
-    - `tokens`: if not empty, replaces `advantages`. A critic sets it (`trainer.algorithm.critic`), and then
+    - `tokens`: if not empty, replaces `advantages`. A critic sets it (`trainer.algorithm.gae`), and then
       `advantages` are the rewards. Zero-variance groups can have it too (`trainer.algorithm.zero_variance`).
     - `metrics`: what a custom advantage function logs for the group
     - `penalties`: what was subtracted from the rewards before the advantages were computed

@@ -11,7 +11,7 @@ from torch import Tensor
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm import LossInputs
-from minrl.trainer.algorithm.custom import CustomFunction, loss_function
+from minrl.trainer.algorithm.custom_functions import CustomFunction, loss_function
 from minrl.trainer.config import AlgorithmConfig
 
 # Prefixes in an update's totals: the sum of a custom metric, and the number of tokens or responses in it.
@@ -35,7 +35,7 @@ def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
     """The terms that `function` returns.
 
     A loss of shape [B] has one value per response, which each of its tokens gets. Values on padding become 0, even if
-    they are not finite. Their gradient may be NaN, but does not reach the model (`trainer.policy.logprob.to_rows`).
+    they are not finite. Their gradient may be NaN, but does not reach the model (`trainer.models.logprobs.to_rows`).
     """
     returned = function(inputs)
     loss, metrics = returned if isinstance(returned, tuple) and len(returned) == 2 else (returned, {})

@@ -34,8 +34,8 @@ from minrl.trainer.config.choices import (
     ToolErrors,
 )
 from minrl.trainer.config.evaluation import EvaluationConfig
+from minrl.trainer.config.external_trainer import ProgramConfig
 from minrl.trainer.config.model import BaseRecipe, ModelConfig, SftRecipe, at_step
-from minrl.trainer.config.program import ProgramConfig
 
 
 @dataclass

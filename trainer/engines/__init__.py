@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from torch import Tensor
 
-from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
@@ -40,7 +40,7 @@ class Engine(Protocol):
     def weights(self) -> Iterator[tuple[str, Tensor]]:
         """The policy's parameters in layer order. Tied ones appear under each of their names.
 
-        In bfloat16, LoRA's adapters are separate entries. `trainer.policy.adapter_weights.merge_adapters` adds them.
+        In bfloat16, LoRA's adapters are separate entries. `trainer.models.adapter_weights.merge_adapters` adds them.
         """
 
     def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:

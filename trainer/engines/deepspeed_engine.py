@@ -1,12 +1,13 @@
 """The engine for models that are too large for one device: DeepSpeed with ZeRO 0 to 3, on one or more ranks.
 
 Rank 0 is the trial's own process, and the only one that the training loop sees. It commands the others
-(`trainer.ranks.controller`). Each mini-batch is distributed over the ranks but keeps its denominators. So losses and
-updates equal those of the torch engine, except for rounding in another order of summation.
+(`trainer.engines.distributed.controller`). Each mini-batch is distributed over the ranks but keeps its denominators. So
+losses and updates equal those of the torch engine, except for rounding in another order of summation.
 
 A trial can resume with another number of ranks, another ZeRO stage, or the torch engine. For this, each rank writes its
 part of every parameter's float32 weight and moments to a checkpoint, with its place in the parameter, and
-`trainer.record.parts` joins them. Only if nodes share no folder, rank 0 gathers and writes the complete state.
+`trainer.engines.sharded_checkpoints` joins them. Only if nodes share no folder, rank 0 gathers and writes the complete
+state.
 
 Two other formats were not taken. DeepSpeed's universal checkpoint needs another program to convert the normal one, and
 does not exist without ZeRO. torch.distributed.checkpoint reshards, too, but it needs wrappers around DeepSpeed's flat
@@ -28,19 +29,19 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.engines import WriteParts
 from minrl.trainer.engines.deepspeed_frozen import RankedFrozenModels
 from minrl.trainer.engines.deepspeed_shard import Shard
 from minrl.trainer.engines.deepspeed_state import part_file
-from minrl.trainer.engines.earlier_states import drop_frozen_parts
-from minrl.trainer.engines.frozen import FrozenModels
-from minrl.trainer.policy.lora import has_adapters, trained
-from minrl.trainer.policy.lora_files import save_adapted
-from minrl.trainer.policy.saving import save_model
-from minrl.trainer.ranks.controller import Controller
-from minrl.trainer.record.parts import from_parts
+from minrl.trainer.engines.distributed.controller import Controller
+from minrl.trainer.engines.frozen_models import FrozenModels
+from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parts
+from minrl.trainer.engines.sharded_checkpoints import from_parts
+from minrl.trainer.models.lora import has_adapters, trained
+from minrl.trainer.models.lora_files import save_adapted
+from minrl.trainer.models.saving import save_model
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 _BY_MODELS = (

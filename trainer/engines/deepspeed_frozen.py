@@ -17,11 +17,11 @@ from transformers import PreTrainedModel
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.deepspeed_shard import Shard
-from minrl.trainer.engines.frozen import FrozenModels, check_positions, load_frozen
-from minrl.trainer.engines.passes import Passes
-from minrl.trainer.policy.model import load_shape
-from minrl.trainer.ranks.controller import Controller
-from minrl.trainer.ranks.world import World
+from minrl.trainer.engines.distributed.controller import Controller
+from minrl.trainer.engines.distributed.process_group import World
+from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.frozen_models import FrozenModels, check_positions, load_frozen
+from minrl.trainer.models.build import load_shape
 from minrl.trainer.rollout import Rollout
 
 MOVED = "reference"

@@ -22,19 +22,19 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.core.errors import ConfigError, DivergedError
-from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Dtype, Offload
 from minrl.trainer.config.device import on_gpu
 from minrl.trainer.engines.compiled_ops import load_ops
 from minrl.trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings, head_chunks
 from minrl.trainer.engines.deepspeed_state import ShardState, gathered, without_padding
-from minrl.trainer.engines.passes import Passes
-from minrl.trainer.engines.totals import actor_metrics, all_finite, joined
-from minrl.trainer.policy.attention import compute_dtype
-from minrl.trainer.policy.logprob import logprobs_and_entropies
-from minrl.trainer.policy.lora import adapter_autocast, policy_weights, trained, unmerged_layers
-from minrl.trainer.ranks.world import World
+from minrl.trainer.engines.distributed.process_group import World
+from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.update_metrics import actor_metrics, all_finite, joined
+from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.logprobs import logprobs_and_entropies
+from minrl.trainer.models.lora import adapter_autocast, policy_weights, trained, unmerged_layers
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 

@@ -17,10 +17,10 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.core.files import atomic_path
-from minrl.trainer.engines.average import add_to
-from minrl.trainer.policy.lora import trained
-from minrl.trainer.ranks.world import World
-from minrl.trainer.record.parts import AVERAGE, START, WEIGHT
+from minrl.trainer.engines.distributed.process_group import World
+from minrl.trainer.engines.sharded_checkpoints import AVERAGE, START, WEIGHT
+from minrl.trainer.engines.weight_average import add_to
+from minrl.trainer.models.lora import trained
 
 MOMENTS = ("exp_avg", "exp_avg_sq")
 LEAVE_S = 1.0  # for a file that is complete: rank 0 waits for the others before it ends

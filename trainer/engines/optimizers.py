@@ -13,9 +13,9 @@ from torch.nn import Parameter
 from torch.optim import Optimizer
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.custom import CustomFunction, bound, custom_function
+from minrl.trainer.algorithm.custom_functions import CustomFunction, bound, custom_function
 from minrl.trainer.config import OptimConfig
-from minrl.trainer.custom_code import reported_at_line
+from minrl.trainer.custom_code.loading import reported_at_line
 
 Named = Sequence[tuple[str, Parameter]]
 _IN_A_LAYER = re.compile(r"\.\d+\.")

@@ -20,21 +20,21 @@ from transformers import PreTrainedModel
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError
-from minrl.trainer.algorithm.batch import MiniBatch
-from minrl.trainer.algorithm.critic import value_terms
+from minrl.trainer.algorithm.gae import value_terms
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, OptimConfig
 from minrl.trainer.config.device import same_bits_backward
-from minrl.trainer.engines.average import add_to
-from minrl.trainer.engines.earlier_states import drop_frozen_parts
+from minrl.trainer.engines.forward_backward import Passes, autocast, num_tokens
+from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parts
 from minrl.trainer.engines.optimizers import Optimizers
-from minrl.trainer.engines.passes import Passes, autocast, num_tokens
-from minrl.trainer.engines.totals import actor_metrics, all_finite
-from minrl.trainer.policy.collate import collate
-from minrl.trainer.policy.lora import has_adapters, load_own_state, own_state, policy_weights, trained
-from minrl.trainer.policy.lora_files import save_adapted
-from minrl.trainer.policy.packing import pack
-from minrl.trainer.policy.saving import save_model
-from minrl.trainer.policy.value_model import Critic
+from minrl.trainer.engines.update_metrics import actor_metrics, all_finite
+from minrl.trainer.engines.weight_average import add_to
+from minrl.trainer.models.collate import collate
+from minrl.trainer.models.lora import has_adapters, load_own_state, own_state, policy_weights, trained
+from minrl.trainer.models.lora_files import save_adapted
+from minrl.trainer.models.packing import pack
+from minrl.trainer.models.saving import save_model
+from minrl.trainer.models.value_model import Critic
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 IN_ONE_PROCESS = StagingOptions(

@@ -8,12 +8,12 @@ from dataclasses import dataclass
 
 from minrl.core import keys
 from minrl.core.seeds import derive
-from minrl.trainer.evaluation.measures import parted
+from minrl.trainer.evaluation.metrics import parted
 from minrl.trainer.evaluation.size import Size
-from minrl.trainer.record.directory import MetricLine, TrialRecord
-from minrl.trainer.record.reevaluation import write
+from minrl.trainer.records.directory import MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import write
+from minrl.trainer.rewards.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve
 from minrl.trainer.rollout import Group
-from minrl.trainer.tasks.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve
 
 
 @dataclass(frozen=True)

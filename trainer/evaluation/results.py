@@ -16,16 +16,16 @@ from minrl.core import keys
 from minrl.core.files import atomic_folder, local_path, write_json
 from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.sampling import evaluation_sampling
-from minrl.trainer.evaluation.measures import LEVEL
+from minrl.trainer.data.prepared import read_manifest
+from minrl.trainer.evaluation.evaluated_model import Subject
+from minrl.trainer.evaluation.metrics import LEVEL
 from minrl.trainer.evaluation.rules import copy_rules
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
-from minrl.trainer.evaluation.subject import Subject
-from minrl.trainer.policy.prompts import frame_of
-from minrl.trainer.record.environment import environment
-from minrl.trainer.record.samples import EARLIER, TURNS, earlier_messages
+from minrl.trainer.models.prompts import frame_of
+from minrl.trainer.records.environment import environment
+from minrl.trainer.records.samples import EARLIER, TURNS, earlier_messages
 from minrl.trainer.rollout import Problem
-from minrl.trainer.tasks.prepared import read_manifest
-from minrl.trainer.turns.measure import episode_metrics, recorded_turns
+from minrl.trainer.sampling.multi_turn.metrics import episode_metrics, recorded_turns
 
 RESPONSES, SUMMARY = "responses.parquet", "summary.json"
 SCHEMA = pa.schema(

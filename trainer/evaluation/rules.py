@@ -15,13 +15,13 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.compose import compose_on, key_of
 from minrl.trainer.config.measurement import EPISODE_RULES
+from minrl.trainer.custom_code.task_loading import close, load_task, one_name
+from minrl.trainer.custom_code.task_protocols import EPISODE, BatchVerifier, Task, takes
+from minrl.trainer.custom_code.tools import RemoteTurns, has_turns, own_tools, reply_of, schemas_of
 from minrl.trainer.evaluation.settings import check_recorded, reads_datasets
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rollout import Problem
-from minrl.trainer.tasks import EPISODE, BatchVerifier, Task, load_task, one_name, takes
-from minrl.trainer.tasks.verify import close
-from minrl.trainer.turns.check import stops_of
-from minrl.trainer.turns.tools import RemoteTurns, has_turns, own_tools, reply_of, schemas_of
+from minrl.trainer.sampling.multi_turn.check import stops_of
 
 WITHOUT_RULES = "add --single-turn to evaluate without tools and replies"
 _SETTINGS = (*EPISODE_RULES, "concurrency", "timeout_s", "retries")  # of `TaskConfig`

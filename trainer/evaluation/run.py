@@ -15,8 +15,15 @@ from minrl.core.former import hint
 from minrl.trainer.config import EngineConfig, TrialConfig
 from minrl.trainer.config.compose import key_of
 from minrl.trainer.config.machine import check_installed
-from minrl.trainer.data_check import check_columns
-from minrl.trainer.evaluation.measures import Comparison, Measures, compare, measure, parted
+from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
+from minrl.trainer.custom_code.task_loading import close, load_task
+from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.custom_code.tools import schemas_of
+from minrl.trainer.data.check import check_columns
+from minrl.trainer.data.heldout_sample import fixed_sample
+from minrl.trainer.data.overlap import overlap
+from minrl.trainer.evaluation.evaluated_model import Subject, find_owner, find_subject, refuse_same
+from minrl.trainer.evaluation.metrics import Comparison, Measures, compare, measure, parted
 from minrl.trainer.evaluation.rules import WITHOUT_RULES, ModelRules, SharedTask, load_rules, played_episodes
 from minrl.trainer.evaluation.sampling import OnProgress, respond
 from minrl.trainer.evaluation.settings import (
@@ -30,18 +37,11 @@ from minrl.trainer.evaluation.settings import (
     resolve_episode_overrides,
     with_sampling,
 )
-from minrl.trainer.evaluation.subject import Subject, find_owner, find_subject, refuse_same
-from minrl.trainer.policy.prompts import encode_prompts, offer_tools
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.inputs import changed_grading
+from minrl.trainer.models.prompts import encode_prompts, offer_tools
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.input_hashes import changed_grading
+from minrl.trainer.rewards.reward_functions import check_reward
 from minrl.trainer.rollout import Group, Problem
-from minrl.trainer.tasks import Task, load_task
-from minrl.trainer.tasks.open_episodes import close_ungraded_episodes
-from minrl.trainer.tasks.overlap import overlap
-from minrl.trainer.tasks.rewards import check_reward
-from minrl.trainer.tasks.sample import fixed_sample
-from minrl.trainer.tasks.verify import close
-from minrl.trainer.turns.tools import schemas_of
 
 log = logging.getLogger(__name__)
 

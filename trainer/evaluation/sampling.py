@@ -12,18 +12,18 @@ from minrl.core.seeds import derive
 from minrl.trainer.config import RolloutConfig, TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.sampling import PROBLEMS, problems_in_a_call
+from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.rules import ModelRules
-from minrl.trainer.generators import Sampler
-from minrl.trainer.generators.build import build_saved_generator
-from minrl.trainer.generators.episodes import Episodes
-from minrl.trainer.generators.evaluating import evaluating
-from minrl.trainer.generators.transformers_generator import TransformersGenerator
-from minrl.trainer.policy.model import load_tokenizer
-from minrl.trainer.policy.packing import pack
+from minrl.trainer.models.build import load_tokenizer
+from minrl.trainer.models.packing import pack
+from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem, Rollout
-from minrl.trainer.tasks import Task
-from minrl.trainer.tasks.verify import TrainerState, verify
-from minrl.trainer.turns.rules import Rules
+from minrl.trainer.sampling import Sampler
+from minrl.trainer.sampling.build import build_saved_generator
+from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling.for_evaluation import evaluating
+from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
 
 
 @dataclass(frozen=True)

@@ -10,13 +10,13 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.compose import compose, compose_on, key_of
-from minrl.trainer.config.effect import UNREAD_BY_EVALUATE, note_unread, unread_in
+from minrl.trainer.config.unused_settings import UNREAD_BY_EVALUATE, note_unread, unread_in
 from minrl.trainer.config.validate import sampling_errors, validate
-from minrl.trainer.custom_code import names_in
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.tasks import data_paths, module_of
-from minrl.trainer.tasks.permission import check_code
-from minrl.trainer.tasks.prepared import PROBLEMS
+from minrl.trainer.custom_code.loading import names_in
+from minrl.trainer.custom_code.permission import check_code
+from minrl.trainer.custom_code.task_loading import data_paths, module_of
+from minrl.trainer.data.prepared import PROBLEMS
+from minrl.trainer.records.directory import TrialRecord
 
 LONGEST = 4096  # default limit in tokens; a model with 131,072 positions could write for hours
 MATH = "trainer.tasks.math"  # the module of the task that reads prepared sets

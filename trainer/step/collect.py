@@ -12,20 +12,20 @@ from itertools import accumulate, islice
 from minrl.core import keys
 from minrl.core.seeds import derive
 from minrl.trainer.algorithm.advantage import as_rewarded, passes_filter, reads_verdicts
-from minrl.trainer.algorithm.custom import advantage_function
-from minrl.trainer.config import TrialConfig, resampling
+from minrl.trainer.algorithm.custom_functions import advantage_function
+from minrl.trainer.config import TrialConfig, dynamic_sampling
 from minrl.trainer.config.choices import GeneratorBackend, Rejected
-from minrl.trainer.config.passes import spares_passes
+from minrl.trainer.config.required_passes import spares_passes
 from minrl.trainer.config.sampling import GREEDY, Sampling, training_sampling
-from minrl.trainer.parts import Parts
-from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
-from minrl.trainer.step.clock import Clock
+from minrl.trainer.sampling.multi_turn.branches import ParentIndex
+from minrl.trainer.step.components import Parts
+from minrl.trainer.step.partial_scoring import sampled_problems, score_sample
 from minrl.trainer.step.response import Response, as_scores, as_spared_scores, responses_of
-from minrl.trainer.step.sparing import sampled_problems, score_sample
 from minrl.trainer.step.sync_check import check_sync
-from minrl.trainer.tasks.verify import TrainerState, verify
-from minrl.trainer.turns.branches import ParentIndex
+from minrl.trainer.step.timer import Clock
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,7 +111,7 @@ class Collector:
         waiting = islice(self._parts.order.further(self.number), rounds * size)  # bounds the cost if few groups pass
         asked = list(problems)
         if is_ahead and self._progress.pass_rate is not None:
-            asked += islice(waiting, resampling.asked_with_batch(size, self._progress.pass_rate))
+            asked += islice(waiting, dynamic_sampling.asked_with_batch(size, self._progress.pass_rate))
         groups = self.draw(asked, [n] * len(asked), seed, sampling)
         responses = self._scored(groups[:size], sampling, range(size))
         rejected = [place for place in range(size) if not self._passes(groups[place])]
@@ -119,11 +119,11 @@ class Collector:
         tried = len(asked)
 
         def rate() -> float:
-            return resampling.pass_rate(size - len(rejected) + len(found), tried)
+            return dynamic_sampling.pass_rate(size - len(rejected) + len(found), tried)
 
         for _ in range(rounds):
             missing = max(0, len(rejected) - len(found))
-            asked = list(islice(waiting, resampling.asked_for(missing, rate()) if is_ahead else missing))
+            asked = list(islice(waiting, dynamic_sampling.asked_for(missing, rate()) if is_ahead else missing))
             if not asked:
                 break
             tried += len(asked)

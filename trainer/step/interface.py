@@ -18,23 +18,23 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import MiniBatch, cut, with_gradient
-from minrl.trainer.algorithm.critic import critique
+from minrl.trainer.algorithm.gae import critique
 from minrl.trainer.algorithm.kl_reward import kl_penalties
+from minrl.trainer.algorithm.mini_batches import MiniBatch, cut, with_gradient
 from minrl.trainer.algorithm.zero_variance import weigh_zero_variance
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline
 from minrl.trainer.config.sampling import Sampling
-from minrl.trainer.engines.frozen import FrozenModels
-from minrl.trainer.parts import Parts
+from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rollout import Problem, Rollout, Scores
-from minrl.trainer.step.clock import DOING
-from minrl.trainer.step.measure import credit_metrics
+from minrl.trainer.sampling.multi_turn.given_responses import attach_to_problems
+from minrl.trainer.step.components import Parts
+from minrl.trainer.step.partial_scoring import completed, measured_only
 from minrl.trainer.step.response import Response, as_credit, as_group, finite, number, set_credit
+from minrl.trainer.step.rollout_metrics import credit_metrics
 from minrl.trainer.step.settings import OF_ASSIGN, OF_UPDATE, learning_rate, with_settings
-from minrl.trainer.step.sparing import completed, measured_only
-from minrl.trainer.step.tally import Tally, over_updates
-from minrl.trainer.turns.given_responses import attach_to_problems
+from minrl.trainer.step.step_metrics import Tally, over_updates
+from minrl.trainer.step.timer import DOING
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase

@@ -16,9 +16,9 @@ import torch
 from torch import Tensor
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.parts import Parts
-from minrl.trainer.record.named import imported_modules, local_modules
-from minrl.trainer.record.parts import METHOD
+from minrl.trainer.custom_code.dependencies import imported_modules, local_modules
+from minrl.trainer.engines.sharded_checkpoints import METHOD
+from minrl.trainer.step.components import Parts
 
 _BUILT_IN = (set, frozenset, complex, range, slice, list, dict, tuple, int, float, bool, str)
 _NAMES = {

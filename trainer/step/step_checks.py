@@ -11,17 +11,17 @@ from typing import Any
 import torch
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.custom_check import dependence_of
+from minrl.trainer.algorithm.smoke_test import dependence_of
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline, Normalize, Objective, Rejected, Sign
-from minrl.trainer.config.passes import needs_old_logprobs
+from minrl.trainer.config.required_passes import needs_old_logprobs
 from minrl.trainer.config.validate import GROUP_BASELINES
-from minrl.trainer.effects import Action, calling_line
-from minrl.trainer.parts import Parts
-from minrl.trainer.record.code_analysis import names_in_code
+from minrl.trainer.custom_code.static_analysis import names_in_code
 from minrl.trainer.rollout import Problem
+from minrl.trainer.step.components import Parts
+from minrl.trainer.step.effect_tracking import Action, calling_line
 from minrl.trainer.step.response import Response
-from minrl.trainer.step.watched import REFERENCE, WatchedResponse, writes_of, written
+from minrl.trainer.step.tracked_response import REFERENCE, WatchedResponse, writes_of, written
 
 Groups = Sequence[Sequence[Response]]
 

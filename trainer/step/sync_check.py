@@ -2,7 +2,7 @@
 
 Both calculate the log-probability of each sampled token. The engine scores samples anyway, so the comparison costs
 nothing. (If the generator's values replace the engine's, the engine scores a few samples only for this check.) For
-vLLM, `trainer.generators.vllm_weights` also compares the weights themselves.
+vLLM, `trainer.sampling.vllm_weights` also compares the weights themselves.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ import torch
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError, SyncError
-from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Rollout, Scores
 
 TOLERANCE = 1e-4  # nats; two float32 implementations differ by about 1e-6

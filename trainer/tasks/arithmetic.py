@@ -21,7 +21,7 @@ from functools import cached_property
 from typing import ClassVar
 
 from minrl.core.seeds import derive
-from minrl.trainer.answers.thinking import after_thinking
+from minrl.trainer.models.thinking import after_thinking
 from minrl.trainer.rollout import Problem, Verdict
 
 HELD_OUT_ONE_IN = 8

@@ -13,10 +13,10 @@ from typing import Any
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.files import local_path
 from minrl.core.tables import open_table
-from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks import layouts
-from minrl.trainer.tasks.column_report import read_report, report_columns
-from minrl.trainer.tasks.columns import (
+from minrl.trainer.data import column_detection
+from minrl.trainer.data.column_detection import choose, has_solutions, read_chat, with_nested
+from minrl.trainer.data.column_report import read_report, report_columns
+from minrl.trainer.data.columns import (
     TRAIN,
     ColumnSettings,
     RowReader,
@@ -24,17 +24,17 @@ from minrl.trainer.tasks.columns import (
     describe_missing_header,
     find_answer_columns,
 )
-from minrl.trainer.tasks.data_files import TOP
-from minrl.trainer.tasks.finished_prompts import TEMPLATE_MARK, describe_finished, is_finished_prompt
-from minrl.trainer.tasks.layouts import choose, has_solutions, read_chat, with_nested
+from minrl.trainer.data.files import TOP
+from minrl.trainer.data.heldout_sample import held_back
+from minrl.trainer.data.prepared import COLUMNS, PROBLEMS, PreparedProblem, read_prepared
+from minrl.trainer.models.templated_prompts import TEMPLATE_MARK, describe_finished, is_finished_prompt
+from minrl.trainer.rewards.signatures import NO_REWARD, Row, prompt_of
+from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.math import HELD_BACK, named_sets
-from minrl.trainer.tasks.prepared import COLUMNS, PROBLEMS, PreparedProblem, read_prepared
-from minrl.trainer.tasks.reward_forms import NO_REWARD, Row, prompt_of
-from minrl.trainer.tasks.sample import held_back
 
 # TRL and verl read `prompt`, and their files often keep the bare question next to it.
-QUESTIONS = (("prompt",), *layouts.QUESTIONS)
-ANSWERS = ((layouts.GROUND_TRUTH,), *layouts.ANSWERS)
+QUESTIONS = (("prompt",), *column_detection.QUESTIONS)
+ANSWERS = ((column_detection.GROUND_TRUTH,), *column_detection.ANSWERS)
 
 
 class DataTask:
@@ -116,7 +116,7 @@ class DataTask:
         lines, warnings = [], list[str]()
         for name, problems in self._known.items():
             reader = self._readers[name]
-            system = layouts.system_column(reader.columns)
+            system = column_detection.system_column(reader.columns)
             roles = {"system message": [system] if system else []}
             report = read_report(Path(reader.source)) or report_columns(reader, roles, "only for the reward function")
             lines.append(report.describe())
@@ -150,7 +150,7 @@ class DataTask:
         )
         reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in rows), settings)
         self._readers[name] = reader
-        system_column, solved = layouts.system_column(plain), has_solutions(str(settings.question))
+        system_column, solved = column_detection.system_column(plain), has_solutions(str(settings.question))
         problems = []
         for number, cells in rows:
             content = reader.read(f"row {number}", cells)
@@ -171,7 +171,7 @@ class DataTask:
                 difficulty=name or "data",
             )
             prompt = prompt_of(problem)
-            given = layouts.messages_in(content.question)
+            given = column_detection.messages_in(content.question)
             if given or self._chat:  # also for a finished prompt, which the model gets as plain text
                 prompt = problem.messages
             if given and len(given) == len(prompt) and "role" in given[0] and not self._instruction:
@@ -184,10 +184,10 @@ class DataTask:
                 answers,
                 answer,
                 name or path.stem,
-                layouts.structure(cells.get("extra_info")),
+                column_detection.structure(cells.get("extra_info")),
             )
             problems.append(problem)
-        layouts.report_total(path, str(content.question))
+        column_detection.report_total(path, str(content.question))
         return problems
 
     def _problem(self, cell: object, system: object, solved: bool) -> Problem:
@@ -195,7 +195,7 @@ class DataTask:
         chat = read_chat(cell, system, solved=solved)
         if chat.question is None:
             raise TypeError("an empty cell instead of a question")
-        is_text = layouts.messages_in(cell) is None
+        is_text = column_detection.messages_in(cell) is None
         is_alone = chat.system is None and not chat.turns
         if is_alone and self._chat is not False and is_finished_prompt(chat.question):
             return Problem("", chat.question, "", "", "", chat=False)

@@ -1,4 +1,4 @@
-r"""Competition mathematics from data sets, graded by `trainer.answers`.
+r"""Competition mathematics from data sets, graded by `trainer.rewards.answers`.
 
     prompt    What is $1+1$?
               Let's think step by step and output the final answer within \boxed{}.
@@ -24,22 +24,18 @@ from minrl.core.errors import ConfigError
 from minrl.core.files import local_path
 from minrl.core.seeds import derive
 from minrl.core.values import plural
-from minrl.trainer.answers import Checker, Expects, Reference, Take
-from minrl.trainer.answers.canonical import canonical
-from minrl.trainer.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require_math_verify
-from minrl.trainer.answers.take import given, taken
 from minrl.trainer.config.schema import EXACT_CLEANING
-from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks.choices import reduce_to_letter
-from minrl.trainer.tasks.cleaned_files import clean_file, read_uncleaned
-from minrl.trainer.tasks.cleaning.counts import Ledger
-from minrl.trainer.tasks.cleaning.filters import without_overlap
-from minrl.trainer.tasks.cleaning.matching import QuestionIndex, describe_lookalikes
-from minrl.trainer.tasks.column_report import read_report
-from minrl.trainer.tasks.columns import TRAIN, ColumnSettings, assign_settings
-from minrl.trainer.tasks.data_files import first_copies, is_raw, read_data_file
-from minrl.trainer.tasks.finished_prompts import describe_finished, is_finished_prompt
-from minrl.trainer.tasks.prepared import (
+from minrl.trainer.data.cleaned_files import clean_file, read_uncleaned
+from minrl.trainer.data.cleaning.counts import Ledger
+from minrl.trainer.data.cleaning.filters import without_overlap
+from minrl.trainer.data.cleaning.matching import QuestionIndex, describe_lookalikes
+from minrl.trainer.data.column_report import read_report
+from minrl.trainer.data.columns import TRAIN, ColumnSettings, assign_settings
+from minrl.trainer.data.files import first_copies, is_raw, read_data_file
+from minrl.trainer.data.heldout_sample import held_back
+from minrl.trainer.data.multiple_choice import reduce_to_letter
+from minrl.trainer.data.prepared import (
+    INSTRUCTION,
     PreparedProblem,
     check_prepared,
     is_tolerance,
@@ -48,15 +44,18 @@ from minrl.trainer.tasks.prepared import (
     read_prepared,
     was_excluded,
 )
-from minrl.trainer.tasks.reference_checks import check_references
-from minrl.trainer.tasks.sample import held_back
+from minrl.trainer.data.reference_checks import check_references
+from minrl.trainer.models.templated_prompts import describe_finished, is_finished_prompt
+from minrl.trainer.rewards.answers import Checker, Expects, Reference, Take
+from minrl.trainer.rewards.answers.canonical import canonical
+from minrl.trainer.rewards.answers.extraction import given, taken
+from minrl.trainer.rewards.answers.pool import MATH_VERIFY, WORKER, CheckerPool, require_math_verify
+from minrl.trainer.rollout import Problem, Verdict
 
 log = logging.getLogger(__name__)
 
 HELD_BACK = "heldout"  # name of the held-out part of the training set
 W = TypeVar("W", bound=StrEnum)
-
-INSTRUCTION = "\nLet's think step by step and output the final answer within \\boxed{}."  # as in the paper
 
 
 class MathTask:
@@ -95,11 +94,11 @@ class MathTask:
         - `instruction`: appended to each question
         - `chat`: whether prompts are messages for the model's chat template, or plain text to continue
         - `system`: the system message. It replaces those of the data, with a warning.
-        - `take`: a `trainer.answers.Take`
-        - `expects`: a `trainer.answers.Expects`; None for what each data set records
+        - `take`: a `trainer.rewards.answers.Take`
+        - `expects`: a `trainer.rewards.answers.Expects`; None for what each data set records
         - `tolerance`: for problems without their own ("0.1", "2%")
         - `time_limit_s`: processor time for each check, in one of `processes` processes
-        - `checker`: a `trainer.answers.Checker`
+        - `checker`: a `trainer.rewards.answers.Checker`
         - `question`, `answer`, `choices`, `answer_format`: the `ColumnSettings` of data files
         - `question_file`: a file with the template for `question`
         - `columns`: other such settings for single sets, by their names

@@ -18,9 +18,9 @@ from fractions import Fraction
 from typing import ClassVar
 
 from minrl.core.seeds import derive
-from minrl.trainer.answers.canonical import canonical
-from minrl.trainer.answers.last_number import last_number
-from minrl.trainer.answers.thinking import after_thinking
+from minrl.trainer.models.thinking import after_thinking
+from minrl.trainer.rewards.answers.canonical import canonical
+from minrl.trainer.rewards.answers.last_number import last_number
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.arithmetic import HELD_OUT_ONE_IN, check_share, is_held_out
 

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from minrl.trainer.engines import Engine
-from minrl.trainer.record.parts import AVERAGE
+from minrl.trainer.engines.sharded_checkpoints import AVERAGE
 
 log = logging.getLogger(__name__)
 

@@ -9,11 +9,11 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.core.files import as_made_here, atomic_folder
-from minrl.trainer.parts import Parts
-from minrl.trainer.policy.saving import copy_settings
-from minrl.trainer.record.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
-from minrl.trainer.record.directory import POLICIES, TrialRecord
+from minrl.trainer.models.saving import copy_settings
+from minrl.trainer.records.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
+from minrl.trainer.records.directory import POLICIES, TrialRecord
 from minrl.trainer.step.collect import refresh_interval
+from minrl.trainer.step.components import Parts
 from minrl.trainer.step.state import method_state
 from minrl.trainer.trial.averaging import WeightAverage
 

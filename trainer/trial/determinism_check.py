@@ -17,11 +17,11 @@ import torch
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError
+from minrl.trainer.custom_code.isolation import seed_generators
 from minrl.trainer.loop import train_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.step.components import Parts
 from minrl.trainer.step.state import load_method_state, method_state
-from minrl.trainer.trial.isolation import seed_generators
 
 NOT_CHECKED = "not checked"  # recorded for a trial that did not ask for the check
 

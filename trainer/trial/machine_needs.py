@@ -39,10 +39,10 @@ from minrl.trainer.config.machine import (
     find_missing_compilers,
     model_folder,
 )
-from minrl.trainer.forecast.estimate import Disk, disk_of, estimate, share_of_gpu
-from minrl.trainer.forecast.fitting import with_settings
-from minrl.trainer.forecast.scenarios import assume_scenarios
-from minrl.trainer.forecast.shapes import fetch_config, has_known_shape, shape_of
+from minrl.trainer.trial.forecast.estimate import Disk, disk_of, estimate, share_of_gpu
+from minrl.trainer.trial.forecast.fitting import with_settings
+from minrl.trainer.trial.forecast.scenarios import assume_scenarios
+from minrl.trainer.trial.forecast.shapes import fetch_config, has_known_shape, shape_of
 
 DISK_SAVINGS = {"model.lora_merge": False, "trainer.keep_state": False, "trainer.keep_policy_every": 0}
 CERTAIN_SHARE = 0.75  # of the calculated weights: a model of another family can have fewer parameters

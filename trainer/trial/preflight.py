@@ -14,7 +14,7 @@ from pathlib import Path
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.former import hint
 from minrl.trainer.algorithm.advantage import NO_SCORES
-from minrl.trainer.algorithm.custom import advantage_function, loss_function, step_function
+from minrl.trainer.algorithm.custom_functions import advantage_function, loss_function, step_function
 from minrl.trainer.config import ModelConfig, TrialConfig, is_given
 from minrl.trainer.config.choices import GeneratorBackend, Reward
 from minrl.trainer.config.compose import flatten
@@ -27,20 +27,20 @@ from minrl.trainer.config.machine import (
     model_folder,
 )
 from minrl.trainer.config.model import at_step
-from minrl.trainer.config.names import Names, names_of
+from minrl.trainer.config.run_names import Names, names_of
 from minrl.trainer.config.schema import custom_functions
-from minrl.trainer.custom_code import custom_errors
-from minrl.trainer.data_check import TOY, check_data, model_files
-from minrl.trainer.forecast.shapes import config_file, fetch_config, has_known_shape
-from minrl.trainer.generators.vllm_limits import check_architecture, check_heads, check_layout, check_sleep
-from minrl.trainer.policy.folder import architectures, check_ends, check_head, head_size, positions, settings
-from minrl.trainer.policy.lengths import PromptRoom, prompt_room
-from minrl.trainer.policy.prompts import check_framing, check_template_kwargs, prompt_from_files
+from minrl.trainer.custom_code.loading import custom_errors
+from minrl.trainer.custom_code.task_loading import close, data_parameters, load_task
+from minrl.trainer.custom_code.task_protocols import GradingTask, Task
+from minrl.trainer.data.check import TOY, check_data, model_files
+from minrl.trainer.data.heldout_sample import evaluated_in_training
+from minrl.trainer.models.config_files import architectures, check_ends, check_head, head_size, positions, settings
+from minrl.trainer.models.prompt_lengths import PromptRoom, prompt_room
+from minrl.trainer.models.prompts import check_framing, check_template_kwargs, prompt_from_files
+from minrl.trainer.rewards.reward_functions import check_reward
 from minrl.trainer.rollout import Problem
-from minrl.trainer.tasks import GradingTask, Task, data_parameters, load_task
-from minrl.trainer.tasks.rewards import check_reward
-from minrl.trainer.tasks.sample import evaluated_in_training
-from minrl.trainer.tasks.verify import close
+from minrl.trainer.sampling.vllm_limits import check_architecture, check_heads, check_layout, check_sleep
+from minrl.trainer.trial.forecast.shapes import config_file, fetch_config, has_known_shape
 from minrl.trainer.trial.machine_needs import check_trial_machine
 
 log = logging.getLogger(__name__)
@@ -65,13 +65,13 @@ def check_weights(config: TrialConfig, passed: set[str]) -> None:
     if checked in passed:
         return
     if (folder := _find_config_folder(config.model.path)) is not None:
-        from minrl.trainer.policy.model_check import check_pretrained_model  # only here, because it brings torch
+        from minrl.trainer.models.model_check import check_pretrained_model  # only here, because it brings torch
 
         for note in check_pretrained_model(folder, config, is_download=model_folder(config.model.path) is None):
             hint(note)
     for path in config.model.others.values():
         if at_step(path) is None and (folder := _find_config_folder(path)) is not None:
-            from minrl.trainer.policy.model_check import inspect_available_files
+            from minrl.trainer.models.model_check import inspect_available_files
 
             inspect_available_files(folder, is_download=model_folder(path) is None)
     passed.add(checked)
@@ -114,7 +114,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     if passed is not None and read in passed:
         return
     if data_parameters(config.task.name):
-        from minrl.trainer.prepare.needed import refuse_missing  # only here, because it brings pyarrow
+        from minrl.trainer.data.prepare.required_datasets import refuse_missing  # only here, because it brings pyarrow
 
         refuse_missing(config.task)
     task = load_task(config.task)
@@ -158,9 +158,9 @@ def check_custom(config: TrialConfig) -> None:
     if not custom_functions(config).keys() - {"algorithm.step"} and not optim.optimizer_params:
         return
     # Imported here, because they bring torch.
-    from minrl.trainer.algorithm.custom_check import check_functions, warn_once
+    from minrl.trainer.algorithm.smoke_test import check_functions, warn_once
+    from minrl.trainer.custom_code.isolation import Watch
     from minrl.trainer.engines.optimizers import optimizer_function
-    from minrl.trainer.trial.isolation import Watch
 
     optimizer_function(optim)
     for name, load in ((algorithm.advantage, advantage_function), (algorithm.loss, loss_function)):

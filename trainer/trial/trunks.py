@@ -18,18 +18,18 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, DamagedError, DivergedError, NewProcessError
 from minrl.core.files import atomic_folder, link_or_copy
-from minrl.trainer.bases.kept import TRUNKS
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import to_dict
 from minrl.trainer.config.schema import START_FROM, TrackingConfig
 from minrl.trainer.config.trunks import NO_FORKS, Forks, Trunk, can_stop_at, trunks_of
-from minrl.trainer.record.base import kept_base
-from minrl.trainer.record.checkpoint import has_checkpoint
-from minrl.trainer.record.continuing import ID_DIGITS, why_outdated
-from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import base_hash, digest, trial_id
-from minrl.trainer.record.owner import owned
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.records.base_model import kept_base
+from minrl.trainer.records.cached_folders import TRUNKS
+from minrl.trainer.records.checkpoint import has_checkpoint
+from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.owner import owned
+from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.resuming import ID_DIGITS, why_outdated
+from minrl.trainer.records.trial_ids import base_hash, digest, trial_id
 
 WAIT_S = 1.0
 Statuses = Generator[Status, None, None]

@@ -16,8 +16,8 @@ from minrl.core import keys
 from minrl.core.addresses import default_uri, public, sqlite_file
 from minrl.core.errors import ConfigError
 from minrl.core.values import few, plural
-from minrl.trainer.record.directory import SUPERSEDED, State
-from minrl.trainer.tracking.contents import read_mark
+from minrl.trainer.records.directory import SUPERSEDED, State
+from minrl.trainer.records.tracking.contents import read_mark
 
 NAMED = 3  # trials in one warning
 

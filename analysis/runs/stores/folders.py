@@ -21,11 +21,11 @@ from minrl.analysis.runs.stores.points import Points, points_of_run
 from minrl.core import keys
 from minrl.core.errors import DamagedError, damaged
 from minrl.trainer.config.compose import flatten_written
-from minrl.trainer.record import reevaluation
-from minrl.trainer.record.directory import MetricLine, State, Status, TrialIdentity, TrialRecord, parse_config
-from minrl.trainer.record.plan import PLAN_FILE, read_plan
-from minrl.trainer.record.repair import faults
-from minrl.trainer.tracking.contents import end_of, end_tags, param_text, read_mark, settings_from, tags_from
+from minrl.trainer.records import reevaluation
+from minrl.trainer.records.directory import MetricLine, State, Status, TrialIdentity, TrialRecord, parse_config
+from minrl.trainer.records.plan import PLAN_FILE, read_plan
+from minrl.trainer.records.repair import faults
+from minrl.trainer.records.tracking.contents import end_of, end_tags, param_text, read_mark, settings_from, tags_from
 
 log = logging.getLogger(__name__)
 
@@ -196,7 +196,7 @@ def _section(text: bytes) -> Mapping[str, Any]:
 
 
 def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:
-    """`trainer.tracking.contents.points_of` as columns, which avoids a Python object for each value."""
+    """`trainer.records.tracking.contents.points_of` as columns, which avoids a Python object for each value."""
     counts = np.array([len(line.metrics) for line in lines], np.int64)
     value = np.fromiter(chain.from_iterable(line.metrics.values() for line in lines), np.float64)
     step = np.repeat(np.array([line.step for line in lines], np.int64), counts)

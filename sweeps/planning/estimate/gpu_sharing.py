@@ -10,7 +10,7 @@ from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.planning.estimate.needs import gpu_shares
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config.accelerators import ACCELERATORS
-from minrl.trainer.forecast.placement import to_reserve, trials_on_one_gpu
+from minrl.trainer.trial.forecast.placement import to_reserve, trials_on_one_gpu
 
 if TYPE_CHECKING:
     from rich.console import Console

@@ -19,8 +19,8 @@ from minrl.trainer.config import MissingError, is_given
 from minrl.trainer.config.accelerators import Machine
 from minrl.trainer.config.machine import check_model
 from minrl.trainer.config.preset_files import presets
-from minrl.trainer.forecast.estimate import TrialEstimate
-from minrl.trainer.forecast.placement import at_a_time, to_reserve, trials_on_one_gpu
+from minrl.trainer.trial.forecast.estimate import TrialEstimate
+from minrl.trainer.trial.forecast.placement import at_a_time, to_reserve, trials_on_one_gpu
 from minrl.trainer.trial.preflight import check_task
 
 if TYPE_CHECKING:

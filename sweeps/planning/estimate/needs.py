@@ -14,11 +14,11 @@ from minrl.sweeps.planning.estimate.pace import at_once, in_turn, measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.accelerators import Machine
-from minrl.trainer.config.cautions import cautions
 from minrl.trainer.config.model import at_step
-from minrl.trainer.display.tables import estimate_table, size
-from minrl.trainer.forecast.estimate import TrialEstimate, estimate, share_of_gpu
-from minrl.trainer.forecast.shapes import fetch_config, has_known_shape, parameters_on_meta
+from minrl.trainer.config.setting_warnings import cautions
+from minrl.trainer.trial.display.tables import estimate_table, size
+from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate, share_of_gpu
+from minrl.trainer.trial.forecast.shapes import fetch_config, has_known_shape, parameters_on_meta
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk
 from minrl.trainer.trial.preflight import heldout_problems, longest_prompt
 
@@ -91,7 +91,7 @@ def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | No
 
 def count_heldout(config: TrialConfig) -> int | None:
     """The number of held-out problems. Before the data are prepared, it is the published size of their sets."""
-    from minrl.trainer.prepare.needed import published_heldout  # only here, because it brings pyarrow
+    from minrl.trainer.data.prepare.required_datasets import published_heldout  # only here, because it brings pyarrow
 
     return heldout_problems(config) or published_heldout(config.task)
 

@@ -18,11 +18,11 @@ from minrl.core.host import available_cores
 from minrl.sweeps.planning.ledger import ENDED, TrialRow, TrialState, read_rows, sweep_names
 from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.forecast.placement import places
-from minrl.trainer.forecast.shapes import shape_of
-from minrl.trainer.forecast.work import trial_flops
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.reevaluation import all_lines
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.reevaluation import all_lines
+from minrl.trainer.trial.forecast.compute_time import trial_flops
+from minrl.trainer.trial.forecast.placement import places
+from minrl.trainer.trial.forecast.shapes import shape_of
 from minrl.trainer.trial.preflight import heldout_problems
 
 # Read at most this many trials of an earlier sweep, because reading configurations takes time; the first ones are one

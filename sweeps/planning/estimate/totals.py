@@ -13,9 +13,9 @@ from minrl.sweeps.planning.estimate.pace import measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.base_evaluation import base_evaluation_settings
-from minrl.trainer.display.tables import count
-from minrl.trainer.forecast.estimate import TrialEstimate, estimate
-from minrl.trainer.forecast.shapes import fetch_config
+from minrl.trainer.trial.display.tables import count
+from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate
+from minrl.trainer.trial.forecast.shapes import fetch_config
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk
 
 FORECAST_NOTE = (

@@ -26,8 +26,8 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.estimate.needs import count_heldout
 from minrl.sweeps.planning.trials import read_plan
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.forecast.work import evaluated
-from minrl.trainer.record.plan import PLAN_FILE
+from minrl.trainer.records.plan import PLAN_FILE
+from minrl.trainer.trial.forecast.compute_time import evaluated
 
 log = logging.getLogger(__name__)
 

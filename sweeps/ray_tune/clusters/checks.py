@@ -19,7 +19,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.trials import Trial
 from minrl.sweeps.ray_tune.clusters.nodes import CONNECTED, PATIENCE_S
 from minrl.sweeps.storage.objects import Storage
-from minrl.trainer.record.environment import environment
+from minrl.trainer.records.environment import environment
 
 CONNECT_S = 60.0  # a head node that is busy or has just started may need many seconds
 REACH_S = 3.0  # for connecting to the port

@@ -24,9 +24,9 @@ from minrl.core.moved import OWN, PACKAGES
 from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.ray_tune.clusters.checks import check_reachable
 from minrl.trainer.config import ProgramConfig
-from minrl.trainer.config.program import scripts
-from minrl.trainer.custom_code import is_file_name, module_file
-from minrl.trainer.record.environment import COMMIT, git_state
+from minrl.trainer.config.external_trainer import scripts
+from minrl.trainer.custom_code.loading import is_file_name, module_file
+from minrl.trainer.records.environment import COMMIT, git_state
 
 FORMER_NAME = "from minrl.core.moved import keep_former_names\n\nkeep_former_names(__name__)\n"
 HEAVY = ("shipped", "notebooks")  # not needed by sweeps

@@ -33,7 +33,7 @@ def seen_there(file: str) -> dict[str, Any]:
         except Exception as error:  # each service has its own errors, and a package may be missing
             found["why"] = " ".join(str(error).split()) or type(error).__name__
     try:
-        from minrl.trainer.record.environment import environment
+        from minrl.trainer.records.environment import environment
     except ImportError as error:
         return {**found, "lacks": str(error.name)}
     there = environment()

@@ -19,11 +19,11 @@ from minrl.core.terminal import followed
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE
 from minrl.sweeps.running.repair.leftovers import SUPERSEDED, aside_from
 from minrl.sweeps.storage.sharing import HALF_COPIED
-from minrl.trainer.bases.kept import ANSWERS
-from minrl.trainer.record.directory import State, TrialRecord
-from minrl.trainer.record.owner import is_alive, owned, owner_alive
-from minrl.trainer.record.repair import faults, reopen
-from minrl.trainer.record.sums import changed
+from minrl.trainer.records.cached_folders import ANSWERS
+from minrl.trainer.records.checksums import changed
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.owner import is_alive, owned, owner_alive
+from minrl.trainer.records.repair import faults, reopen
 
 BASES = ".bases"
 PLANNED = ("trial.json", "config.yaml")  # files of a trial whose content is also in the plan

@@ -19,10 +19,10 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.views import ReadRows
 from minrl.sweeps.storage.presence import workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.record.directory import SUPERSEDED as SUPERSEDED
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.owner import describe_owner, is_alive
-from minrl.trainer.tracking.parent import mark_superseded
+from minrl.trainer.records.directory import SUPERSEDED as SUPERSEDED
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.owner import describe_owner, is_alive
+from minrl.trainer.records.tracking.parent import mark_superseded
 
 LOCK = ".lock"  # in the sweep's folder; contains the process that holds it
 NAMED = 4  # trials named in one line

@@ -9,11 +9,11 @@ from dataclasses import replace
 
 from minrl.core.errors import ConfigError, DamagedError, nearest
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
-from minrl.trainer.record.directory import State, Status, TrialRecord
-from minrl.trainer.record.owner import owned
-from minrl.trainer.record.reevaluation import drop
-from minrl.trainer.record.stop_request import STOP, request_stop, requested_stop
-from minrl.trainer.record.sums import SUMS
+from minrl.trainer.records.checksums import SUMS
+from minrl.trainer.records.directory import State, Status, TrialRecord
+from minrl.trainer.records.owner import owned
+from minrl.trainer.records.reevaluation import drop
+from minrl.trainer.records.stop_request import STOP, request_stop, requested_stop
 
 
 def find_trial(rows: Sequence[TrialRow], name: str) -> TrialRow:

@@ -17,11 +17,11 @@ from minrl.core.terminal import followed, open_console
 from minrl.sweeps.running.repair.doctor import Fault
 from minrl.sweeps.running.repair.leftovers import locked
 from minrl.sweeps.running.repair.syncing import all_names, records_of, sync
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.repair import ASIDE
-from minrl.trainer.tracking.contents import read_mark
-from minrl.trainer.tracking.parent import Missing, missing, prepare_store, send
-from minrl.trainer.tracking.store import DamagedStoreError, Tracking, answering
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.repair import ASIDE
+from minrl.trainer.records.tracking.contents import read_mark
+from minrl.trainer.records.tracking.parent import Missing, missing, prepare_store, send
+from minrl.trainer.records.tracking.store import DamagedStoreError, Tracking, answering
 
 
 def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:

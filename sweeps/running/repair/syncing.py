@@ -14,11 +14,11 @@ from minrl.sweeps.planning.ledger import read_ledger, reject_archive, sweep_name
 from minrl.sweeps.planning.trials import read_plan
 from minrl.sweeps.progress.conclusion import final_state
 from minrl.sweeps.running.repair.leftovers import SweepRunningError, locked
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.repair import faults
-from minrl.trainer.tracking.parent import Missing, ensure_parent, finish_parent, missing, prepare_store, send
-from minrl.trainer.tracking.policies import log_policies
-from minrl.trainer.tracking.store import Tracking, answering
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.repair import faults
+from minrl.trainer.records.tracking.parent import Missing, ensure_parent, finish_parent, missing, prepare_store, send
+from minrl.trainer.records.tracking.policies import log_policies
+from minrl.trainer.records.tracking.store import Tracking, answering
 
 
 def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, policies: Collection[str] = ()) -> int:

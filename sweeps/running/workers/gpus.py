@@ -17,7 +17,7 @@ from typing import Any
 from minrl.core.files import read_json, write_json
 from minrl.core.locks import locked
 from minrl.core.machine_check import query_gpus
-from minrl.trainer.record.owner import is_alive
+from minrl.trainer.records.owner import is_alive
 
 VISIBLE = "CUDA_VISIBLE_DEVICES"
 PATIENCE_S = 30.0  # the driver may have to start first

@@ -15,8 +15,8 @@ from enum import StrEnum
 from minrl.sweeps.planning.ledger import FINISHED, TrialRow, TrialState
 from minrl.sweeps.storage.presence import Life, Others
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.owner import is_alive
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.owner import is_alive
 
 LEASES = ".leases"  # in the sweep's folder
 CONTENT = "lease.json"

@@ -56,10 +56,10 @@ from minrl.sweeps.storage.shared_folder import SharedFolder, StoredFolder
 from minrl.sweeps.storage.sharing import take_over
 from minrl.sweeps.storage.stopping import StopRequest, stop_requested
 from minrl.sweeps.storage.trial import STOP_OBJECT, has_base, send_base
-from minrl.trainer.display.progress import PROGRESS_DISPLAY
-from minrl.trainer.record.directory import DIED, State, Status, TrialRecord
-from minrl.trainer.tracking.parent import mirror_sweep
-from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import DIED, State, Status, TrialRecord
+from minrl.trainer.records.tracking.parent import mirror_sweep
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.trial.display.progress import PROGRESS_DISPLAY
 
 POLL_S = 0.5
 WAIT_S = 3.0  # between looks at trials whose workers may be gone

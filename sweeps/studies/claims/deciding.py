@@ -40,8 +40,8 @@ from minrl.sweeps.running.preparation import Submission
 from minrl.sweeps.running.repair.syncing import sync
 from minrl.sweeps.studies.reevaluation import reevaluate
 from minrl.trainer.evaluation.size import Size, final_size
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.reevaluation import asked as evaluated_as
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.reevaluation import asked as evaluated_as
 
 EVERY = 2  # seeds that are added between two tests
 

@@ -28,16 +28,16 @@ from minrl.sweeps.studies.explain.variants import (
     unseen,
     why_not,
 )
-from minrl.trainer.algorithm.custom_check import warn_once
+from minrl.trainer.algorithm.smoke_test import warn_once
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.machine import other_model
-from minrl.trainer.engines.frozen import FrozenModels
-from minrl.trainer.engines.passes import Passes
+from minrl.trainer.custom_code.isolation import seed_generators
+from minrl.trainer.data.order import ProblemOrder
+from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.parts.assemble import close_parts
-from minrl.trainer.tasks.order import ProblemOrder
-from minrl.trainer.trial.isolation import seed_generators
+from minrl.trainer.trial.build import close_parts
 
 log = logging.getLogger(__name__)
 

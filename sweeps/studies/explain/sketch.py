@@ -10,8 +10,8 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from minrl.trainer.engines.passes import Passes
-from minrl.trainer.policy.lora import trained
+from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.models.lora import trained
 from minrl.trainer.rollout import Rollout
 
 FOLD = 16_381  # a prime, so that the pieces of a matrix do not line up with its rows

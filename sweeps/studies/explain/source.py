@@ -14,25 +14,25 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.sweeps.file.spec import SweepSpec, find_spec, load_spec, shipped_specs
 from minrl.sweeps.planning.ledger import read_ledger, reject_archive
 from minrl.sweeps.planning.trials import expand, read_plan
-from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.schema import AlgorithmConfig, is_trained_first
-from minrl.trainer.engines.earlier_states import drop_frozen_parts
+from minrl.trainer.custom_code.permission import check_code
+from minrl.trainer.engines.distributed.launch import LocalLauncher
+from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parts
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.evaluation.subject import find_subject
-from minrl.trainer.forecast.estimate import estimate
-from minrl.trainer.forecast.shapes import parameters_on_meta
-from minrl.trainer.parts import Parts
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.policy.lora import load_own_state
-from minrl.trainer.policy.model import load_policy
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.record.base import kept_base
-from minrl.trainer.record.checkpoint import read_checkpoint
-from minrl.trainer.record.directory import State, TrialRecord
-from minrl.trainer.tasks.permission import check_code
+from minrl.trainer.evaluation.evaluated_model import find_subject
+from minrl.trainer.models.build import load_policy
+from minrl.trainer.models.lora import load_own_state
+from minrl.trainer.records.base_model import kept_base
+from minrl.trainer.records.checkpoint import read_checkpoint
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.step.components import Parts
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.build import build_parts
+from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.shapes import parameters_on_meta
 
 
 @dataclass(frozen=True)

@@ -9,28 +9,28 @@ from typing import Any, NoReturn, cast
 from torch import Tensor
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.batch import MiniBatch
-from minrl.trainer.algorithm.custom import step_function
+from minrl.trainer.algorithm.custom_functions import step_function
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
 from minrl.trainer.config.compose import flatten
 from minrl.trainer.config.measurement import EPISODE_RULES
 from minrl.trainer.config.sampling import GREEDY, Sampling
 from minrl.trainer.config.schema import operational_settings, references
-from minrl.trainer.custom_code import reported_at_line
-from minrl.trainer.effects import Effects
+from minrl.trainer.custom_code.loading import reported_at_line
+from minrl.trainer.custom_code.static_analysis import names_in_code
 from minrl.trainer.engines import Engine
-from minrl.trainer.engines.frozen import FrozenModels
-from minrl.trainer.engines.passes import Passes
+from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.loop import default_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.record.checkpoint import TrialProgress
-from minrl.trainer.record.code_analysis import names_in_code
+from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
-from minrl.trainer.step.clock import Clock
 from minrl.trainer.step.collect import Collector
+from minrl.trainer.step.components import Parts
+from minrl.trainer.step.effect_tracking import Effects
 from minrl.trainer.step.interface import Step
-from minrl.trainer.step.tally import Tally
+from minrl.trainer.step.step_metrics import Tally
+from minrl.trainer.step.timer import Clock
 
 Loss = dict[int, Tensor]  # the slopes [2, T] of one mini-batch, by the place of each response in the batch
 

@@ -13,7 +13,7 @@ from minrl.sweeps.file.values import Price
 from minrl.sweeps.planning.estimate.needs import warn
 from minrl.sweeps.planning.estimate.totals import FORECAST_NOTE, Totals
 from minrl.sweeps.studies.rehearsal.results import Rehearsal, RehearsedTrial
-from minrl.trainer.display.tables import size
+from minrl.trainer.trial.display.tables import size
 
 
 def print_first_step(trial: RehearsedTrial, console: Console) -> None:

@@ -7,8 +7,8 @@ from operator import attrgetter
 from minrl.trainer.config import EngineConfig, RolloutConfig, TrialConfig
 from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
 from minrl.trainer.config.schema import sleeps
-from minrl.trainer.forecast.fitting import Settings, with_settings
-from minrl.trainer.rehearsal.job import FullMemory
+from minrl.trainer.trial.forecast.fitting import Settings, with_settings
+from minrl.trainer.trial.rehearsal.job import FullMemory
 
 MOST_TOKENS = 16384  # of a micro-batch. A far larger limit may never be reached, so halving it would change nothing
 DIVISORS = (2, 4)  # of each further attempt: the first costs little time, and the last saves as much as possible

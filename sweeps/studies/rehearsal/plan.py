@@ -17,7 +17,7 @@ from minrl.trainer.config.machine import check_gpus, check_model
 from minrl.trainer.config.model import at_step
 from minrl.trainer.config.schema import START_FROM, references
 from minrl.trainer.config.trunks import trunks_of, with_trunks
-from minrl.trainer.forecast.shapes import has_known_shape
+from minrl.trainer.trial.forecast.shapes import has_known_shape
 
 MOST_RANKS = 2  # of a shrunk trial
 CPU_CHUNK_TOKENS = 1024  # a stand-in has the real vocabulary, so a GPU's chunk of logits could take 5 GiB
@@ -138,7 +138,7 @@ class Shortener:
         return replace(small, base=base, others=others)
 
     def _stand_in(self, model: ModelConfig) -> str:
-        from minrl.trainer.rehearsal.stand_in import build_stand_in  # only here, because it brings torch
+        from minrl.trainer.trial.rehearsal.tiny_model import build_stand_in  # only here, because it brings torch
 
         name = str(model.path)
         if name not in self._stand_ins:

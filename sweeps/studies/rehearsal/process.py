@@ -22,7 +22,7 @@ from minrl.core.host import read_host_memory
 from minrl.core.nonfatal import warn_on_error
 from minrl.sweeps.studies.rehearsal.display import print_first_step
 from minrl.sweeps.studies.rehearsal.results import Failure, RehearsedTrial
-from minrl.trainer.rehearsal.job import FullMemory, RehearsalJob, find_full_memory, resident_bytes
+from minrl.trainer.trial.rehearsal.job import FullMemory, RehearsalJob, find_full_memory, resident_bytes
 
 STAGES = ("start", "resume", "reload")
 POLL_S, REMINDER_S = 0.25, 60.0
@@ -68,7 +68,7 @@ class _Stage:
         with open(log, "ab") as output, open(events_file) as events:
             logged_before = output.tell()
             process = subprocess.Popen(
-                [sys.executable, "-P", "-m", "minrl.trainer.rehearsal.stages", *arguments],
+                [sys.executable, "-P", "-m", "minrl.trainer.trial.rehearsal.stages", *arguments],
                 stdin=subprocess.PIPE,  # for the job: the address of MLflow may hold a password
                 stdout=output,
                 stderr=output,

@@ -18,7 +18,7 @@ from minrl.core.installation import installed_version
 from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, RehearsedTrial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import flatten, is_free_form
-from minrl.trainer.record.environment import environment
+from minrl.trainer.records.environment import environment
 
 HIDDEN = "***"
 IN_THE_LOG = "the text is in the log"

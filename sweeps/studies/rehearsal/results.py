@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from minrl.trainer.rehearsal.job import FullMemory
+from minrl.trainer.trial.rehearsal.job import FullMemory
 
 OUT_OF_MEMORY = {
     FullMemory.host: "out of host memory",

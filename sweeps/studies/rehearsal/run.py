@@ -36,14 +36,14 @@ from minrl.sweeps.studies.rehearsal.results import Failure, Rehearsal, Rehearsed
 from minrl.sweeps.studies.rehearsal.totals import measured_totals
 from minrl.sweeps.studies.rehearsal.tracking import delete_run, mlflow_warning
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.display.tables import size
-from minrl.trainer.forecast.estimate import estimate
-from minrl.trainer.forecast.fitting import with_settings
-from minrl.trainer.record.directory import REHEARSALS, TrialIdentity
-from minrl.trainer.rehearsal.job import FullMemory, RehearsalJob
-from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import REHEARSALS, TrialIdentity
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from minrl.trainer.trial.display.tables import size
+from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.fitting import with_settings
 from minrl.trainer.trial.machine_needs import check_trial_machine, find_small_disk
 from minrl.trainer.trial.preflight import check_task, checks
+from minrl.trainer.trial.rehearsal.job import FullMemory, RehearsalJob
 
 NEVER_CHECKED = "Ray, other machines, evaluations at their full size, and whether the model learns"
 RAY_KILLS_AT = 0.95  # share of the host's memory

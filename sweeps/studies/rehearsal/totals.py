@@ -11,8 +11,8 @@ from minrl.sweeps.planning.estimate.totals import Totals, mark_base_evaluations,
 from minrl.sweeps.planning.trials import Trial
 from minrl.sweeps.studies.rehearsal.results import RehearsedTrial
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.forecast.estimate import Disk, checkpoints_at_once, estimate, kept_policies
-from minrl.trainer.forecast.work import evaluated, evaluations, final_policies
+from minrl.trainer.trial.forecast.compute_time import evaluated, evaluations, final_policies
+from minrl.trainer.trial.forecast.estimate import Disk, checkpoints_at_once, estimate, kept_policies
 from minrl.trainer.trial.machine_needs import peak_disk
 from minrl.trainer.trial.preflight import heldout_problems
 

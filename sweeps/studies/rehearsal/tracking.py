@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from minrl.trainer.record.directory import REHEARSALS, TrialRecord
-from minrl.trainer.rehearsal.job import RehearsalJob
-from minrl.trainer.tracking.contents import read_mark
-from minrl.trainer.tracking.missing import missing
-from minrl.trainer.tracking.store import Tracking, connect, one_line, probe, store_errors
+from minrl.trainer.records.directory import REHEARSALS, TrialRecord
+from minrl.trainer.records.tracking.contents import read_mark
+from minrl.trainer.records.tracking.missing import missing
+from minrl.trainer.records.tracking.store import Tracking, connect, one_line, probe, store_errors
+from minrl.trainer.trial.rehearsal.job import RehearsalJob
 
 
 def mlflow_warning(job: RehearsalJob, tracking: Tracking) -> str | None:

@@ -17,7 +17,7 @@ from minrl.analysis.runs.archiving import write_archive
 from minrl.analysis.runs.load import load
 from minrl.analysis.statistics.components import Components
 from minrl.core import keys
-from minrl.trainer.record.solved import write_solved
+from minrl.trainer.records.solve_counts import write_solved
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 if TYPE_CHECKING:

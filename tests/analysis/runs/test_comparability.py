@@ -13,7 +13,7 @@ from minrl.analysis.runs import Runs
 from minrl.analysis.runs.comparability import check_comparable, has_mixed_code, studied
 from minrl.analysis.runs.load import load
 from minrl.core.errors import ConfigError
-from minrl.trainer.record.results import current_labels
+from minrl.trainer.records.result_versions import current_labels
 
 if TYPE_CHECKING:
     from tests.analysis.conftest import Store

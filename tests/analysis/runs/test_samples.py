@@ -15,7 +15,7 @@ from minrl.analysis.runs.recorded import recorded_steps
 from minrl.analysis.runs.samples import SAMPLES, read_samples
 from minrl.analysis.runs.stores import sqlite
 from minrl.core.errors import ConfigError
-from minrl.trainer.record.samples import SampleRow, write_samples
+from minrl.trainer.records.samples import SampleRow, write_samples
 from tests.analysis.conftest import made_up
 
 if TYPE_CHECKING:

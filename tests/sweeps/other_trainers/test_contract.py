@@ -22,10 +22,10 @@ from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.ledger import read_rows
 from minrl.sweeps.planning.recorded import with_recorded
 from minrl.sweeps.planning.trials import entries, expand
-from minrl.trainer.record.directory import PROGRAM, State, TrialRecord
-from minrl.trainer.record.reevaluation import final_metrics
-from minrl.trainer.record.repair import faults
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.records.directory import PROGRAM, State, TrialRecord
+from minrl.trainer.records.reevaluation import final_metrics
+from minrl.trainer.records.repair import faults
+from minrl.trainer.records.tracking.store import Tracking
 
 pytestmark = pytest.mark.long  # these tests start programs
 
@@ -324,7 +324,7 @@ def test_a_resume_replaces_the_steps_that_it_trains_again(tmp_path, folder, empt
 
 
 def test_mlflow_has_no_abandoned_steps(tmp_path):
-    from minrl.trainer.tracking.store import connect, prepare_store
+    from minrl.trainer.records.tracking.store import connect, prepare_store
 
     uri = f"sqlite:///{tmp_path}/mlflow.db"
     prepare_store(uri)

@@ -14,8 +14,8 @@ from minrl.sweeps.file.spec import SPECS_DIR, load_spec
 from minrl.sweeps.other_trainers.run import run_external
 from minrl.sweeps.planning.commands import command_of
 from minrl.sweeps.planning.trials import expand
-from minrl.trainer.config.cautions import cautions
-from minrl.trainer.record.directory import State, TrialRecord
+from minrl.trainer.config.setting_warnings import cautions
+from minrl.trainer.records.directory import State, TrialRecord
 
 MAIN = """
 import json, os, pathlib, sys

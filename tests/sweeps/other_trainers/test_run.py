@@ -15,9 +15,9 @@ from minrl.sweeps.other_trainers import guard
 from minrl.sweeps.other_trainers.run import run_external
 from minrl.sweeps.planning.commands import configs
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.config.program import ProgramConfig
-from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
-from minrl.trainer.record.stop_request import request_stop
+from minrl.trainer.config.external_trainer import ProgramConfig
+from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.records.stop_request import request_stop
 
 pytestmark = pytest.mark.long
 

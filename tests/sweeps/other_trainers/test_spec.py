@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import differences, expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.inputs import inputs, refuse_changed
+from minrl.trainer.records.input_hashes import inputs, refuse_changed
 
 COMMAND = "python train.py --loss {loss} --seed {seed} --out {dir}"
 

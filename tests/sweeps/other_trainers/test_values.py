@@ -18,11 +18,11 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.file.spec import SPECS_DIR, SweepSpec, load_spec
 from minrl.sweeps.other_trainers.consent import check_consent
 from minrl.sweeps.planning.trials import Trial, differences, expand
-from minrl.trainer.record.contents import hashes
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.identity import digest
+from minrl.trainer.custom_code.file_hashes import hashes
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.trial_ids import digest
 from tests.in_process import run_minrl
-from tests.trainer.config.test_program import odd_values
+from tests.trainer.config.test_external_trainer import odd_values
 
 COMMAND = "train {seed} {x}"
 WAYS = ("variants: {a: {x: VALUE}}", "variants: {a: }\noverrides: {x: VALUE}", "variants: {a: }\naxes: {x: [VALUE]}")

@@ -3,7 +3,7 @@
 import pytest
 
 from minrl.sweeps.planning.trials import read_plan, write_plan
-from minrl.trainer.tasks.prepared import read_manifest
+from minrl.trainer.data.prepared import read_manifest
 from tests.small_model import small_settings, sums, write_copies, write_model, write_rows
 
 
@@ -103,7 +103,7 @@ def test_a_sweep_from_before_cleaning_keeps_its_trials_and_its_leak_is_named(
 
 
 def test_a_prompt_with_a_token_that_the_model_lacks_is_named(minrl, write_spec, tmp_path):
-    from minrl.trainer.policy.model import load_tokenizer
+    from minrl.trainer.models.build import load_tokenizer
 
     tokenizer = load_tokenizer(write_model(tmp_path / "model"))
     tokenizer.add_tokens(["<image>"])

@@ -5,10 +5,10 @@ import pytest
 import minrl
 from minrl.sweeps.file.spec import load_spec
 from minrl.trainer.config.compose import compose
-from minrl.trainer.forecast.estimate import estimate
-from minrl.trainer.forecast.fitting import with_settings
-from minrl.trainer.forecast.recomputation import choose_recomputation
-from minrl.trainer.forecast.work import evaluation_share
+from minrl.trainer.trial.forecast.compute_time import evaluation_share
+from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.fitting import with_settings
+from minrl.trainer.trial.forecast.recomputation import choose_recomputation
 
 
 def written(tmp_path, *settings, sweep="paper", scale="paper_qwen_7b", variant="grpo"):

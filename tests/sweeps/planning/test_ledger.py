@@ -21,9 +21,9 @@ from minrl.sweeps.planning.ledger import CachedLedger, TrialRow, TrialState, rea
 from minrl.sweeps.planning.trials import Trial, all_seeds, describe, expand, read_plan, write_plan
 from minrl.sweeps.progress.table import count_states
 from minrl.sweeps.running.repair.leftovers import what_was_left
-from minrl.trainer.record.directory import State, Status, TrialRecord
-from minrl.trainer.record.owner import ALIVE, doing, heartbeat
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.records.directory import State, Status, TrialRecord
+from minrl.trainer.records.owner import ALIVE, doing, heartbeat
+from minrl.trainer.records.result_versions import code_hash
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1))
 

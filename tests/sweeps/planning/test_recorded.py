@@ -12,9 +12,9 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.recorded import settings_of, with_recorded
 from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.identity import trial_id
-from minrl.trainer.record.results import VERSIONS, code_hash
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.result_versions import VERSIONS, code_hash
+from minrl.trainer.records.trial_ids import trial_id
 
 VARIANTS = {"grpo": ("algorithm=grpo",), "raft": ("algorithm=raft",)}
 SPEC = SweepSpec(source="small.yaml", name="small", variants=VARIANTS, seeds=(0, 1))

@@ -14,8 +14,8 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.ledger import TrialState
 from minrl.sweeps.planning.trials import PLAN_COPY, PLAN_FILE, describe, expand, write_plan
 from minrl.sweeps.progress.history import NOTES, add_note, history, read_notes
-from minrl.trainer.record.directory import State, Status, TrialRecord
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.records.directory import State, Status, TrialRecord
+from minrl.trainer.records.result_versions import code_hash
 
 
 @pytest.fixture

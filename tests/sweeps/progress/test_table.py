@@ -15,7 +15,7 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import Outcome, details, headline, print_differences, summary_table, trial_table
 from minrl.sweeps.progress.views import SweepProgress, noted, view
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
 
 ROW = TrialRow("grpo", 0, {}, "id", Path("runs/mine/grpo"), TrialState.running, 3, 80)
 

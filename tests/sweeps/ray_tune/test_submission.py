@@ -15,7 +15,7 @@ from minrl.core.addresses import default_uri
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.running.job import Job
 from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.without_ray import recorded, run_jobs
 
 GRPO = {"grpo": ["algorithm=grpo"]}

@@ -17,7 +17,7 @@ import psutil
 import pytest
 
 from minrl.sweeps.ray_tune.connection import _wait_for, exposed_addresses
-from minrl.trainer.record.owner import is_alive
+from minrl.trainer.records.owner import is_alive
 
 pytestmark = pytest.mark.long
 
@@ -32,7 +32,7 @@ RAY = """
 import ipaddress, os, psutil, ray, time
 from minrl.sweeps.storage.stopping import StopRequest
 from minrl.sweeps.ray_tune.connection import connected
-from minrl.trainer.record.owner import is_alive
+from minrl.trainer.records.owner import is_alive
 from pathlib import Path
 with connected(None, StopRequest(Path("stop"), None), [], None):
     started = psutil.Process().children(recursive=True)
@@ -105,7 +105,7 @@ from pathlib import Path
 from minrl.core.errors import MachineError
 from minrl.sweeps.ray_tune import connection
 from minrl.sweeps.storage.stopping import StopRequest
-from minrl.trainer.record.owner import is_alive
+from minrl.trainer.records.owner import is_alive
 seen = []
 connection.exposed_addresses = lambda processes: seen.extend(processes) or ["0.0.0.0:6379"]
 try:

@@ -14,8 +14,8 @@ from minrl.core import keys
 from minrl.sweeps.running import central_mirror
 from minrl.sweeps.running.central_mirror import sent_from_here
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.records.directory import MIRROR, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
 
 
 def wait_for(client: MlflowClient, points: int) -> Run:

@@ -12,7 +12,7 @@ import pytest
 from minrl.analysis.runs.archive import read_archive, read_extra_table
 from minrl.analysis.runs.archiving import write_archive
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 from tests.sweeps.conftest import SECOND_LONG
 
 pytestmark = [pytest.mark.long, pytest.mark.usefixtures("store_of_runs")]

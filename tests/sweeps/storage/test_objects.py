@@ -18,7 +18,7 @@ from minrl.sweeps.storage import trial as trial_storage
 from minrl.sweeps.storage.objects import Copy, Storage, Uploader
 from minrl.sweeps.storage.stopping import STOP_FILE
 from minrl.sweeps.storage.sync import StorageSync
-from minrl.trainer.record.stop_request import request_stop, requested_stop
+from minrl.trainer.records.stop_request import request_stop, requested_stop
 from tests.sweeps.object_store import BUCKET, Store, object_store
 
 

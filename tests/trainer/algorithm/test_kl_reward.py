@@ -11,11 +11,11 @@ import torch
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.critic import critique
+from minrl.trainer.algorithm.gae import critique
 from minrl.trainer.algorithm.kl_reward import kl_penalties
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rollout import Group, Scores
-from minrl.trainer.step.measure import measure
+from minrl.trainer.step.rollout_metrics import measure
 
 MakeGroup = Callable[..., Group]
 # log pi_old and log ref of two responses; at beta 0.1 their tokens lose (0.1, -0.05, 0.2) and (-0.3, 0.1).

@@ -17,9 +17,9 @@ import pytest
 import torch
 
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import cut
-from minrl.trainer.algorithm.custom_check import check_functions
 from minrl.trainer.algorithm.loss import sampler_correction, token_terms, token_weights
+from minrl.trainer.algorithm.mini_batches import cut
+from minrl.trainer.algorithm.smoke_test import check_functions
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict

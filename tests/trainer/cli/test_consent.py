@@ -11,8 +11,8 @@ from minrl.api import consent
 from minrl.api.consent import with_consent
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import AlgorithmConfig, TaskConfig, TrialConfig
-from minrl.trainer.record.own_code import CODE, code_of
-from minrl.trainer.tasks.permission import check_algorithm_code, check_code
+from minrl.trainer.custom_code.approved_hashes import CODE, code_of
+from minrl.trainer.custom_code.permission import check_algorithm_code, check_code
 from tests.conftest import Minrl
 
 TASK = "from minrl.trainer.tasks.arithmetic import ArithmeticTask\n\nclass Own(ArithmeticTask): ...\n"
@@ -39,9 +39,9 @@ def test_code_that_a_trial_here_has_run_may_run_again_until_it_changes(here: Pat
     ran(runs, code_of(TaskConfig("ran_before:Own")))
     assert with_consent(["other"], ["ran_before:Own", "arithmetic"], runs) == ["other", "ran_before"]
     file.write_text(TASK + "print('changed')\n")
-    from minrl.trainer.record import task_sources
+    from minrl.trainer.custom_code import trial_hashes
 
-    task_sources.foreign_source_hash.cache_clear()
+    trial_hashes.foreign_source_hash.cache_clear()
     assert with_consent([], ["ran_before:Own"], runs) == []
 
 

@@ -18,11 +18,11 @@ from rich.console import Console
 from minrl.cli.responses import chosen, shortened
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.display.evaluation import measure_tables, standing_line
-from minrl.trainer.evaluation.measures import Lengths, Measures
+from minrl.trainer.evaluation.display import measure_tables, standing_line
+from minrl.trainer.evaluation.metrics import Lengths, Measures
 from minrl.trainer.evaluation.run import By
 from minrl.trainer.evaluation.sampling import SamplingProgress
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
 from minrl.trainer.rollout import Group
 
 ROOT = Path(__file__).parents[3]

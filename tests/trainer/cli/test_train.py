@@ -19,10 +19,10 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.installation import program
-from minrl.trainer.display.progress import held_out_accuracy
-from minrl.trainer.forecast.estimate import estimate
-from minrl.trainer.forecast.memory import GIB
-from minrl.trainer.record.directory import MetricLine, State, TrialRecord
+from minrl.trainer.records.directory import MetricLine, State, TrialRecord
+from minrl.trainer.trial.display.progress import held_out_accuracy
+from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.memory import GIB
 from minrl.trainer.trial.preflight import longest_prompt
 from tests.command import Command
 

@@ -1,8 +1,8 @@
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.config.cautions import cautions
 from minrl.trainer.config.compose import compose
+from minrl.trainer.config.setting_warnings import cautions
 
 
 def instructed(text):

@@ -18,8 +18,8 @@ from minrl.trainer.config.accelerators import machine_of
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.device import ask_for_same_bits, hide_broken_flash_attn, pick_device, same_bits_backward
 from minrl.trainer.config.machine import check_bfloat16
-from minrl.trainer.policy import attention
-from minrl.trainer.policy.attention import compute_dtype
+from minrl.trainer.models import attention
+from minrl.trainer.models.attention import compute_dtype
 
 ON_GPU = ["resources.gpus=1"]
 Gpus = Callable[[int, bool], None]

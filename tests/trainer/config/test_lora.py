@@ -6,10 +6,10 @@ import pytest
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config import machine
-from minrl.trainer.config.cautions import cautions
 from minrl.trainer.config.compose import compose
-from minrl.trainer.config.effect import note_unread, unread_in
-from minrl.trainer.record.identity import ids_of
+from minrl.trainer.config.setting_warnings import cautions
+from minrl.trainer.config.unused_settings import note_unread, unread_in
+from minrl.trainer.records.trial_ids import ids_of
 
 LORA = "model.lora_rank=32"
 

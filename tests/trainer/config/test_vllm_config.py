@@ -15,8 +15,8 @@ from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import check_installed
 from minrl.trainer.evaluation import sampling
-from minrl.trainer.generators.own_process import OwnProcess
-from minrl.trainer.generators.vllm_limits import check_same_bits
+from minrl.trainer.sampling.vllm_isolation import OwnProcess
+from minrl.trainer.sampling.vllm_limits import check_same_bits
 
 
 def test_one_word_chooses_vllm() -> None:

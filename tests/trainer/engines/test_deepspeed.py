@@ -23,20 +23,20 @@ from torch import Tensor
 from minrl.core import keys
 from minrl.core.errors import DivergedError, RankDiedError
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import MiniBatch, Sample, cut
+from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample, cut
 from minrl.trainer.config import AlgorithmConfig, ModelConfig, TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
 from minrl.trainer.engines.deepspeed_settings import PERSISTENT_VALUES
 from minrl.trainer.engines.deepspeed_state import padded_shard, without_padding
+from minrl.trainer.engines.distributed.controller import Controller
+from minrl.trainer.engines.distributed.launch import Launcher, LocalLauncher, Seat
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.parts.member import build_member
-from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
-from minrl.trainer.ranks.controller import Controller
-from minrl.trainer.ranks.launch import Launcher, LocalLauncher, Seat
-from minrl.trainer.record.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
+from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
+from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 from minrl.trainer.trial.averaging import WeightAverage
+from minrl.trainer.trial.rank_worker import build_member
 from tests.trainer.forked_ranks import ForkedLauncher
 
 pytestmark = [

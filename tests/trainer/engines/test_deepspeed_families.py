@@ -7,8 +7,8 @@ import pytest
 import torch
 
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.policy.lora import load_models
-from minrl.trainer.policy.saving import copy_settings
+from minrl.trainer.models.lora import load_models
+from minrl.trainer.models.saving import copy_settings
 from tests.model_families import FAMILIES, load_as_user, logprob_gap, update_once, write_family
 from tests.trainer.engines.test_deepspeed import MAX_LENGTH, config, deepspeed
 

@@ -54,5 +54,5 @@ def test_deepspeed_clips_by_the_configured_norm_unless_the_engine_does() -> None
 @pytest.mark.thorough
 @pytest.mark.long
 def test_a_run_with_the_torch_engine_imports_no_deepspeed() -> None:
-    code = "import sys, minrl.trainer.run, minrl.trainer.parts.assemble; sys.exit('deepspeed' in sys.modules)"
+    code = "import sys, minrl.trainer.trial.run, minrl.trainer.trial.build; sys.exit('deepspeed' in sys.modules)"
     assert subprocess.run([sys.executable, "-c", code], check=False).returncode == 0

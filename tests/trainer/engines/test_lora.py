@@ -14,13 +14,13 @@ from torch import Tensor
 from transformers import AutoModelForCausalLM
 
 from minrl.core import keys
-from minrl.trainer.engines.frozen import FrozenModels, load_frozen
+from minrl.trainer.engines.frozen_models import FrozenModels, load_frozen
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.policy.adapter_weights import merge_adapters
-from minrl.trainer.policy.attention import compute_dtype
-from minrl.trainer.policy.lora import has_adapters, load_models
-from minrl.trainer.policy.lora_files import merge_saved
-from minrl.trainer.policy.model import build_model, character_tokenizer, load_policy
+from minrl.trainer.models.adapter_weights import merge_adapters
+from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
+from minrl.trainer.models.lora import has_adapters, load_models
+from minrl.trainer.models.lora_files import merge_saved
 from tests.trainer.engines.test_deepspeed import (
     MAX_LENGTH,
     ROLLOUTS,

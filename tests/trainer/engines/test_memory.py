@@ -14,12 +14,12 @@ from torch.utils._pytree import tree_leaves
 
 from minrl.core import keys
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import MiniBatch, cut
+from minrl.trainer.algorithm.mini_batches import MiniBatch, cut
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.choices import Dtype
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 MAX_LENGTH = 12

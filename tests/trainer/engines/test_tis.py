@@ -10,11 +10,11 @@ import pytest
 import torch
 
 from minrl.core import keys
-from minrl.trainer.algorithm.batch import MiniBatch, Sample
 from minrl.trainer.algorithm.loss import sampler_correction
+from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
 from minrl.trainer.rollout import Problem, Rollout
 
 PROBLEM = Problem("p", "", "", "set", "level")

@@ -19,13 +19,13 @@ from transformers import PreTrainedModel
 from minrl.core import keys
 from minrl.core.errors import DivergedError
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import MiniBatch, cut
+from minrl.trainer.algorithm.mini_batches import MiniBatch, cut
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.choices import LossAggMode
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.policy.collate import TokenBatch
-from minrl.trainer.policy.model import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.collate import TokenBatch
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 
 MAX_LENGTH = 12

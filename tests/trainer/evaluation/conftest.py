@@ -9,8 +9,8 @@ import pytest
 
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.policy.model import build_model, character_tokenizer
-from minrl.trainer.tasks.prepared import PreparedProblem, write_prepared
+from minrl.trainer.data.prepared import PreparedProblem, write_prepared
+from minrl.trainer.models.build import build_model, character_tokenizer
 
 TEMPLATE = "{% for m in messages %}<{{ m.role }}>{{ m.content }}{% endfor %}<assistant>"
 

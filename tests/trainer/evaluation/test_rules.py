@@ -11,13 +11,13 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.sweeps.studies.explain.variants import find_other_rules
 from minrl.trainer.config.compose import compose
-from minrl.trainer.display.evaluation import describe, warnings
 from minrl.trainer.evaluation import sampling
-from minrl.trainer.evaluation.base import BaseEvaluation
+from minrl.trainer.evaluation.base_model import BaseEvaluation
+from minrl.trainer.evaluation.display import describe, warnings
 from minrl.trainer.evaluation.results import summary
 from minrl.trainer.evaluation.run import EvaluationRequest, plan, run_evaluation
-from minrl.trainer.policy.model import character_tokenizer
-from minrl.trainer.record.directory import TrialIdentity, TrialRecord
+from minrl.trainer.models.build import character_tokenizer
+from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Rollout
 
 CALL = "[add(3)]"

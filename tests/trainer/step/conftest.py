@@ -8,7 +8,7 @@ import torch
 from transformers import AutoModelForCausalLM
 
 import minrl
-from minrl.trainer.bases.ensure import ensure_base
+from minrl.trainer.trial.base_models.ensure import ensure_base
 
 
 @pytest.fixture

@@ -18,12 +18,12 @@ import torch
 from minrl.core import keys
 from minrl.core.seeds import derive
 from minrl.trainer.config import TrialConfig
+from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import begin_step
-from minrl.trainer.parts import Parts
-from minrl.trainer.record.checkpoint import TrialProgress
+from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem, Rollout, Scores, Verdict
+from minrl.trainer.step.components import Parts
 from minrl.trainer.step.interface import Step
-from minrl.trainer.tasks.order import ProblemOrder
 
 Compose = Callable[..., TrialConfig]
 PROBLEMS = [Problem(str(i), f"{i}=", "", "set", "level") for i in range(12)]

@@ -15,7 +15,7 @@ from minrl.sweeps.specs import ideas
 from minrl.trainer.config.trunks import with_trunks
 from minrl.trainer.tasks.arithmetic import response_of
 from tests.trainer.step.conftest import flat, plain_logprobs, plain_model
-from tests.trainer.test_run import numbers, policy, run, start
+from tests.trainer.trial.test_run import numbers, policy, run, start
 
 VARIANTS = load_spec(SPECS_DIR / "gallery.yaml").variants
 FEW_PROBLEMS = "task.params.train_problems=16"  # each comes back after two steps

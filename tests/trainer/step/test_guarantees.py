@@ -6,12 +6,12 @@ import pytest
 import torch
 
 from minrl import ConfigError
-from minrl.trainer.bases.ensure import ensure_base
-from minrl.trainer.record.directory import TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import ids_of, trial_id
-from minrl.trainer.run import run_trial
+from minrl.trainer.records.directory import TrialIdentity, TrialRecord
+from minrl.trainer.records.trial_ids import ids_of, trial_id
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.run import run_trial
 from tests.trainer.forked_ranks import ForkedLauncher
-from tests.trainer.test_run import numbers, policy, run, start
+from tests.trainer.trial.test_run import numbers, policy, run, start
 
 REMEMBERS = """
 import collections, copy, dataclasses, random

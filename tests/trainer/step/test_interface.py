@@ -12,7 +12,7 @@ import minrl
 from minrl import ConfigError
 from minrl.core import keys
 from tests.trainer.step.conftest import flat, plain_distribution, plain_logprobs, plain_model
-from tests.trainer.test_run import numbers, policy, run
+from tests.trainer.trial.test_run import numbers, policy, run
 
 ROOT = Path(__file__).parents[3]
 DEFAULT = "def usual(step):\n    step.update(step.assign(step.sample()))\n"

@@ -12,7 +12,7 @@ from torch.distributions import Categorical
 
 from minrl.core import keys
 from minrl.core.errors import SyncError
-from minrl.trainer.record.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
+from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.step.sync_check import check_sync
 

@@ -14,17 +14,18 @@ import pytest
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.answers.math_verify_worker import check as math_verify_alone
 from minrl.trainer.config import ModelConfig, TaskConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.compose import compose
-from minrl.trainer.policy.model import build_model, character_tokenizer
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.identity import trial_id
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.custom_code.task_protocols import BatchVerifier
+from minrl.trainer.data.prepared import INSTRUCTION, PreparedProblem, write_prepared
+from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.rewards.answers.math_verify_worker import check as math_verify_alone
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks import BatchVerifier, load_task
-from minrl.trainer.tasks.math import INSTRUCTION, MathTask
-from minrl.trainer.tasks.prepared import PreparedProblem, write_prepared
+from minrl.trainer.tasks.math import MathTask
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")

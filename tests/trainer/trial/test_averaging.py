@@ -15,14 +15,14 @@ from torch import Tensor
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.evaluation.policy import evaluate_policy
 from minrl.trainer.evaluation.size import Size
-from minrl.trainer.record.directory import AVERAGED_POLICY, TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import trial_id
-from minrl.trainer.record.reevaluation import all_lines, final_metrics
-from minrl.trainer.record.stop_request import request_stop
-from minrl.trainer.record.sums import changed
-from minrl.trainer.run import run_trial
+from minrl.trainer.records.checksums import changed
+from minrl.trainer.records.directory import AVERAGED_POLICY, TrialIdentity, TrialRecord
+from minrl.trainer.records.reevaluation import all_lines, final_metrics
+from minrl.trainer.records.stop_request import request_stop
+from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.trial.reevaluate import evaluate_policy
+from minrl.trainer.trial.run import run_trial
 from tests.conftest import Minrl
 
 Train = Callable[..., TrialRecord]

@@ -18,17 +18,17 @@ from minrl.dashboards.documents import answer
 from minrl.dashboards.documents.session import Session
 from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.progress.table import summary_table
-from minrl.trainer.bases.ensure import ensure_base
-from minrl.trainer.bases.kept import ANSWERS, made_once
 from minrl.trainer.config.base_evaluation import NO_BASE_EVALUATION
-from minrl.trainer.evaluation.policy import evaluate_policy
+from minrl.trainer.custom_code.trial_hashes import foreign_source_hash
 from minrl.trainer.evaluation.size import Size
-from minrl.trainer.record.directory import MetricLine, TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import task_hash, trial_id
-from minrl.trainer.record.reevaluation import asked, final_metrics, write_metrics
-from minrl.trainer.record.sums import write_sums
-from minrl.trainer.record.task_sources import foreign_source_hash
-from minrl.trainer.run import run_trial
+from minrl.trainer.records.cached_folders import ANSWERS, made_once
+from minrl.trainer.records.checksums import write_sums
+from minrl.trainer.records.directory import MetricLine, TrialIdentity, TrialRecord
+from minrl.trainer.records.reevaluation import asked, final_metrics, write_metrics
+from minrl.trainer.records.trial_ids import task_hash, trial_id
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.reevaluate import evaluate_policy
+from minrl.trainer.trial.run import run_trial
 
 SETTINGS = ("evaluation.final_k=8", "evaluation.final_problems=10", "trainer.steps=2", "optim.lr=0.01")
 LORA = ("model.lora_rank=4", "evaluation.average_power=1")

@@ -15,14 +15,13 @@ import torch
 
 from minrl.core import keys
 from minrl.core.errors import MachineError
-from minrl.trainer import run
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.loop import train_step
-from minrl.trainer.record.checkpoint import save_checkpoint
-from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import trial_id
-from minrl.trainer.run import run_trial
-from minrl.trainer.trial import checkpoints
+from minrl.trainer.records.checkpoint import save_checkpoint
+from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.trial import checkpoints, run
+from minrl.trainer.trial.run import run_trial
 
 Compose = Callable[..., TrialConfig]
 EVERY_STEP = ("algorithm=grpo", "trainer.steps=4", "trainer.checkpoint_every=1", "evaluation.every=4")

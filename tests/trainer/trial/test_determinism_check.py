@@ -12,15 +12,15 @@ import torch
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError
-from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.parts import Parts
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.ranks.launch import LocalLauncher
-from minrl.trainer.record.directory import TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import trial_id
-from minrl.trainer.run import run_trial
+from minrl.trainer.engines.distributed.launch import LocalLauncher
+from minrl.trainer.records.directory import TrialIdentity, TrialRecord
+from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.step.components import Parts
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.build import build_parts
 from minrl.trainer.trial.determinism_check import DeterminismCheck, check_determinism
+from minrl.trainer.trial.run import run_trial
 
 Compose = Callable[..., TrialConfig]
 

@@ -14,9 +14,9 @@ from minrl.sweeps.file.spec import load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.hub import cached_folder
-from minrl.trainer.parts.assemble import build_parts
-from minrl.trainer.policy.model import build_model, character_tokenizer
-from minrl.trainer.ranks.launch import LocalLauncher
+from minrl.trainer.engines.distributed.launch import LocalLauncher
+from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.trial.build import build_parts
 from minrl.trainer.trial.preflight import check_generator, check_prompts, check_response, check_task
 
 Minrl = Callable[..., subprocess.CompletedProcess[str]]

@@ -5,8 +5,8 @@ import pytest
 
 from minrl import open_study
 from minrl.analysis.measures.problems import ProblemResults
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.reevaluation import final_metrics
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.reevaluation import final_metrics
 from minrl.trainer.rollout import Verdict
 from minrl.trainer.tasks.math import MathTask
 from tests.small_model import small_settings, sums, write_model, write_rows
@@ -44,6 +44,6 @@ def test_the_model_is_saved_although_the_final_evaluation_fails(minrl, settings,
     def fail(*arguments):
         raise MemoryError
 
-    monkeypatch.setattr("minrl.trainer.trial.final.verify", fail)
+    monkeypatch.setattr("minrl.trainer.trial.finish.verify", fail)
     assert minrl("train", *settings).returncode == 1
     assert len(list(tmp_path.glob("runs/single/*/policy/model.safetensors"))) == 1

@@ -5,12 +5,12 @@ import shutil
 import pytest
 
 from minrl import ConfigError
-from minrl.trainer import run as running
-from minrl.trainer.bases.ensure import ensure_base
 from minrl.trainer.config.trunks import NO_FORKS, Forks, with_trunks
-from minrl.trainer.record.directory import TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import trial_id
-from tests.trainer.test_run import numbers, policy
+from minrl.trainer.records.directory import TrialIdentity, TrialRecord
+from minrl.trainer.records.trial_ids import trial_id
+from minrl.trainer.trial import run as running
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from tests.trainer.trial.test_run import numbers, policy
 
 VARIANTS = {
     "grpo": ["algorithm=grpo"],

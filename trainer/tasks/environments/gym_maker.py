@@ -29,7 +29,7 @@ def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
     import reasoning_gym.factory  # noqa: F401  before `seal`, because importing NumPy opens libraries
 
-    from minrl.trainer.answers.guard import seal  # here, because it can be found only now
+    from minrl.trainer.rewards.answers.guard import seal  # here, because it can be found only now
 
     request = json.load(sys.stdin)
     replies = os.fdopen(os.dup(1), "w")

@@ -1,7 +1,7 @@
 """The script that scores answers with reasoning-gym. `trainer.tasks.environments.reasoning_gym` starts and ends it.
 
 For each line ``[<data set>, <settings>, <item>, <answer>]`` it writes the score, a number, or 0 if the scorer raises.
-`trainer.answers.guard` enforces the limits.
+`trainer.rewards.answers.guard` enforces the limits.
 
 Several scorers turn an answer into Python values, with `eval` or with SymPy's parser, which also uses `eval`. Here they
 can evaluate only literals, and parse no names of Python's built-in functions. When it is ready, this process can write
@@ -56,7 +56,7 @@ def fault() -> str | None:
     item = data_set[0]
     if [data_set.score_answer(text, item) for text in (item["answer"], "no number")] != [1.0, 0.0]:
         return "it does not score a sum as right, and a word as wrong"
-    from minrl.trainer.answers.guard import seal  # here, because `main` must set the path first
+    from minrl.trainer.rewards.answers.guard import seal  # here, because `main` must set the path first
 
     _tame()
     seal()
@@ -86,7 +86,7 @@ def _tame() -> None:
 
 def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from minrl.trainer.answers.guard import serve  # here, because it can be found only now
+    from minrl.trainer.rewards.answers.guard import serve  # here, because it can be found only now
 
     serve(answer, fault, beyond="0.0")
 

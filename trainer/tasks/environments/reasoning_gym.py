@@ -21,9 +21,9 @@ from typing import Any
 
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
-from minrl.trainer.answers import Take
-from minrl.trainer.answers.processes import ProcessPool, Worker
-from minrl.trainer.answers.take import given, taken
+from minrl.trainer.rewards.answers import Take
+from minrl.trainer.rewards.answers.extraction import given, taken
+from minrl.trainer.rewards.answers.processes import ProcessPool, Worker
 from minrl.trainer.rollout import Graded, Problem, Verdict
 from minrl.trainer.tasks.environments import SAME_EVERYWHERE
 from minrl.trainer.tasks.environments.gym_audit import check_config, check_name, installed_version
@@ -65,7 +65,7 @@ class ReasoningGymTask:
         """Give either `dataset` with its settings `config`, or `mix`, which maps data sets to ``{weight, config}``.
 
         - `threshold`: smallest score of a correct answer
-        - `take`: where the answer is in a response, a `trainer.answers.Take`
+        - `take`: where the answer is in a response, a `trainer.rewards.answers.Take`
         - `instruction`: appended to each question; None for one that asks for the form in `take`
         - `chat`, `system`: as in `Problem`
         - `time_limit_s`: processor time to score an answer, in one of `processes` processes

@@ -24,8 +24,8 @@ from typing import Any
 from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.installation import install_command
 from minrl.core.seeds import derive
-from minrl.trainer.answers.processes import ProcessPool, Worker
-from minrl.trainer.custom_code import make_importable, module_file
+from minrl.trainer.custom_code.loading import make_importable, module_file
+from minrl.trainer.rewards.answers.processes import ProcessPool, Worker
 from minrl.trainer.rollout import CallError, Episode, Graded, PlayedTurn, Problem, ToolCall, Turn, Verdict
 from minrl.trainer.tasks.environments import SAME_EVERYWHERE
 from minrl.trainer.tasks.environments.verifiers_rows import Row, RowRequest, Schemas, load_rows, load_tools

@@ -187,7 +187,7 @@ def main() -> None:
     os.dup2(2, 1)  # so that what a library prints is not taken for a row
     logging.disable(logging.CRITICAL)
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from minrl.trainer.custom_code import make_importable  # here, because it can be found only now
+    from minrl.trainer.custom_code.loading import make_importable  # here, because it can be found only now
 
     make_importable()
     json.dump(load(json.load(sys.stdin)), replies)

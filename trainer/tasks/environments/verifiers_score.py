@@ -2,7 +2,7 @@
 
 The variable named by `ASKED` has the environment, as JSON. For each line ``[<set>, <the task's data>, <reply>]`` it
 writes ``{"score": <number>}``, ``{"raised": <error>}`` if a reward raises, ``{"network": <host>}`` if one needs the
-network, or ``{"beyond": true}`` if it exceeds a limit. `trainer.answers.guard` enforces the limits.
+network, or ``{"beyond": true}`` if it exceeds a limit. `trainer.rewards.answers.guard` enforces the limits.
 
 With several turns, the reply is ``{"turns": [...], "is_over": <truth>}`` (`verifiers_replay`). The answer then also has
 the last ``turn``, with its reply or results, and the score is null while the episode continues. ``{"refused": <why>}``
@@ -28,8 +28,8 @@ ASKED = "MINRL_VERIFIERS"
 
 def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
-    from minrl.trainer.answers.guard import serve  # here, because they can be found only now
-    from minrl.trainer.custom_code import make_importable
+    from minrl.trainer.custom_code.loading import make_importable
+    from minrl.trainer.rewards.answers.guard import serve  # here, because they can be found only now
 
     make_importable()
 

@@ -28,11 +28,11 @@ from minrl.core.addresses import default_uri
 from minrl.core.errors import ConfigError
 from minrl.core.files import write_sealed
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record import reevaluation
-from minrl.trainer.record.directory import MIRROR, SUPERSEDED, MetricLine, State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.record.plan import read_plan, write_plan
-from minrl.trainer.tracking.parent import ensure_parent, mirror_sweep
-from minrl.trainer.tracking.store import Tracking, prepare_store
+from minrl.trainer.records import reevaluation
+from minrl.trainer.records.directory import MIRROR, SUPERSEDED, MetricLine, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.plan import read_plan, write_plan
+from minrl.trainer.records.tracking.parent import ensure_parent, mirror_sweep
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
 from tests.analysis.runs.stores.readers import assert_equal, assert_equal_readers, read
 from tests.ports import free_port
 
@@ -69,7 +69,7 @@ def written(tmp_path_factory: pytest.TempPathFactory, initialised_database: Path
     records = [trial(runs_dir / "s" / f"{name}-{name}", state) for name, state in STATES.items()]
     records[2].append_metrics(2, {ACCURACY: 0.9})  # a step that is logged twice
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("minrl.trainer.tracking.mirror.samples_table", lambda record: None)  # needs all columns
+        patch.setattr("minrl.trainer.records.tracking.mirror.samples_table", lambda record: None)  # needs all columns
         tracking = Tracking(uri, ensure_parent(uri, "s", plan(runs_dir / "s", *STATES, "waiting")))
         for accuracy in (0.1, 0.7):  # the second evaluation replaces the trial's run
             reevaluation.write(records[0], MetricLine(2, 5, {FINAL: accuracy}), {"k": 8}, [])

@@ -17,7 +17,7 @@ from minrl.sweeps.planning.estimate.totals import describe_price, forecast_total
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import check_gpus, slow_arithmetic
-from minrl.trainer.display.tables import size
+from minrl.trainer.trial.display.tables import size
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]

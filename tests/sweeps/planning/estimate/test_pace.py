@@ -19,7 +19,7 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState
 from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
 from minrl.trainer.config import ProgramConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import State, Status, TrialRecord
+from minrl.trainer.records.directory import State, Status, TrialRecord
 
 PLANNED = TrialRow("grpo", 0, {}, "id", Path("x"), TrialState.planned, 0, 10)
 DONE = replace(PLANNED, standing=TrialState.done, step=10, started_at=100.0, updated_at=130.0)

@@ -19,8 +19,8 @@ import pytest
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.ray_tune.clusters.jobs import HEAVY
 from minrl.sweeps.storage.stopping import STOP_FILE
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.result_versions import code_hash
 from tests.ports import free_port, wait_for_port
 from tests.sweeps.conftest import ROOT, command_environment, start_minrl, start_python
 from tests.sweeps.ray_nodes import SIGNED, head

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
-from minrl.trainer.bases.kept import ANSWERS
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.cached_folders import ANSWERS
+from minrl.trainer.records.directory import TrialRecord
 
 Minrl = Callable[..., tuple[int, str]]
 

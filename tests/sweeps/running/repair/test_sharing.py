@@ -11,9 +11,9 @@ from mlflow import MlflowClient
 from minrl.core import keys
 from minrl.sweeps.storage.sharing import sent_in_background
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.record.identity import trial_id
-from minrl.trainer.tracking.store import Tracking
+from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.trial_ids import trial_id
 
 
 def _done(path: Path, seed: int) -> Path:

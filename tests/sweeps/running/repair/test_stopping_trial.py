@@ -15,8 +15,8 @@ from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.planning.trials import describe, expand, write_plan
 from minrl.sweeps.progress.table import count_states, details
 from minrl.sweeps.running.repair.stopping_trial import find_trial, resume_trial, stop_trial
-from minrl.trainer.record.directory import State, Status, TrialRecord
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.records.directory import State, Status, TrialRecord
+from minrl.trainer.records.result_versions import code_hash
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1, 2))
 

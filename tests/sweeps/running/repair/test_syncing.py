@@ -21,8 +21,8 @@ from minrl.sweeps.running.repair.doctor import repair
 from minrl.sweeps.running.repair.leftovers import locked
 from minrl.sweeps.running.repair.store_faults import examine_store
 from minrl.sweeps.running.repair.syncing import sync
-from minrl.trainer.record.directory import State, Status, TrialIdentity, TrialRecord
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.result_versions import code_hash
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0, 1, 2))
 STEPS = 5

@@ -16,7 +16,7 @@ from minrl.sweeps.storage import presence
 from minrl.sweeps.storage.presence import PROCESS, Life, Others, Presence, stop_workers, workers
 from minrl.sweeps.storage.shared_folder import WORKERS, SharedFolder
 from minrl.sweeps.storage.stopping import STOP_FILE, stop_requested
-from minrl.trainer.record.owner import REMOTE_SILENCE_S
+from minrl.trainer.records.owner import REMOTE_SILENCE_S
 
 FAR = "far.away-1-00000000"
 

@@ -15,8 +15,8 @@ from minrl.sweeps.planning.commands import configs
 from minrl.sweeps.running.job import Job
 from minrl.sweeps.running.workers.process import DIED, ProcessEnd, TrialProcess
 from minrl.trainer.config import ProgramConfig
-from minrl.trainer.record.directory import State, TrialIdentity, TrialRecord
-from minrl.trainer.record.inputs import inputs
+from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.records.input_hashes import inputs
 
 pytestmark = pytest.mark.long
 

@@ -11,8 +11,8 @@ from minrl.sweeps.file.spec import SweepSpec
 from minrl.sweeps.planning.ledger import TrialState, read_ledger
 from minrl.sweeps.planning.trials import Trial, describe, expand, write_plan
 from minrl.sweeps.running.workers.worker import note_death, note_failure
-from minrl.trainer.record.directory import State, Status, TrialRecord
-from minrl.trainer.record.results import code_hash
+from minrl.trainer.records.directory import State, Status, TrialRecord
+from minrl.trainer.records.result_versions import code_hash
 
 SPEC = SweepSpec(source="small.yaml", name="small", variants={"grpo": ("algorithm=grpo",)}, seeds=(0,))
 

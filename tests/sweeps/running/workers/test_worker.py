@@ -14,7 +14,7 @@ import pytest
 from minrl.sweeps.planning.ledger import TrialRow, TrialState, read_ledger
 from minrl.sweeps.storage.presence import workers
 from minrl.sweeps.storage.shared_folder import SharedFolder
-from minrl.trainer.record.directory import DIED, TrialRecord
+from minrl.trainer.records.directory import DIED, TrialRecord
 from tests.command import Started
 from tests.sweeps.object_store import BUCKET, object_store
 from tests.sweeps.same_trials import assert_mirror_is_whole, assert_same_trials

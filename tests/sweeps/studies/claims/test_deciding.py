@@ -12,8 +12,8 @@ from minrl.core.errors import ConfigError
 from minrl.sweeps.planning.ledger import read_ledger
 from minrl.sweeps.studies.claims.deciding import looks
 from minrl.trainer.evaluation.size import Size
-from minrl.trainer.record.directory import MetricLine, TrialRecord
-from minrl.trainer.record.reevaluation import asked, write
+from minrl.trainer.records.directory import MetricLine, TrialRecord
+from minrl.trainer.records.reevaluation import asked, write
 
 WriteSpec = Callable[..., Path]
 Minrl = Callable[..., tuple[int, str]]

@@ -18,13 +18,13 @@ from minrl.sweeps.studies.explain.run import Laboratory, Request, explain, expla
 from minrl.sweeps.studies.explain.source import Source
 from minrl.sweeps.studies.explain.variants import unseen
 from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.batch import cut
+from minrl.trainer.algorithm.mini_batches import cut
 from minrl.trainer.config.choices import Reward
 from minrl.trainer.config.compose import compose
-from minrl.trainer.policy.lora import trained
-from minrl.trainer.record.directory import TrialIdentity, TrialRecord
+from minrl.trainer.models.lora import trained
+from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Group, Verdict
-from minrl.trainer.run import run_trial
+from minrl.trainer.trial.run import run_trial
 from tests.trainer.conftest import TINY
 
 pytestmark = pytest.mark.long  # these tests start programs or train models

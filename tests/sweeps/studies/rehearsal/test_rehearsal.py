@@ -18,7 +18,7 @@ from minrl.sweeps.studies.rehearsal.plan import by_path
 from minrl.sweeps.studies.rehearsal.run import _find_memory_failure, _lack_of_memory
 from minrl.sweeps.studies.rehearsal.totals import trial_seconds
 from minrl.trainer.config.compose import compose
-from minrl.trainer.rehearsal.job import FullMemory, find_full_memory
+from minrl.trainer.trial.rehearsal.job import FullMemory, find_full_memory
 from tests.small_model import small_settings, sums, write_model, write_rows
 from tests.sweeps.broken_displays import break_estimates_and_displays
 
@@ -51,8 +51,8 @@ def rehearse(minrl, write_spec, tmp_path):
 @pytest.fixture
 def in_this_process(monkeypatch):
     """Each stage would take ten seconds to import torch and transformers."""
-    from minrl.trainer.rehearsal.job import Events
-    from minrl.trainer.rehearsal.stages import run_stage
+    from minrl.trainer.trial.rehearsal.job import Events
+    from minrl.trainer.trial.rehearsal.stages import run_stage
 
     def run(stage, job, log):
         file = io.StringIO()
@@ -245,7 +245,7 @@ class TestChecks:
             return 2 * result if is_forward else 2 * result - result.detach()
 
         monkeypatch.setattr(torch.nn.functional, "scaled_dot_product_attention", wrong)
-        monkeypatch.setattr("minrl.trainer.policy.rows.scaled_dot_product_attention", wrong)
+        monkeypatch.setattr("minrl.trainer.models.tree_attention.scaled_dot_product_attention", wrong)
         code, printed, report = rehearse("rollout=transformers")
         assert code == 1, printed
         assert cause in report["failures"][0]
@@ -292,7 +292,7 @@ class TestChecks:
         assert report["disk_bytes"] > 2 * 20 * 1_000_000
 
     def test_a_final_evaluation_that_needs_more_memory_than_a_step(self, rehearse, monkeypatch):
-        from minrl.trainer.generators.decoding.rows import Decoding
+        from minrl.trainer.sampling.decoding.scheduler import Decoding
 
         build = Decoding.__init__
 

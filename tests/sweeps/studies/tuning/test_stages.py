@@ -11,7 +11,7 @@ from minrl.sweeps.studies.tuning import search
 from minrl.sweeps.studies.tuning.grid import grid_of
 from minrl.sweeps.studies.tuning.stages import best_with, parents_of
 from minrl.trainer.config.trunks import all_trunks
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.records.directory import TrialRecord
 
 VARIANTS = {
     "leaf": ["algorithm=reinforce", "trainer.start_from=fork@2"],

@@ -16,7 +16,7 @@ import numpy as np
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.answers.processes import ProcessPool
+from minrl.trainer.rewards.answers.processes import ProcessPool
 from minrl.trainer.tasks.environments import gym_items
 from minrl.trainer.tasks.environments.gym_audit import AUDIT, audit
 from minrl.trainer.tasks.environments.gym_items import Item, Part, _too_few, make

@@ -14,15 +14,16 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.trainer.answers import Take
-from minrl.trainer.answers.take import given
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
+from minrl.trainer.data.overlap import overlap
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.rewards.answers import Take
+from minrl.trainer.rewards.answers.extraction import given
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks import DemonstratedTask, GradingTask, load_task
 from minrl.trainer.tasks.environments import gym_audit
 from minrl.trainer.tasks.environments.reasoning_gym import INSTRUCTIONS, ReasoningGymTask, apportioned
-from minrl.trainer.tasks.overlap import overlap
 
 pytest.importorskip("reasoning_gym", reason="needs reasoning-gym, from the environments extra")
 pytestmark = pytest.mark.long

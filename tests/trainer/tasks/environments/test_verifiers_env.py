@@ -16,10 +16,11 @@ import pytest
 from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.identity import trial_id
-from minrl.trainer.record.task_sources import foreign_source_hash, task_packages
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
+from minrl.trainer.custom_code.trial_hashes import foreign_source_hash, task_packages
+from minrl.trainer.records.trial_ids import trial_id
 from minrl.trainer.rollout import Graded, Verdict
-from minrl.trainer.tasks import DemonstratedTask, GradingTask, load_task
 from minrl.trainer.tasks.environments import verifiers_rows
 from minrl.trainer.tasks.environments.verifiers_env import VerifiersTask
 
@@ -199,7 +200,7 @@ def test_a_trial_is_known_by_the_environments_source_and_the_packages_version(
     assert known("ONE = 1  # as it was\n") == first
     assert known("ONE = 2\n") != first
     assert known("ONE = 1\n", ("+task.params.threshold=0.5",)) != first
-    monkeypatch.setattr("minrl.trainer.record.identity.task_packages", lambda name: {"verifiers": "0.0.1"})
+    monkeypatch.setattr("minrl.trainer.records.trial_ids.task_packages", lambda name: {"verifiers": "0.0.1"})
     assert known("ONE = 1\n") != first
 
 

@@ -1,0 +1,121 @@
+"""Settings that a command does not look at are reported, with what to write instead."""
+
+from __future__ import annotations
+
+import subprocess
+from collections.abc import Callable
+from dataclasses import fields, is_dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.sweeps.file.spec import load_spec
+from minrl.sweeps.planning.trials import expand
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.unused_settings import (
+    UNREAD_BY_BASE,
+    UNREAD_BY_EVALUATE,
+    UNREAD_BY_TRAIN,
+    Unread,
+    note_unread,
+    refuse_unread,
+    unread_in,
+)
+from minrl.trainer.evaluation.settings import configure
+
+Minrl = Callable[..., subprocess.CompletedProcess[str]]
+
+SHAPE = ("hidden_size", "intermediate_size", "num_layers", "num_heads", "num_kv_heads", "max_positions")
+OF_A_MODEL = {f"model.{name}" for name in (*SHAPE, "architecture", "initializer_range", "rope_theta", "vocab_size")}
+OF_A_SFT = {f"model.sft.{item.name}" for item in fields(TrialConfig().model.sft)}
+OF_A_GIVEN_MODEL = {"model.path", "model.fetched"} | OF_A_SFT
+OF_A_BASE = OF_A_MODEL | OF_A_GIVEN_MODEL | {"model.tie_embeddings", "model.base_seed"}
+OF_A_BASE |= {f"model.base.{item.name}" for item in fields(TrialConfig().model.base)}
+OF_A_TASK = {"scale", "resources.gpus", *(f"task.{item.name}" for item in fields(TrialConfig().task))}
+
+
+def keys_of(section: Any, prefix: str = "") -> list[str]:
+    found: list[str] = []
+    for item in fields(section):
+        value = getattr(section, item.name)
+        found += keys_of(value, f"{prefix}{item.name}.") if is_dataclass(value) else [f"{prefix}{item.name}"]
+    return found
+
+
+def acting(unread: Unread) -> set[str]:
+    """The schema's keys that are not refused."""
+    found = set()
+    for key in keys_of(TrialConfig()):
+        try:
+            refuse_unread([f"{key}=1"], unread)
+        except ConfigError:
+            continue
+        found.add(key)
+    return found
+
+
+def test_what_acts_in_an_evaluation() -> None:
+    sampling = {f"rollout.{name}" for name in ("backend", "max_response_length", "max_tokens_in_flight", "sleep")}
+    assert acting(UNREAD_BY_EVALUATE) == OF_A_TASK | {"model.chat_template_kwargs"} | sampling | {
+        *("rollout.temperature", "evaluation.temperature", "evaluation.top_p"),
+        "evaluation.max_response_length",
+        "evaluation.max_turns",
+        "rollout.gpu_memory_utilization",
+        "engine.dtype",
+        "engine.threads",
+    }
+
+
+def test_what_acts_on_a_base() -> None:
+    lengths = {f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")}
+    assert acting(UNREAD_BY_BASE) == OF_A_TASK | {"model.chat_template_kwargs"} | OF_A_BASE | lengths
+
+
+def test_what_acts_in_a_trial() -> None:
+    assert set(keys_of(TrialConfig())) - acting(UNREAD_BY_TRAIN) == {"resources.cpus", "resources.accelerator"}
+    own = compose(["model.path=some/model"])
+    assert acting(unread_in(own)) & OF_A_BASE == OF_A_GIVEN_MODEL
+    tuned = compose(["model=smollm2_135m", "model.sft.steps=1"])
+    assert acting(unread_in(tuned)) & OF_A_BASE == OF_A_GIVEN_MODEL | {"model.base_seed"}
+    assert "rollout.gpu_memory_utilization" not in acting(unread_in(own))
+    assert acting(unread_in(compose([]))) >= OF_A_BASE
+    assert "rollout.gpu_memory_utilization" in acting(unread_in(compose(["rollout=vllm", "resources.gpus=1"])))
+    assert "trainer.shuffle_responses" in acting(unread_in(compose([])))
+    assert "trainer.shuffle_responses" not in acting(unread_in(compose(["trainer.updates_per_step=1"])))
+
+
+def test_train_continues_without_a_setting_that_has_no_effect(minrl: Minrl) -> None:
+    done = minrl("train", "resources.cpus=2", "model.path=missing", "model.base_seed=1")
+    notes = [line for line in done.stderr.splitlines() if line.startswith("note: ")]
+    assert notes == [
+        "note: resources.cpus=2 has no effect here: it reserves cores for the trials of a sweep: engine.threads is "
+        "what a trial computes with",
+        "note: model.base_seed=1 has no effect here: a pretrained model has its own shape and weights",
+    ]
+    assert "missing" in done.stderr.splitlines()[-1]  # its only error
+
+
+def test_evaluate_and_base_continue_without_a_setting_that_has_no_effect(capsys: pytest.CaptureFixture[str]) -> None:
+    assert configure(["algorithm=dr_grpo", "seed=7"], None, []).task == configure([], None, []).task
+    note_unread(["evaluation.k=3", "rollout.max_response_length=4"], UNREAD_BY_EVALUATE)
+    note_unread(["seed=8", "++optim.lr=1"], UNREAD_BY_BASE)
+    assert [line.removeprefix("note: ") for line in capsys.readouterr().err.splitlines()] == [
+        "algorithm=dr_grpo has no effect here: no policy is trained, so leave it out",
+        "seed=7 has no effect here: write --seed",
+        "evaluation.k=3 has no effect here: write --k",
+        "seed=8 has no effect here: write model.base_seed",
+        "++optim.lr=1 has no effect here: write model.base.lr, or model.sft.lr for a given model",
+    ]
+
+
+def test_an_axis_along_which_nothing_changes_is_refused(tmp_path: Path) -> None:
+    file = tmp_path / "mine.yaml"
+    file.write_text(
+        "name: mine\noverrides: [model.path=some/model]\nvariants: {grpo: [algorithm=grpo]}\nseeds: [0]\n"
+        "axes: {model.base_seed: [0, 1]}\n"
+    )
+    with pytest.raises(ConfigError, match=r"model\.base_seed has no effect here: a pretrained model has its own shape"):
+        expand(load_spec(file))

@@ -1,0 +1,101 @@
+"""Cleaning never merges different problems, and keeps held-out sets complete."""
+
+import random
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.compose import compose
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.data.overlap import overlap
+from minrl.trainer.data.prepare.prepare import Request, prepare
+from minrl.trainer.data.prepared import read_prepared
+from minrl.trainer.records.trial_ids import trial_id
+from tests.small_model import sums, write_rows
+
+pytestmark = pytest.mark.usefixtures("checked_here")
+
+SPELLINGS = [
+    ["1 21", "12 1", "121", "1  21", "1\t21", "1\u00a021", "1\\,21"],
+    ["ab", "Ab", "aB", "a b"],
+    ["5", "$5", "5!", "(5)", "\\(5\\)", "5."],
+    ["x2", "x\u00b2", "x\u2082", "x\uff12"],
+    ["\u00e9ss", "e\u0301ss", "\u00e9\u00df"],
+    ["if a:\n  b\nc", "if a:\n  b\n  c", "if a: b\nc"],
+]
+REWARD = "task.reward=statistics:mean"
+
+
+@pytest.fixture(autouse=True)
+def in_empty_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
+
+
+def draw_rows(rng, count):
+    """Different problems that look alike. Half of all pairs also have the same answer."""
+    rows = {}
+    while len(rows) < count:
+        question = f"Read {' and '.join(map(rng.choice, rng.sample(SPELLINGS, rng.randint(1, 2))))} now"
+        system = rng.choice(["Count a.", "Count A."])
+        rows[system, question] = {"system": system, "question": question, "answer": rng.choice("12")}
+    return list(rows.values())
+
+
+def configure(train, *settings):
+    return compose(
+        ["scale=one_gpu", f"task.params.train={train}", "task=math", "task.params.instruction=''", *settings]
+    )
+
+
+def has_rows(problems, rows):
+    contents = [(problem.system, problem.prompt, problem.answer) for problem in problems]
+    return sorted(contents) == sorted((row.get("system"), row["question"], row["answer"]) for row in rows)
+
+
+@pytest.mark.parametrize(("seed", "version"), [*((seed, 2) for seed in range(5)), (0, 1)])
+def test_only_exact_copies_are_left_out(tmp_path, seed, version):
+    """Version 1 is the control: it merges problems."""
+    rng = random.Random(seed)
+    rows = draw_rows(rng, 300)
+    trained, held = rows[:200], [*rows[200:], rows[200], {**rows[201], "answer": "3"}]
+    train = write_rows(tmp_path / "train.jsonl", trained + rng.sample(rows, 30))
+    quiz = write_rows(tmp_path / "quiz.jsonl", held)
+    options = {"clean_version": version, "allow_loss": 1}
+    prepare(Request("own", str(quiz), tmp_path / "quiz", keep_all=True, **options))
+    prepare(Request("own", str(train), tmp_path / "train", exclude=[tmp_path / "quiz"], **options))
+    for suffix in ("", ".jsonl"):
+        config = configure(f"train{suffix}", f"task.params.eval.quiz=quiz{suffix}", f"task.clean_version={version}")
+        task = load_task(config.task)
+        assert has_rows(task.train(), trained) == has_rows(task.heldout(), held) == (version == 2)
+
+
+@pytest.mark.parametrize("name", ["math", "data"])
+def test_a_reward_function_gets_each_test_of_a_question(tmp_path, name):
+    rows = [{"question": f"Write f{n}.", "answer": f"assert f{n}({test})"} for n in range(20) for test in range(2)]
+    config = configure(write_rows(tmp_path / "train.jsonl", rows), REWARD, f"task={name}")
+    task = load_task(config.task)
+    assert has_rows([*task.train(), *task.heldout()], rows)
+    assert not overlap(task.train(), task.heldout())
+    earlier = configure("train.jsonl", REWARD, f"task={name}", "task.clean_version=1")
+    assert (trial_id(config) == trial_id(earlier)) == (name == "data")
+
+
+@pytest.mark.parametrize(("answer", "warns"), [("4", True), ("4.0", True), ("5", False)])
+def test_a_lookalike_of_a_held_out_problem_is_kept_and_reported(tmp_path, capsys, answer, warns):
+    train = write_rows(tmp_path / "train.jsonl", sums(range(9)))
+    quiz = write_rows(tmp_path / "quiz.jsonl", [{"question": "what is $3+1$?", "answer": answer}])
+    task = load_task(configure(train, f"task.params.eval.quiz={quiz}").task)
+    assert len(task.train()) == prepare(Request("own", str(train), tmp_path / "ready", exclude=[quiz]))["problems"] == 9
+    assert ("leak" in " ".join(task.data_notes())) == ("leak" in capsys.readouterr().err) == warns
+
+
+def test_repeats_in_a_benchmark_have_different_ids(tmp_path):
+    quiz = write_rows(tmp_path / "quiz.jsonl", [{"id": "a", **row} for row in sums([1, 1, 1])])
+    prepare(Request("own", str(quiz), tmp_path / "quiz", keep_all=True))
+    assert len({problem.id for problem in read_prepared(tmp_path / "quiz")}) == 3
+
+
+def test_an_unknown_version_is_rejected():
+    with pytest.raises(ConfigError, match="clean_version=3"):
+        configure("train.jsonl", "task.clean_version=3")

@@ -1,0 +1,53 @@
+"""Only what follows a closed thinking part is an answer."""
+
+from __future__ import annotations
+
+import time
+
+import pytest
+
+from minrl.trainer.models.thinking import tag_at_end
+from minrl.trainer.rewards.answers import Take
+from minrl.trainer.rewards.answers.extraction import taken
+
+FORMS = [
+    ("<think>", "</think>"),
+    ("[THINK]", "[/THINK]"),
+    ("<|channel|>analysis<|message|>", "<|end|><|start|>assistant<|channel|>final<|message|>"),
+    ("<|channel>thought\n", "<channel|>"),
+]
+
+
+@pytest.mark.parametrize(("opens", "closes"), FORMS)
+def test_only_the_text_after_the_thinking_is_graded(opens: str, closes: str) -> None:
+    guess = "Perhaps \\boxed{3}.\nProblem: that is odd."
+    for start in (opens, tag_at_end(f"assistant\n{opens}\n")):
+        assert taken(f"{start}{guess}{closes}So \\boxed{{7}}", Take.last_box) == "7"
+        assert taken(f"{start}{guess}{closes}I give up.", Take.last_box) is None
+        assert [taken(start + guess, take) for take in Take] == [None] * len(Take)
+    assert taken(f"{guess}{closes} 7 ", Take.whole) == "7"
+
+
+@pytest.mark.parametrize(
+    ("response", "answer"),
+    [
+        ("<think>a</think>\\boxed{3}<think>or not", None),
+        ("<think>a</think>\\boxed{3}<think>or not</think>\\boxed{7}", "7"),
+        ("<think>[/THINK]\\boxed{3}", None),
+        ("<think>a</think>\\boxed{7}\nUser: and 4+5?\n<think>b</think>\\boxed{9}", "7"),
+        ("<think>a</think>\\boxed{7}\nUser: and 4+5?\n<think>b", "7"),
+    ],
+)
+def test_several_thinking_parts(response: str, answer: str | None) -> None:
+    assert taken(response, Take.last_box) == answer
+
+
+@pytest.mark.parametrize("prompt", ["<think>\n\n</think>\n\n", "Begin with <think><|im_end|>assistant\n", "1+1="])
+def test_a_closed_or_mentioned_tag_opens_nothing(prompt: str) -> None:
+    assert tag_at_end(prompt) == ""
+
+
+def test_many_tags_take_little_time() -> None:
+    start = time.process_time()
+    assert taken("<think></think>" * 20_000 + "<think>" * 20_000, Take.last_box) is None
+    assert time.process_time() - start < 1

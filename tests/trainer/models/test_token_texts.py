@@ -1,0 +1,56 @@
+"""The text of a response, token by token, with tokenizers that write characters, bytes, and blanks of their own."""
+
+from __future__ import annotations
+
+import pytest
+from tokenizers import Tokenizer, decoders, models, pre_tokenizers
+from transformers import PreTrainedTokenizerFast
+
+from minrl.trainer.models.build import character_tokenizer
+from minrl.trainer.models.token_texts import pieces
+
+BYTES = sorted(pre_tokenizers.ByteLevel.alphabet())
+
+
+@pytest.fixture(scope="module")
+def of_bytes() -> PreTrainedTokenizerFast:
+    """One token a byte, as byte-level BPE has without merges, and an end."""
+    model = models.BPE(vocab={letter: place for place, letter in enumerate(BYTES)}, merges=[])
+    tokenizer = Tokenizer(model)
+    tokenizer.pre_tokenizer = pre_tokenizers.ByteLevel(add_prefix_space=False)
+    tokenizer.decoder = decoders.ByteLevel()
+    return PreTrainedTokenizerFast(tokenizer_object=tokenizer, eos_token="<end>")
+
+
+@pytest.fixture(scope="module")
+def of_words() -> PreTrainedTokenizerFast:
+    """Words that carry their blank, as SentencePiece has them: the first of a text loses it."""
+    words = ["▁a", "▁sum", "s", "?"]
+    tokenizer = Tokenizer(models.WordLevel(vocab={word: place for place, word in enumerate(words)}, unk_token="?"))
+    tokenizer.decoder = decoders.Metaspace()
+    return PreTrainedTokenizerFast(tokenizer_object=tokenizer)
+
+
+def test_a_character_a_token() -> None:
+    tokenizer = character_tokenizer()
+    ids = [*tokenizer.encode("12+7", add_special_tokens=False), tokenizer.eos_token_id]
+    assert pieces(tokenizer, ids) == ("1", "2", "+", "7", tokenizer.eos_token)
+
+
+def test_a_character_of_several_tokens_is_the_last_ones(of_bytes: PreTrainedTokenizerFast) -> None:
+    ids = of_bytes.encode("a √2 é", add_special_tokens=False)
+    assert pieces(of_bytes, [*ids, of_bytes.eos_token_id]) == ("a", " ", "", "", "√", "2", " ", "", "é", "<end>")
+
+
+def test_what_breaks_off_within_a_character_is_told(of_bytes: PreTrainedTokenizerFast) -> None:
+    ids = of_bytes.encode("a√", add_special_tokens=False)
+    assert pieces(of_bytes, ids[:2]) == ("a", "\N{REPLACEMENT CHARACTER}")
+
+
+def test_blanks_stand_where_the_whole_text_has_them(of_words: PreTrainedTokenizerFast) -> None:
+    assert pieces(of_words, [0, 1, 2, 0]) == ("a", " sum", "s", " a")
+    assert "".join(pieces(of_words, [0, 1, 2, 0])) == of_words.decode([0, 1, 2, 0])
+
+
+def test_nothing_has_no_pieces() -> None:
+    assert pieces(character_tokenizer(), []) == ()

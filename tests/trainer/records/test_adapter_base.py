@@ -1,0 +1,49 @@
+"""The base model of an adapter is found after a move, and no other model is taken for it."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.compose import compose
+from minrl.trainer.records.adapter_base import base_of
+from minrl.trainer.records.directory import MODEL_CONTENTS, TrialIdentity, TrialRecord
+from minrl.trainer.records.trial_ids import _folder_hash, given_hash
+
+
+def write_model(folder, weights="1"):
+    folder.mkdir(parents=True)
+    (folder / "config.json").write_text("{}")
+    (folder / "model.safetensors").write_text(weights)
+
+
+def write_trial(project, base):
+    trial, config = TrialRecord(project / "runs" / "single" / "grpo"), compose([f"model.path={base}"])
+    trial.create(config, TrialIdentity("single", "grpo", 0, "0" * 16), {MODEL_CONTENTS: given_hash(config.model)})
+    (trial.path / "policy" / "adapter").mkdir(parents=True)
+    (trial.path / "policy/adapter/adapter_config.json").write_text(json.dumps({"base_model_name_or_path": str(base)}))
+
+
+def found(project):
+    trial = TrialRecord(project / "runs" / "single" / "grpo")
+    return base_of(trial.path / "policy", trial)
+
+
+@pytest.mark.parametrize("place", ["runs/models/toy", "toy"])
+def test_it_moves_with_the_project(tmp_path, place):
+    write_model(tmp_path / "before" / place)
+    write_trial(tmp_path / "before", tmp_path / "before" / place)
+    after = (tmp_path / "before").rename(tmp_path / "after")
+    write_model(tmp_path / "before" / place, weights="other")
+    _folder_hash.cache_clear()  # as in a new process
+    assert found(after) == str(after / place)
+    (after / place / "config.json").unlink()
+    with pytest.raises(ConfigError, match="--base FOLDER"):
+        found(after)
+
+
+def test_a_name_on_the_hub_stays(tmp_path):
+    write_trial(tmp_path, "owner/model")
+    assert found(tmp_path) == "owner/model"

@@ -1,0 +1,53 @@
+"""Data and code that change between a sweep's start and its trials."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.records import input_hashes
+from minrl.trainer.records.input_hashes import inputs, refuse_changed
+
+
+def test_a_file_that_changed_after_the_sweep_started_is_named(tmp_path: Path) -> None:
+    for name in ("train", "held"):
+        (tmp_path / name).write_text("old")
+    settings = [f"task.params.train={tmp_path / 'train'}", f"task.params.eval.h={tmp_path / 'held'}"]
+    config = compose(["algorithm=grpo", "task=math", *settings, "task.params.eval.later=not/here"])
+    noted = inputs(config)
+    assert len(noted) == 2, "what is not here yet cannot be compared"
+    refuse_changed(config, noted)
+    (tmp_path / "held").write_text("new")
+    with pytest.raises(
+        ConfigError, match=r"^task\.params\.eval\.h=\S+held changed after the sweep started: run the same"
+    ):
+        refuse_changed(config, noted)
+
+
+@pytest.mark.parametrize("has_held_out_set", [False, True])
+def test_training_data_count_for_an_evaluation_if_the_held_out_problems_are_part_of_them(tmp_path, has_held_out_set):
+    for name in ("train", "held"):
+        (tmp_path / name).write_text("old")
+    held_out = [f"task.params.eval.h={tmp_path / 'held'}"] * has_held_out_set
+    config = compose(["algorithm=grpo", "task=math", f"task.params.train={tmp_path / 'train'}", *held_out])
+    environment = {input_hashes.INPUTS: {"hashes": inputs(config)}}
+    (tmp_path / "train").write_text("new")
+    input_hashes.trial_ids.contents_hash.cache_clear()
+    changed = input_hashes.changed_grading(SimpleNamespace(environment=lambda: environment), config.task)
+    assert [input_hashes.is_data(place, config.task) for place in changed] == [True] * (not has_held_out_set)
+    assert not input_hashes.is_data("module train", config.task)
+
+
+def test_a_module_that_changed_after_the_sweep_started_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+    config = compose(["algorithm=grpo", "task=arithmetic"])
+    code = {"slow": "1"}
+    monkeypatch.setattr(input_hashes, "code_of", lambda task: dict(code) if isinstance(task, TaskConfig) else {})
+    noted = inputs(config)
+    code["slow"] = "2"
+    with pytest.raises(ConfigError, match=r"^module slow changed after the sweep started"):
+        refuse_changed(config, noted)

@@ -1,0 +1,176 @@
+"""A trial continues with other settings of how it runs, with more steps, and under a later release."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import asdict, make_dataclass, replace
+from pathlib import Path
+
+import pytest
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.core.files import FORMAT, write_sealed
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.schema import OptimConfig, defaults
+from minrl.trainer.records import trial_ids
+from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
+from minrl.trainer.records.result_versions import VERSIONS
+from minrl.trainer.records.resuming import CHANGES, GIVEN, begun_before, begun_with, same_experiment, with_changes
+from minrl.trainer.trial.run import run_owned
+
+FIRST = VERSIONS[0]
+
+
+def _identity(config: TrialConfig) -> TrialIdentity:
+    return TrialIdentity("single", "grpo", config.seed, trial_ids.trial_id(config))
+
+
+def _run(config: TrialConfig, path: Path, bases_dir: Path, steps: int | None = None) -> TrialRecord:
+    """To its end, or for so many steps."""
+    run = run_owned(config, _identity(config), path, bases_dir, None)
+    for status in run:
+        if status.step == steps:
+            run.close()
+            break
+    return TrialRecord(path)
+
+
+def _numbers(record: TrialRecord) -> list[tuple[int, dict[str, float]]]:
+    return [
+        (line.step, {key: value for key, value in line.metrics.items() if not keys.is_machine_metric(key)})
+        for line in record.metric_lines()
+    ]
+
+
+def test_a_setting_that_a_later_release_adds_changes_no_id(monkeypatch: pytest.MonkeyPatch) -> None:
+    config = compose(["algorithm=grpo", "seed=3"])
+    before = trial_ids.trial_id(config), trial_ids.base_hash(config)
+    later = make_dataclass("LaterOptimConfig", [("nesterov", bool, False)], bases=(OptimConfig,))
+    monkeypatch.setattr(trial_ids, "defaults", lambda: {**defaults(), "optim.nesterov": False})
+    idle, used = (replace(config, optim=later(**asdict(config.optim), nesterov=value)) for value in (False, True))
+    assert (trial_ids.trial_id(idle), trial_ids.base_hash(idle)) == before
+    assert trial_ids.trial_id(used) != before[0]
+
+
+@pytest.mark.parametrize(
+    ("override", "same"),
+    [
+        ("trainer.steps=9", True),
+        ("trainer.checkpoint_every=1", True),
+        ("engine.micro_batch_tokens=64", True),
+        ("evaluation.every=1", True),
+        ("optim.lr=0.1", False),
+        ("evaluation.problems=9", False),
+    ],
+)
+def test_only_settings_of_how_a_trial_runs_are_no_new_experiment(override: str, same: bool) -> None:
+    assert same_experiment(compose(["algorithm=grpo"]), compose(["algorithm=grpo", override])) is same
+
+
+@pytest.mark.parametrize("setting", ["rollout.refresh_every=null", "optim.schedule=cosine"])
+def test_more_steps_are_another_experiment_where_their_number_changes_earlier_ones(setting: str) -> None:
+    """All samples are drawn at once, or the learning rate falls until the last step."""
+    given = ["algorithm=raft", setting]
+    assert not same_experiment(compose(given), compose([*given, "trainer.steps=9"]))
+
+
+@pytest.mark.long
+def test_a_trial_that_is_done_continues_to_what_one_run_gives(
+    tiny_config: Callable[..., TrialConfig], bases_dir: Path, tmp_path: Path
+) -> None:
+    short, long = (tiny_config("algorithm=grpo", f"trainer.steps={steps}", "evaluation.every=3") for steps in (3, 6))
+    at_once = _run(long, tmp_path / "at_once", bases_dir)
+    record = _run(short, tmp_path / "continued", bases_dir)
+    policy = (record.path / "policy" / "model.safetensors").read_bytes()
+    record = _run(long, record.path, bases_dir)
+    status = record.status()
+    assert status is not None
+    assert (status.state, status.step, status.steps) == (State.done, 6, 6)
+    assert _numbers(record) == _numbers(at_once)
+    weights = (record.path / "policy" / "model.safetensors").read_bytes()
+    assert weights == (at_once.path / "policy" / "model.safetensors").read_bytes() != policy
+    [change] = record.environment()[CHANGES]
+    assert (change["step"], change["settings"]) == (3, {"trainer.steps": [3, 6]})
+    assert record.config() == long
+    assert begun_with(record) == short
+
+
+@pytest.mark.long
+def test_a_trial_that_needs_too_much_memory_continues_with_smaller_micro_batches(
+    tiny_config: Callable[..., TrialConfig], bases_dir: Path, tmp_path: Path
+) -> None:
+    config = tiny_config("algorithm=grpo", "trainer.steps=4")
+    record = _run(config, tmp_path / "trial", bases_dir, steps=2)
+    smaller = tiny_config("algorithm=grpo", "trainer.steps=4", "engine.micro_batch_tokens=64")
+    identity, resumed = begun_before(tmp_path, _identity(smaller), smaller, ["engine.micro_batch_tokens=64"])
+    assert identity.trial_id == _identity(smaller).trial_id, "the folder has no name of a trial's"
+    record = _run(resumed, record.path, bases_dir)
+    assert [line.step for line in record.metric_lines()] == [0, 1, 2, 3, 4]
+    [change] = record.environment()[CHANGES]
+    assert (change["step"], change["settings"]) == (2, {"engine.micro_batch_tokens": [4096, 64]})
+
+
+def _begin(folder: Path, config: TrialConfig, **environment: object) -> TrialRecord:
+    record = TrialRecord(folder / _identity(config).folder)
+    record.create(config, _identity(config), environment)
+    return record
+
+
+WRITTEN = ["algorithm=grpo", "seed=1"]
+
+
+@pytest.mark.parametrize(
+    ("given", "changes"),
+    [
+        (WRITTEN, {}),
+        ([*WRITTEN, "engine.micro_batch_tokens=64"], {"engine.micro_batch_tokens": 64}),
+        ([*WRITTEN, "optim.lr=0.1"], None),
+        ([*WRITTEN, "rollout.backend=native"], None),
+    ],
+)
+def test_the_same_command_finds_what_the_first_release_began(
+    tmp_path: Path, given: Sequence[str], changes: dict[str, object] | None
+) -> None:
+    former = compose([*WRITTEN, "rollout.backend=transformers", "model.base.batch_size=64", "model.base.lr=0.005"])
+    begun = _begin(tmp_path, former, code_hash=FIRST.label)
+    config = compose(given)
+    identity, resumed = begun_before(tmp_path, _identity(config), config, given)
+    if changes is None:
+        assert (identity, resumed) == (_identity(config), config)
+        return
+    assert identity == begun.identity()
+    assert resumed == compose(
+        [
+            *("algorithm=grpo", "seed=1", "rollout.backend=transformers", "model.base.batch_size=64"),
+            *("model.base.lr=0.005", *(f"{key}={value}" for key, value in changes.items())),
+        ]
+    )
+
+
+def test_what_the_user_wrote_decides_once_it_is_recorded(tmp_path: Path) -> None:
+    """As if a later release had another learning rate by default: the trial keeps its own until the user changes it."""
+    former = compose([*WRITTEN, "optim.lr=0.5"])
+    begun = _begin(tmp_path, former, code_hash=VERSIONS[-1].label, **{GIVEN: WRITTEN})
+    config = compose(WRITTEN)
+    assert begun_before(tmp_path, _identity(config), config, WRITTEN) == (begun.identity(), former)
+    other = compose([*WRITTEN, "optim.lr=0.1"])
+    assert begun_before(tmp_path, _identity(other), other, WRITTEN) == (_identity(other), other)
+
+
+def test_a_users_changes_are_taken_over_and_a_releases_are_not() -> None:
+    recorded = compose(["algorithm=grpo", "optim.lr=0.5", "task.params.levels.sum2.share=4"])
+    before, now = compose(["algorithm=grpo"]), compose(["algorithm=grpo", "rollout.n=8", "~task.params.levels.far3"])
+    merged = with_changes(recorded, before, now)
+    assert (merged.optim.lr, merged.rollout.n) == (0.5, 8)
+    assert merged.task.params["levels"]["sum2"]["share"] == 4
+    assert "far3" not in merged.task.params["levels"]
+
+
+def test_a_folder_of_a_newer_release_is_left_alone(tmp_path: Path) -> None:
+    config = compose(WRITTEN)
+    record = _begin(tmp_path, config)
+    write_sealed(record.path / "environment.json", {**record.environment(), "format": FORMAT + 1})
+    with pytest.raises(ConfigError, match="was written by a newer release of minrl: upgrade minrl"):
+        next(run_owned(config, _identity(config), record.path, tmp_path, None))

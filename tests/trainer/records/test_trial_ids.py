@@ -1,0 +1,199 @@
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator, Mapping
+from copy import deepcopy
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import SftRecipe, TrialConfig
+from minrl.trainer.config.choices import (
+    Architecture,
+    Attention,
+    Baseline,
+    Denominator,
+    Dtype,
+    KlLossType,
+    LossAggMode,
+    Normalize,
+    Objective,
+    Offload,
+    Ratio,
+    Rejected,
+    Reward,
+    Schedule,
+    Sign,
+)
+from minrl.trainer.config.compose import compose, from_dict, to_dict
+from minrl.trainer.records.environment import environment
+from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.trial_ids import base_hash, ids_of, trial_id
+
+CONFIG = compose(["algorithm=grpo", "seed=3"])
+ENUMS = (
+    *(Reward, Rejected, Baseline, Normalize, Sign, Ratio, LossAggMode, Denominator, KlLossType),
+    *(Architecture, Attention, Offload, Dtype, Objective, Schedule),
+)
+OTHERS = {
+    **{"engine.backend": "deepspeed", "rollout.backend": "vllm", "task.name": "math"},
+    **{f"algorithm.{name}": f"trainer.algorithm.methods:{name}" for name in ("advantage", "loss", "step")},
+    **{"model.others": {"teacher": "some/model"}, "optim.optimizer": "sgd"},
+    **{"task.reward": "statistics:mean", "task.reward_weights": [2.0]},
+    "task.stops": ["x"],
+    **{"task.tools": "statistics:mean", "task.max_turns": 3, "task.tool_errors": "reply", "task.tool_timeout_s": 2.5},
+}
+WITHOUT_EFFECT = {
+    *("scale", "resources.cpus", "resources.accelerator", "trainer.keep_state", "model.lora_merge"),
+    *("trainer.keep_policy_every", "engine.stored_layers"),
+    *("engine.ranks", "engine.zero_stage", "engine.offload"),  # how the work is spread: rounding
+    *(f"model.sft.{name}" for name in vars(SftRecipe())),  # of a given model alone
+    *("evaluation.final_k", "evaluation.final_problems", "evaluation.average_power"),  # after training
+    *("task.clean", "task.clean_version", "task.data"),  # they count through the data that they give
+    *("task.concurrency", "task.timeout_s", "task.retries", "task.hang_timeout_s"),
+    *("program.resume", "program.metrics", "program.folder", "program.evaluate"),
+    *("program.grace", "program.time_limit", "program.silence", "program.hides_gpus"),
+    *("tracking.wandb", "tracking.tensorboard"),
+}
+
+
+def _leaves(content: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, Any]]:
+    for key, value in content.items():
+        if isinstance(value, Mapping) and value:
+            yield from _leaves(value, f"{prefix}{key}.")
+        else:
+            yield prefix + key, value
+
+
+def _other(key: str, value: Any) -> Any:
+    """A value of the same type that differs."""
+    if key in OTHERS:
+        return OTHERS[key]
+    if key in ("model.num_kv_heads", "model.vocab_size", "algorithm.resample_rounds", "rollout.score_problems"):
+        return 2
+    if key.startswith("evaluation.") and value is None:
+        return 2
+    if key in ("program.grace", "program.time_limit", "program.silence"):
+        return 2.5
+    if key.startswith("algorithm.") and value is None:  # numbers that most algorithms do without
+        return 2.5
+    if isinstance(value, Mapping):
+        return {"reward/accuracy": 0.9}
+    if isinstance(value, bool):
+        return not value
+    if isinstance(value, int | float):
+        return value + 1
+    for enum in ENUMS:
+        if key.rsplit(".", 1)[-1].replace("_", "") == enum.__name__.lower():
+            return next(str(member) for member in enum if member != value)
+    return f"{value}_"
+
+
+def _changed(key: str, value: Any) -> TrialConfig:
+    content = deepcopy(to_dict(CONFIG))
+    *sections, name = key.split(".")
+    place = content
+    for section in sections:
+        place = place[section]
+    place[name] = value
+    return from_dict(content)
+
+
+TESTED_ELSEWHERE = ("model.path", "model.fetched", "trainer.trunks")
+LEAVES = [(key, value) for key, value in _leaves(to_dict(CONFIG)) if key not in TESTED_ELSEWHERE]
+
+
+@pytest.mark.parametrize(("key", "value"), LEAVES, ids=[key for key, _ in LEAVES])
+def test_every_field_but_scale_name_resources_and_ranks_is_part_of_the_id(key: str, value: Any) -> None:
+    other = _changed(key, _other(key, value))
+    assert other != CONFIG
+    assert (trial_id(other) == trial_id(CONFIG)) == (key in WITHOUT_EFFECT)
+
+
+def test_a_trial_that_does_without_a_later_setting_is_the_one_that_it_was() -> None:
+    """Ids from before there were zero_variance_weight and resample_rounds, on a base that depends on no source."""
+    for preset, known in {"grpo": "3605bfcd4093703e", "ppo": "31d463f94ef50239"}.items():
+        assert trial_id(compose([f"algorithm={preset}", "seed=3", "model.path=Qwen/Qwen2.5-Math-7B"])) == known
+
+
+def test_a_custom_loss_counts_by_what_it_does(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    found, loss = [], "def loss(batch):\n    return batch.mask"
+    for place, text in enumerate((loss, f"{loss}  # a comment", f"{loss} * 2")):
+        folder = tmp_path / str(place)
+        folder.mkdir()
+        (folder / "my_idea.py").write_text(text)
+        with monkeypatch.context() as there:
+            there.chdir(folder)
+            there.syspath_prepend(folder)
+            found.append(trial_id(_changed("algorithm.loss", "my_idea:loss")))
+    assert found[0] == found[1] != found[2]
+
+
+def test_whether_there_is_a_gpu_counts_and_not_how_many() -> None:
+    one, two = (trial_id(_changed("resources.gpus", number)) for number in (1.0, 2.0))
+    assert one == two != trial_id(CONFIG)
+
+
+def test_the_order_of_overrides_does_not_matter_and_reading_back_keeps_the_id() -> None:
+    one = compose(["algorithm=grpo", "seed=3", "rollout.n=8"])
+    assert trial_id(one) == trial_id(compose(["rollout.n=8", "seed=3", "algorithm=grpo"]))
+    assert trial_id(one) == trial_id(from_dict(to_dict(one)))
+    assert re.fullmatch("[0-9a-f]{16}", trial_id(one))
+
+
+@pytest.mark.long
+def test_two_processes_agree_whatever_their_hash_seed() -> None:
+    script = (
+        "from minrl.trainer.config.compose import compose\n"
+        "from minrl.trainer.records.trial_ids import base_hash, ids_of, trial_id\n"
+        "from minrl.trainer.records.result_versions import code_hash\n"
+        "c = compose(['algorithm=grpo', 'seed=3']); print(trial_id(c), base_hash(c), code_hash())\n"
+        "import sys; assert not {'torch', 'ray', 'mlflow', 'transformers'} & set(sys.modules)"
+    )
+    answers = {
+        subprocess.run(
+            [sys.executable, "-c", script],
+            env={**os.environ, "PYTHONPATH": os.pathsep.join(sys.path), "PYTHONHASHSEED": seed},
+            check=True,
+            capture_output=True,
+            text=True,
+        ).stdout.strip()
+        for seed in ("1", "2")
+    }
+    assert answers == {f"{trial_id(CONFIG)} {base_hash(CONFIG)} {code_hash()}"}
+
+
+def test_a_toy_base_depends_on_model_and_task_alone() -> None:
+    same = compose(["algorithm=raft", "seed=9", "rollout.n=16", "optim.lr=0.1"])
+    assert base_hash(same) == base_hash(CONFIG)
+    for override in ("model.base_seed=1", "model=tiny_llama", "model.base.lr=0.1", "task.params.seed=1"):
+        assert base_hash(compose([override])) != base_hash(CONFIG)
+
+
+def test_all_shares_out_of_reach_have_one_base_model():
+    harder = ids_of(compose(["task.params.out_of_reach=0.5"]))
+    assert harder.base == base_hash(CONFIG)
+    assert harder.trial != ids_of(CONFIG).trial
+
+
+@pytest.mark.parametrize("listed", ["out_of_reach", ("out_of_range",)])
+def test_a_task_must_name_parameters_as_those_that_are_not_in_the_base(listed, monkeypatch):
+    monkeypatch.setattr("minrl.trainer.tasks.arithmetic.ArithmeticTask.NOT_IN_THE_BASE", listed)
+    with pytest.raises(ConfigError, match="NOT_IN_THE_BASE"):
+        base_hash(CONFIG)
+
+
+def test_the_environment_names_what_a_reader_needs_to_repeat_a_run() -> None:
+    found = environment()
+    assert found["python"].startswith("3.")
+    assert {"torch", "mlflow", "ray", "transformers"} <= set(found["versions"])
+    assert found["cores"] >= 1
+    assert found["hardware"]
+    assert found["code_hash"] == code_hash()
+    commit = found["git_commit"]
+    assert commit is None or re.fullmatch("[0-9a-f]{40}", commit)

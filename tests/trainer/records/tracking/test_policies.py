@@ -1,0 +1,92 @@
+"""Finished policies as models in MLflow: sent once, read by MLflow itself, and wherever the runs folder lies."""
+
+from __future__ import annotations
+
+import shutil
+from pathlib import Path
+
+import pytest
+import torch
+from mlflow import MlflowClient
+from mlflow.entities import LoggedModel
+from transformers import AutoModelForCausalLM
+
+from minrl.core import keys
+from minrl.core.addresses import default_uri
+from minrl.core.errors import DamagedError
+from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.records.checksums import write_sums
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.tracking.parent import mirror_sweep
+from minrl.trainer.records.tracking.policies import log_policies
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
+from tests.trainer.records.tracking.conftest import EndedTrial
+
+
+@pytest.fixture
+def runs(tmp_path: Path, initialised_database: Path) -> Path:
+    """With a store in it."""
+    (tmp_path / "runs").mkdir()
+    shutil.copy(initialised_database, tmp_path / "runs" / "mlflow.db")
+    prepare_store(default_uri(tmp_path / "runs"))
+    return tmp_path / "runs"
+
+
+@pytest.fixture
+def trial(ended: EndedTrial, runs: Path) -> TrialRecord:
+    """Done and mirrored, with a toy policy."""
+    record, tokenizer = ended(), character_tokenizer()
+    build_model(record.config().model, tokenizer, seed=0).save_pretrained(record.path / "policy")
+    tokenizer.save_pretrained(record.path / "policy")
+    write_sums(record.path, (record.path / "policy").iterdir())
+    mirror_sweep(Tracking(default_uri(runs)), "demo", [record])
+    return record
+
+
+def _logged(runs: Path) -> list[LoggedModel]:
+    client = MlflowClient(default_uri(runs))
+    return list(client.search_logged_models([client.get_experiment_by_name(keys.EXPERIMENT).experiment_id]))
+
+
+@pytest.mark.long
+def test_mlflow_loads_a_policy_also_after_the_runs_folder_was_moved(
+    trial: TrialRecord, runs: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    import mlflow.transformers  # slow, and needed here alone
+
+    assert log_policies(default_uri(runs), [trial]) == 1
+    assert log_policies(default_uri(runs), [trial]) == 0
+    expected = AutoModelForCausalLM.from_pretrained(trial.path / "policy").state_dict()
+    runs = runs.rename(runs.with_name("moved"))
+    prepare_store(default_uri(runs))
+    (model,) = _logged(runs)
+    assert model.params == {"sweep": "demo", "variant": "grpo", "seed": "0", "model": model.params["model"]}
+    assert MlflowClient(default_uri(runs)).get_run(model.source_run_id).data.tags[keys.TAG_POINT] == "grpo"
+    monkeypatch.setenv("MLFLOW_TRACKING_URI", default_uri(runs))
+    loaded = mlflow.transformers.load_model(model.model_uri, device="cpu")
+    assert loaded.tokenizer("12 + 7 =")["input_ids"] == character_tokenizer()("12 + 7 =")["input_ids"]
+    assert all(torch.equal(weight, expected[name]) for name, weight in loaded.model.state_dict().items())
+    assert str(runs.parent) not in next(runs.rglob("MLmodel")).read_text()
+
+
+@pytest.mark.long
+def test_one_that_was_cut_off_is_sent_anew(trial: TrialRecord, runs: Path) -> None:
+    client = MlflowClient(default_uri(runs))
+    experiment = client.get_experiment_by_name(keys.EXPERIMENT).experiment_id
+    (run,) = client.search_runs([experiment], f"tags.`{keys.TAG_KIND}` = 'trial'")
+    client.create_logged_model(experiment, trial.path.name, run.info.run_id)
+    assert log_policies(default_uri(runs), [trial]) == 1
+    assert [model.status for model in _logged(runs)] == ["READY"]
+
+
+def test_changed_weights_are_named_and_not_sent(trial: TrialRecord, runs: Path) -> None:
+    weights = trial.path / "policy" / "model.safetensors"
+    content = weights.read_bytes()
+    weights.write_bytes(content[:-1] + bytes([content[-1] ^ 1]))
+    with pytest.raises(DamagedError, match=r"model\.safetensors is damaged"):
+        log_policies(default_uri(runs), [trial])
+    assert not _logged(runs)
+
+
+def test_only_what_is_done_has_a_policy(ended: EndedTrial, runs: Path) -> None:
+    assert log_policies(default_uri(runs), [ended(state=State.interrupted)]) == 0

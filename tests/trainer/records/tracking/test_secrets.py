@@ -1,0 +1,62 @@
+"""No secret of a store's address reaches what a trial or a sweep writes or prints."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+import pytest
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.records.directory import State
+from minrl.trainer.records.tracking.mirror import Mirror
+from minrl.trainer.records.tracking.parent import ensure_parent, finish_parent, mark_superseded, mirror_sweep
+from minrl.trainer.records.tracking.store import Tracking, prepare_store
+
+if TYPE_CHECKING:
+    from tests.trainer.records.tracking.conftest import EndedTrial
+
+ADDRESSES = [
+    "http://me:top%2Fsecret@127.0.0.1:9",
+    "http://topsecret@127.0.0.1:9/x?token=topsecret",
+    "http://127.0.0.1:9/?password=top%2Fsecret",
+    "http://me:top/secret@127.0.0.1:9",
+    "http://me:topsecret@no such host",
+    "postgresql://me:topsecret@127.0.0.1:9/db?password=topsecret",
+    "postgresql://me:1:topsecret@127.0.0.1:topsecret/db",
+    "sqlite:////proc/none/mlflow.db?token=topsecret",
+    "file://me:topsecret@host/mlruns",
+    "ftp://me:topsecret@host/x",
+]
+
+
+def _tells(text: str) -> bool:
+    return any(secret in text for secret in ("topsecret", "top/secret", "top%2Fsecret", "/secret", "%2Fsecret"))
+
+
+@pytest.mark.parametrize("uri", ADDRESSES)
+def test_a_refused_address_is_told_without_its_secrets(uri: str) -> None:
+    with pytest.raises(ConfigError) as refused:
+        prepare_store(uri)
+    assert not _tells(str(refused.value))
+    assert refused.value.__cause__ is None
+    assert refused.value.__suppress_context__ or refused.value.__context__ is None
+
+
+@pytest.mark.parametrize("uri", [ADDRESSES[0], ADDRESSES[1]])
+def test_a_trial_without_its_store_writes_no_secret(
+    uri: str, ended: EndedTrial, caplog: pytest.LogCaptureFixture, capfd: pytest.CaptureFixture[str]
+) -> None:
+    record = ended()
+    with caplog.at_level(logging.DEBUG):
+        Mirror(Tracking(uri), record).finish(State.done)
+        mirror_sweep(Tracking(uri), "demo", [record])
+        finish_parent(uri, "0" * 32, {})
+        for refusing in (lambda: ensure_parent(uri, "demo", {}), lambda: mark_superseded(uri, "id", "demo")):
+            with pytest.raises(ConfigError) as refused:
+                refusing()
+            assert not _tells(str(refused.value))
+    told = [message for message in caplog.messages if "MLflow lacks" in message]
+    assert len(told) == 3
+    assert not any(map(_tells, (*caplog.messages, *capfd.readouterr(), repr(Tracking(uri)))))
+    assert not any(_tells(path.read_text(errors="replace")) for path in record.path.rglob("*") if path.is_file())

@@ -1,0 +1,32 @@
+"""Trials in TensorBoard, read back with `minrl import`'s reader."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from minrl.analysis.imports.formats.tensorboard import read_events
+from minrl.trainer.records.directory import State
+from minrl.trainer.records.tracking.background import FOLDER, TensorboardLog
+
+if TYPE_CHECKING:
+    from tests.trainer.records.tracking.conftest import EndedTrial
+
+pytest.importorskip("tensorboardX")  # here, because it imports torch
+
+
+def test_a_resumed_trial_has_each_step_once(ended: EndedTrial) -> None:
+    record = ended(steps=2)
+    for steps in (range(2, 4), range(4, 6)):
+        log = TensorboardLog(record)
+        log.log(record.metric_lines()[-1])  # from before it was opened
+        for step in steps:
+            log.log(record.append_metrics(step, {"reward/mean": step / 4}))
+        log.finish(State.done)
+    [file] = (record.path / FOLDER).iterdir()
+    run = read_events([file], "grpo-seed0", file.parent)
+    steps, values = run.metrics["reward/mean"]
+    assert steps.tolist() == [0, 1, 2, 3, 4, 5]
+    assert values.tolist()[2:] == [0.5, 0.75, 1.0, 1.25]
+    assert run.repeated == 0

@@ -1,0 +1,28 @@
+"""Model-labelled responses: where the answer stands in them, and whether it is right."""
+
+from __future__ import annotations
+
+import csv
+from pathlib import Path
+
+import pytest
+
+from minrl.trainer.rewards.answers import Expects, Reference, Take
+from minrl.trainer.rewards.answers.extraction import taken
+from minrl.trainer.rewards.answers.pool import CheckerPool
+from minrl.trainer.rollout import Verdict
+
+pytest.importorskip("math_verify", reason="needs Math-Verify")
+pytestmark = pytest.mark.usefixtures("checked_here")
+
+ROWS = list(csv.DictReader(Path(__file__).with_name("responses.csv").open()))
+
+
+@pytest.mark.parametrize("kind", sorted({row["kind"] for row in ROWS}))
+def test_responses_are_graded_right(kind: str) -> None:
+    rows = [row for row in ROWS if row["kind"] == kind]
+    answers = [taken(row["response"], Take(row["take"])) or "" for row in rows]
+    references = [Reference(row["reference"], Expects(row["expects"])) for row in rows]
+    verdicts = CheckerPool().check(list(zip(references, answers, strict=True)))
+    found = ["right" if verdict is Verdict.correct else "wrong" for verdict in verdicts]
+    assert [row for row, verdict in zip(rows, found, strict=True) if verdict != row["verdict"]] == []

@@ -1,0 +1,82 @@
+"""What decides which responses are correct, and what happens if it abstains."""
+
+from __future__ import annotations
+
+import pytest
+
+from minrl.core import former
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.compose import compose
+from minrl.trainer.custom_code import trial_hashes
+from minrl.trainer.custom_code.permission import check_code
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.records.trial_ids import ids_of
+from minrl.trainer.rollout import Verdict
+from tests.trainer.rewards.test_reward_functions import TEXT, configured, folder, graded, write
+
+__all__ = ["folder"]
+
+TWO = """
+def right(response, answer):
+    return None if response == "?" else {"score": response == answer, "acc": response == answer}
+def letters(response):
+    return 1.0
+"""
+BOTH = "mine.py:right,mine.py:letters"
+
+
+@pytest.fixture(autouse=True)
+def _no_earlier_notes(monkeypatch):
+    monkeypatch.setattr(former, "_printed", set())
+
+
+@pytest.mark.parametrize("by", ["null", "right", "acc", "mine.py:right"])
+def test_a_function_that_abstains_marks_no_response_wrong_or_correct(by, capsys):
+    group = graded(configured(TWO, f"task.correct_by={by}", name=BOTH), ("7", "eight", "?"))
+    assert group.verdicts == (Verdict.correct, Verdict.wrong, Verdict.unparsable)
+    assert (group.scores, group.undecided, group.unscored) == ((2.0, 1.0, 1.0), {2}, set())
+    assert "abstained" in capsys.readouterr().err
+
+
+def test_another_function_measures_and_adds_nothing_to_the_reward():
+    group = graded(configured(TWO, "task.correct_by=mine.py:right", name="mine.py:letters"))
+    assert (group.verdicts, group.scores) == ((Verdict.correct, Verdict.wrong), (1.0, 1.0))
+
+
+def test_the_measuring_function_is_custom_code_like_a_reward():
+    write("other.py", "def f(response):\n    return 1\n")
+    config = configured(TWO, "task.correct_by=other.py:f", name="mine.py:letters")
+    with pytest.raises(ConfigError, match=r"--allow-code other\.py"):
+        check_code(config.task, ["mine.py"])
+    before = ids_of(config).plain
+    write("other.py", "def f(response):\n    return 0.5\n")
+    trial_hashes.foreign_source_hash.cache_clear()
+    assert ids_of(config).plain != before
+
+
+def test_the_answer_checker_of_the_task_can_measure():
+    write("mine.py", TWO)
+    plain, rewarded = compose([]), compose(["task.reward=mine.py:letters", "task.correct_by=task"])
+    responses = (f"#{load_task(plain.task).heldout()[0].answer}", "#0", "?")
+    found, expected = graded(rewarded, responses), graded(plain, responses)
+    assert (found.verdicts, found.scores, found.undecided) == (expected.verdicts, (1.0, 1.0, 1.0), set())
+    assert len({*found.verdicts}) > 1
+    with pytest.raises(ConfigError, match="answer checker"):
+        graded(configured(TWO, "task.correct_by=task", name="mine.py:letters"))
+
+
+@pytest.mark.parametrize("parameters", ["solution_str, score=1.0", "response, score=1.0"])
+def test_a_column_that_replaces_a_default_is_named_and_the_advice_works(parameters, capsys):
+    code, row = f"def f({parameters}):\n    return score\n", TEXT | {"score": 0.25}
+    assert graded(configured(code, "task.reward_params.score=1.0", row=row)).scores == (1.0, 1.0)
+    assert "column" not in capsys.readouterr().err
+    assert graded(configured(code, row=row)).scores == (0.25, 0.25)
+    assert "task.reward_params.score=VALUE" in capsys.readouterr().err
+
+
+def test_the_form_of_openrlhf_gets_advice_that_works():
+    code = "def f(queries, prompts, labels, **kwargs):\n    return [a.endswith(b) for a, b in zip(queries, labels)]\n"
+    with pytest.raises(ConfigError, match="OpenRLHF"):
+        graded(configured(code))
+    write("adapted.py", code.replace("queries", "completions").replace("labels", "answer"))
+    assert graded(configured(code, name="adapted.py:f")).scores == (1.0, 0.0)

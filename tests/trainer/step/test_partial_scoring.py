@@ -1,0 +1,157 @@
+"""`rollout.score_problems` leaves out passes. It changes no gradient, and measures one sample in all variants."""
+
+import itertools
+import statistics
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+import torch
+
+from minrl.core import keys
+from minrl.trainer.config.required_passes import spares_passes
+from minrl.trainer.loop import train_step
+from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.rollout import Scores, Scoring
+from minrl.trainer.step.rollout_metrics import divergence, only_of, sampling_errors
+from minrl.trainer.trial.build import build_parts, close_parts
+from tests.trainer.forked_ranks import ForkedLauncher
+from tests.trainer.step.test_guarantees import resumed
+from tests.trainer.trial.test_run import numbers, policy, run
+
+SPARING = "rollout.score_problems=2"
+# With plain SGD, the change of the weights is the gradient. This sampler returns no scores, like vLLM.
+PLAIN = ("optim.optimizer=sgd", "optim.lr=0.05", "optim.weight_decay=0", "rollout=transformers")
+TWO_RANKS = ("engine=deepspeed", "engine.zero_stage=3", "engine.ranks=2", "rollout=transformers")
+NO_KL = "algorithm.kl_loss_coef=0"
+
+
+@contextmanager
+def built(config, base):
+    parts = build_parts(config, base, ForkedLauncher())
+    try:
+        yield parts
+    finally:
+        close_parts(parts)
+
+
+def weights(parts):
+    return torch.cat([weight.detach().flatten().clone() for _, weight in parts.engine.weights()])
+
+
+def two_steps(config, base):
+    """The change of the weights, and the last metrics. In the second step, the policy differs from the reference."""
+    with built(config, base) as parts:
+        before, progress = weights(parts), TrialProgress()
+        metrics = [train_step(number, parts, progress, lambda doing: None) for number in (1, 2)]
+        return weights(parts) - before, metrics[-1]
+
+
+@pytest.mark.parametrize(
+    "settings",
+    [
+        ["algorithm=grpo", "algorithm.kl_loss_coef=0.5"],
+        ["algorithm=grpo", NO_KL, "trainer.updates_per_step=1"],
+        ["algorithm=grpo", NO_KL, "algorithm.ratio=sequence"],
+        ["algorithm=raft"],
+        ["algorithm=raftpp", "trainer.updates_per_step=4"],
+        ["algorithm=reinforce_rej", "trainer.shuffle_responses=true"],
+        ["algorithm=dapo"],
+        ["algorithm=dpo"],
+        ["algorithm=grpo", "model.lora_rank=4", "optim.lr=0.05"],
+        ["algorithm=grpo", NO_KL, "rollout=native", "algorithm.tis_clip=2"],
+        ["algorithm=grpo", "rollout=native", "engine.dtype=bfloat16", "algorithm.tis_clip=2"],
+    ],
+    ids=" ".join,
+)
+def test_the_updates_are_those_with_all_scores(settings, tiny_config, base):
+    config = tiny_config(*PLAIN, *settings, SPARING)
+    assert spares_passes(config)
+    expected, all_metrics = two_steps(tiny_config(*PLAIN, *settings), base)
+    found, metrics = two_steps(config, base)
+    tolerance = 0.05 if "engine.dtype=bfloat16" in settings else 1e-4
+    assert expected.norm() > 0
+    assert (found - expected).norm() <= tolerance * expected.norm()
+    for key in metrics.keys() & all_metrics.keys():
+        if key.startswith(("actor/", "trained/", "batch/", "reward/")) and tolerance < 0.01:
+            assert metrics[key] == pytest.approx(all_metrics[key], rel=1e-3, abs=1e-5), key
+
+
+@pytest.mark.deepspeed
+def test_two_ranks_take_the_same_updates(tiny_config, base):
+    settings = ("algorithm=raftpp", *TWO_RANKS)
+    _, expected = two_steps(tiny_config(*settings), base)
+    _, found = two_steps(tiny_config(*settings, SPARING), base)
+    for key in (keys.ACTOR_GRAD_NORM, keys.ACTOR_KL_LOSS, keys.ACTOR_PG_LOSS):
+        assert found[key] == pytest.approx(expected[key], rel=1e-2)
+
+
+def scored_responses(config, base):
+    """How many responses each model has scored in a step, and the step's metrics."""
+    counts = {Scoring.policy: 0, Scoring.reference: 0}
+    with built(config, base) as parts:
+        score = parts.engine.score
+
+        def counted(rollouts, models=Scoring.both):
+            for model in models:
+                counts[model] += len(rollouts)
+            return score(rollouts, models)
+
+        parts.engine.score = counted
+        return counts, train_step(1, parts, TrialProgress(), lambda doing: None)
+
+
+def test_one_update_without_a_kl_loss_scores_only_the_sample(tiny_config, base):
+    config = tiny_config(*PLAIN, "algorithm=grpo", NO_KL, "trainer.updates_per_step=1", SPARING)
+    counts, metrics = scored_responses(config, base)
+    assert counts == {Scoring.policy: 2 * 4, Scoring.reference: 2 * 4}
+    assert keys.ACTOR_KL_LOSS not in metrics, "it was not measured, so it is not 0"
+    assert metrics[keys.ACTOR_RATIO_MAX] == pytest.approx(1, abs=1e-4)
+
+
+def test_rejected_responses_need_no_pass(tiny_config, base):
+    counts, metrics = scored_responses(tiny_config(*PLAIN, "algorithm=raftpp", SPARING), base)
+    kept = round(32 * metrics[keys.BATCH_KEPT])
+    assert 0 < kept < 24
+    assert kept <= counts[Scoring.reference] <= kept + 2 * 4
+    assert counts[Scoring.policy] < counts[Scoring.reference]
+
+
+def test_all_variants_measure_the_same_sample(tiny_config, base, module):
+    module("reads", "def method(step):\n    groups = step.assign(step.sample())\n    step.update(groups)\n"
+           "    step.log(shortest=min(len(each.ref_logprobs) for group in groups for each in group))")  # fmt: skip
+    variants = ("algorithm=grpo", "algorithm=raftpp", "algorithm=dapo", "algorithm=ppo", "algorithm.step=reads:method")
+    found = [scored_responses(tiny_config("rollout=transformers", variant, SPARING), base)[1] for variant in variants]
+    for key in (keys.ROLLOUT_ENTROPY, keys.ROLLOUT_ENTROPY_ERROR):
+        assert [metrics[key] for metrics in found] == pytest.approx([found[0][key]] * 5, rel=1e-4)
+    assert found[-1]["method/shortest"] >= 1, "a step function has all scores"
+    of_all = scored_responses(tiny_config("rollout=transformers"), base)[1]
+    assert of_all[keys.ROLLOUT_ENTROPY] != pytest.approx(found[0][keys.ROLLOUT_ENTROPY], rel=1e-4)
+    assert keys.ROLLOUT_ENTROPY_ERROR not in of_all
+
+
+def test_the_stated_error_is_the_spread_over_all_possible_samples(make_group):
+    noise = torch.Generator().manual_seed(0)
+    lengths = torch.randint(5, 30, (12, 2), generator=noise).tolist()
+    groups = [make_group(1, 2, own, name=str(number)) for number, own in enumerate(lengths)]
+    levels = torch.rand(12, generator=noise)
+    entropies = [
+        level + torch.rand(size, generator=noise) for level, own in zip(levels, lengths, strict=True) for size in own
+    ]
+    scores = Scores(entropies, entropies, entropies)
+    samples = [only_of(ids, groups, scores) for ids in itertools.combinations(map(str, range(12)), 9)]
+    spread = statistics.pstdev(divergence(sample).entropy for sample in samples)
+    stated = statistics.fmean(sampling_errors(groups, sample)[keys.ROLLOUT_ENTROPY_ERROR] ** 2 for sample in samples)
+    assert stated**0.5 == pytest.approx(spread, rel=0.05)
+    assert sampling_errors(groups, scores)[keys.ROLLOUT_ENTROPY_ERROR] == 0
+
+
+def test_a_trial_with_both_savings_resumes_to_the_same_bytes(tiny_config, bases_dir, tmp_path):
+    config = tiny_config("algorithm=dapo", "trainer.steps=5", SPARING, "rollout.resample_ahead=true")
+    whole, parts = run(config, tmp_path / "whole", bases_dir), resumed(config, tmp_path / "parts", bases_dir)
+    assert (numbers(parts), policy(parts)) == (numbers(whole), policy(whole))
+
+
+def test_old_samples_get_all_scores(tiny_config):
+    config = tiny_config(SPARING)
+    assert not spares_passes(replace(config, rollout=replace(config.rollout, refresh_every=2)))

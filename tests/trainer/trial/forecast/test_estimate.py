@@ -1,0 +1,363 @@
+"""Estimates against what is built and measured at toy scale, and for every shipped scale without its weights."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import torch
+from torch import Tensor
+from transformers import PreTrainedModel
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, TrialConfig
+from minrl.trainer.config.accelerators import ACCELERATORS
+from minrl.trainer.config.choices import Architecture, Objective
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.preset_files import presets
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.models.attention import attend_by
+from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.collate import TokenBatch, collate, collate_shared
+from minrl.trainer.models.logprobs import response_states
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.trial.forecast.estimate import RESERVED_GIB, estimate
+from minrl.trainer.trial.forecast.memory import BUCKET_VALUES, GIB, LOGITS_BYTES, PROCESS_GIB, Pass, largest_pass
+from minrl.trainer.trial.forecast.shapes import TOY_VOCABULARY, fetch_config, parameters_on_meta, shape_of
+
+CPU = torch.device("cpu")
+BFLOAT16 = [False, pytest.param(True, marks=pytest.mark.long)]  # slow on a CPU
+NOT_ON_DISK = "nobody/has-this-model"  # so that the preset's own shape counts
+PARAMETERS = {  # of the checkpoints as published
+    "qwen2_5_math_1_5b": 1_543_714_304,
+    "qwen2_5_math_7b": 7_615_616_512,
+    "llama_3_2_3b_instruct": 3_212_749_824,
+    "smollm2_135m": 134_515_008,
+}
+
+
+def scale(name: str, *overrides: str) -> TrialConfig:
+    return compose([f"scale={name}", *overrides])
+
+
+def without_weights(config: TrialConfig) -> TrialConfig:
+    path = config.model.path and NOT_ON_DISK
+    return replace(config, model=replace(config.model, path=path))
+
+
+@pytest.mark.parametrize("name", presets("model"))
+def test_the_parameters_are_those_of_the_model_that_is_built(name: str) -> None:
+    model = without_weights(compose([f"model={name}"])).model
+    counted = shape_of(model).parameters
+    assert counted == parameters_on_meta(model)
+    assert counted == PARAMETERS.get(name, counted)
+
+
+def test_the_toy_vocabulary_is_the_tokenizer_s() -> None:
+    assert len(character_tokenizer()) == TOY_VOCABULARY
+
+
+def test_a_shape_is_read_from_the_model_s_own_file(tmp_path: Path) -> None:
+    shape = ModelConfig(architecture=Architecture.llama, hidden_size=48, num_heads=4, num_kv_heads=2, num_layers=2)
+    build_model(shape, character_tokenizer(), 0).save_pretrained(tmp_path)
+    assert shape_of(ModelConfig(path=str(tmp_path))) == shape_of(shape)
+    assert parameters_on_meta(ModelConfig(path=str(tmp_path))) == shape_of(shape).parameters
+    (tmp_path / "config.json").write_text(json.dumps({"n_embd": 48}))
+    with pytest.raises(ConfigError, match=r"config\.json does not give the shape of a decoder: 'num_attention_heads'"):
+        shape_of(ModelConfig(path=str(tmp_path)))
+
+
+def test_the_shape_of_a_model_that_is_not_here_comes_from_the_hub(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shape = ModelConfig(architecture=Architecture.llama, hidden_size=48, num_heads=4, num_layers=2)
+    build_model(shape, character_tokenizer(), 0).save_pretrained(tmp_path)
+    monkeypatch.setattr(
+        "minrl.trainer.trial.forecast.shapes.download_config", lambda name, folder: tmp_path / "config.json"
+    )
+    far = ModelConfig(path="nobody/far-away")
+    assert shape_of(far) != shape_of(shape)
+    fetch_config("nobody/far-away")
+    assert shape_of(far) == shape_of(shape)
+
+
+def batch_of(tokens: int) -> list[Rollout]:
+    return [Rollout(Problem("p", "", "", "s", "d"), i, (1,) * 4, (2,) * 60, "", "stop") for i in range(tokens // 64)]
+
+
+def test_weights_gradients_and_optimizer_take_the_bytes_that_are_estimated() -> None:
+    config = compose([])
+    policy, reference = (build_model(config.model, character_tokenizer(), seed) for seed in (0, 1))
+    engine = TorchEngine(policy, reference, config.engine, OptimConfig(), 64, CPU)
+    for parameter in policy.parameters():
+        parameter.grad = torch.ones_like(parameter)
+    engine._optimizers._all[0].step()
+    moments = [value for state in engine._optimizers._all[0].state.values() for value in state.values() if value.dim()]
+
+    def size(tensors: list[Tensor]) -> int:
+        return sum(tensor.nbytes for tensor in tensors)
+
+    memory = estimate(config).memory
+    assert memory.weights == size(list(policy.parameters()))
+    assert memory.reference == size(list(reference.parameters()))
+    assert memory.gradients == size([p.grad for p in policy.parameters() if p.grad is not None])
+    assert memory.optimizer == pytest.approx(size(moments), rel=0.01)
+
+
+def kept_bytes(model: PreTrainedModel, batch: TokenBatch, bfloat16: bool) -> int:
+    """What a forward pass keeps for the backward one, without the weights."""
+    found: dict[int, Tensor] = {}
+    weights = {parameter.untyped_storage().data_ptr() for parameter in model.parameters()}
+
+    def keep(tensor: Tensor) -> Tensor:
+        found[tensor.untyped_storage().data_ptr()] = tensor  # held, so that no other takes its place
+        return tensor
+
+    with (
+        torch.autograd.graph.saved_tensors_hooks(keep, lambda tensor: tensor),
+        torch.autocast("cpu", torch.bfloat16, enabled=bfloat16),
+    ):
+        response_states(model, batch)
+    return sum(t.untyped_storage().nbytes() for place, t in found.items() if place not in weights)
+
+
+@pytest.mark.parametrize("kv_heads", [2, 4])
+@pytest.mark.parametrize("bfloat16", BFLOAT16)
+def test_activations_of_shared_prompts_take_the_bytes_that_are_estimated(bfloat16: bool, kv_heads: int) -> None:
+    shape = ModelConfig(hidden_size=64, intermediate_size=256, num_layers=6, num_kv_heads=kv_heads)
+    model = build_model(shape, character_tokenizer(), 0).eval()
+    attend_by(model, EngineConfig(), CPU)
+
+    def kept(problems: int) -> int:
+        rows = [
+            replace(each, prompt_ids=(problem,) * 60, response_ids=(number,) * 16)
+            for problem in range(problems)
+            for number, each in enumerate(batch_of(256))
+        ]
+        return kept_bytes(model, collate_shared(rows, CPU), bfloat16)
+
+    dtype = "bfloat16" if bfloat16 else "float32"
+    settings = ["rollout.max_response_length=16", "rollout.prompts_per_step=8", "trainer.updates_per_step=1"]
+    config = replace(compose([f"engine.dtype={dtype}", *settings]), model=shape)
+    expected = estimate(config, longest_prompt=60).memory.activations  # of 8 * 124 tokens
+    assert kept(16) - kept(8) == pytest.approx(expected, rel=0.05)
+
+
+@pytest.mark.parametrize("kv_heads", [2, 4])
+@pytest.mark.parametrize("recompute", [False, True])
+@pytest.mark.parametrize("bfloat16", BFLOAT16)
+def test_activations_take_the_bytes_that_are_estimated(bfloat16: bool, recompute: bool, kv_heads: int) -> None:
+    """The difference between two batches leaves out what does not grow with them, such as casts of the weights."""
+    from minrl.trainer.models.gradient_checkpointing import enable_recompute
+
+    shape = ModelConfig(hidden_size=64, intermediate_size=256, num_layers=6, num_kv_heads=kv_heads)
+    model = build_model(shape, character_tokenizer(), 0).eval()
+    if recompute:
+        enable_recompute(model)
+
+    def kept(tokens: int) -> int:
+        return kept_bytes(model, collate(batch_of(tokens), CPU), bfloat16)
+
+    engine = EngineConfig(micro_batch_tokens=1280, gradient_checkpointing=recompute)
+    dtype = "bfloat16" if bfloat16 else "float32"
+    config = replace(compose([f"engine.dtype={dtype}"]), model=shape)
+    padded = replace(config.algorithm, objective=Objective.dpo)  # whose pairs share no prompt
+    config = replace(config, engine=replace(engine, dtype=config.engine.dtype), algorithm=padded)
+    expected = estimate(config, longest_prompt=4).memory.activations
+    if recompute:  # what one layer needs while it is computed again is not among the kept
+        expected -= 1280 * shape_of(shape).activation_bytes(2 if bfloat16 else 4, 4)
+    assert kept(2560) - kept(1280) == pytest.approx(expected, rel=0.05)
+
+
+@pytest.mark.parametrize("bfloat16", BFLOAT16)
+def test_adapters_take_the_bytes_that_are_estimated(bfloat16: bool) -> None:
+    pytest.importorskip("peft")
+    from minrl.trainer.models.lora import add_adapters, trained
+
+    shape = ModelConfig(hidden_size=64, intermediate_size=256, num_layers=6, num_kv_heads=2, lora_rank=8)
+    dtype = torch.bfloat16 if bfloat16 else torch.float32
+    model = build_model(shape, character_tokenizer(), 0).eval().to(dtype)
+    frozen = sum(parameter.nbytes for parameter in model.parameters())
+    add_adapters(model, shape, 0)
+    adapters = sum(parameter.numel() for parameter in trained(model).values())
+
+    config = replace(compose([f"engine.dtype={'bfloat16' if bfloat16 else 'float32'}"]), model=shape)
+    padded = replace(config.algorithm, objective=Objective.dpo)  # whose pairs share no prompt
+    config = replace(config, engine=replace(config.engine, micro_batch_tokens=1280), algorithm=padded)
+    memory = estimate(config, longest_prompt=4).memory
+    assert adapters == shape_of(shape).adapter_parameters(8)
+    assert memory.weights == frozen + 4 * adapters
+    assert (memory.gradients, memory.optimizer, memory.reference) == (4 * adapters, 8 * adapters, 0)
+    kept = [kept_bytes(model, collate(batch_of(tokens), CPU), bfloat16) for tokens in (1280, 2560)]
+    assert kept[1] - kept[0] == pytest.approx(memory.activations, rel=0.05)
+
+
+@pytest.mark.parametrize("name", presets("scale"))
+def test_every_shipped_scale_fits_the_hardware_that_it_is_meant_for(name: str) -> None:
+    config = without_weights(scale(name))
+    found = estimate(config)
+    assert found.warnings == ()
+    assert config.scale == name
+    assert (found.seconds is None) == (config.resources.gpus == 0)
+    if config.resources.accelerator:
+        room = ACCELERATORS[config.resources.accelerator].memory_gib - RESERVED_GIB
+        assert 0.1 * room < found.memory.peak / GIB < room
+
+
+def test_the_paper_s_scales_have_the_paper_s_numbers() -> None:
+    for name in ("paper_qwen_1_5b", "paper_qwen_7b", "paper_llama_3b"):
+        config = scale(name)
+        assert (config.rollout.prompts_per_step, config.rollout.n) == (1024, 4)
+        assert config.optim == OptimConfig(lr=1e-6, weight_decay=0.01, grad_clip=1.0)
+        assert config.rollout.max_response_length == (4096 if name == "paper_llama_3b" else 3072)
+    assert scale("paper_qwen_1_5b").trainer.updates_per_step == 4
+    assert scale("paper_qwen_7b").evaluation.k == scale("paper_llama_3b").evaluation.k == 16
+
+
+@pytest.mark.parametrize(
+    ("overrides", "says"),
+    [
+        (
+            ["resources.accelerator=l4-24gb"],
+            r"does not fit: a trial needs \d+ GiB, and one l4-24gb has 22 GiB\. It fits with ",
+        ),
+        (["rollout.sleep=false", "engine.zero_stage=0", "engine.dtype=float32"], r"fits with rollout\.sleep=true"),
+        (["rollout.gpu_memory_utilization=0.03"], r"no room for vLLM's copy of the weights and one response"),
+        (["rollout.max_response_length=4096"], r"leaves no room for a prompt in the model's 4096 positions"),
+    ],
+)
+def test_what_does_not_fit_is_told_with_what_to_set(overrides: list[str], says: str) -> None:
+    found = estimate(without_weights(scale("paper_qwen_1_5b", "engine.micro_batch_tokens=32768", *overrides)))
+    assert any(re.search(says, warning) for warning in found.warnings)
+
+
+@pytest.mark.parametrize(("overrides", "casts"), [([], 0), (["engine.dtype=bfloat16"], 2), (["engine=deepspeed"], 0)])
+def test_what_autocast_casts_is_the_weights_once_more(overrides: list[str], casts: int) -> None:
+    """In bfloat16; its own engine's weights DeepSpeed has in bfloat16 already."""
+    found = estimate(compose(overrides))
+    assert found.memory.casts == casts * found.parameters
+
+
+def test_sharing_among_more_ranks_takes_memory_and_time_away() -> None:
+    few, many = (estimate(without_weights(scale("paper_qwen_7b", f"engine.ranks={ranks}"))) for ranks in (4, 8))
+    assert many.memory.weights == few.memory.weights / 2
+    assert many.memory.optimizer == few.memory.optimizer / 2
+    assert many.memory.reference == few.memory.reference
+    assert few.seconds is not None
+    assert many.seconds is not None
+    assert many.seconds.update == few.seconds.update / 2
+    assert few.seconds.sample / 2 <= many.seconds.sample < 0.7 * few.seconds.sample, "each rank samples its share"
+    assert many.work == few.work
+    few, many = (estimate(scale("small", "engine=deepspeed", f"engine.ranks={ranks}")) for ranks in (1, 2))
+    assert few.seconds is not None
+    assert many.seconds is not None
+    assert many.seconds.sample == few.seconds.sample, "without vLLM rank 0 samples alone"
+
+
+def test_offloading_moves_the_optimizer_to_the_host() -> None:
+    stays, moved = (estimate(without_weights(scale("paper_qwen_7b", f"engine.offload={o}"))) for o in ("none", "all"))
+    assert moved.memory.optimizer == moved.memory.weights == moved.memory.gradients == 0
+    assert stays.memory.host == 0
+    gradients = stays.memory.gradients - 4 * BUCKET_VALUES  # the bucket, in float32, is a device's
+    assert moved.memory.host == 8 * (stays.memory.optimizer + stays.memory.weights + gradients)
+
+
+def test_the_work_of_a_step_is_two_operations_a_weight_and_token() -> None:
+    """6 * parameters * tokens for an update is the rule of thumb; short responses leave attention small."""
+    config = without_weights(scale("paper_qwen_7b", "rollout.max_response_length=256"))
+    found = estimate(replace(config, engine=replace(config.engine, gradient_checkpointing=False)))
+    body = found.parameters - 152064 * 3584  # an embedding is looked up, not multiplied by
+    assert found.work.update_flops == pytest.approx(6 * body * found.work.tokens, rel=0.06)
+    assert found.work.score_flops == 2 * found.work.sample_flops
+    assert found.work.responses == 4096
+
+
+def test_the_policy_scores_nothing_where_the_sampler_s_word_counts() -> None:
+    """Native, in float32, in the policy's own weights; the one response in sixteen that is scored is left out."""
+    for overrides, passes in (
+        ([], 1),
+        (["engine.dtype=bfloat16"], 2),
+        (["rollout=transformers"], 2),
+        (["engine=deepspeed"], 2),
+    ):
+        work = estimate(compose(overrides)).work
+        assert work.score_flops == passes * work.sample_flops, overrides
+
+
+def test_a_small_step_fills_no_bound() -> None:
+    """8 prompts of 16 tokens at most with 4 responses of 64: 2,176 tokens to score, and half of it an update."""
+    config = compose(
+        [
+            "rollout.prompts_per_step=8",
+            "rollout.max_response_length=64",
+            "trainer.updates_per_step=2",
+            "evaluation.problems=2",
+            "engine.logit_chunk_tokens=1000",
+            "rollout=transformers",
+        ]
+    )
+    shape = shape_of(config.model)
+    assert largest_pass(config, shape, 8, 4, 16) == Pass(2176, 1000)
+    assert largest_pass(config, shape, 4, 4, 16) == Pass(1088, 1000)
+    assert largest_pass(config, shape, 1, 4, 16) == Pass(272, 256)
+    assert largest_pass(config, shape, 100, 4, 16) == Pass(4096, 1000), "engine.micro_batch_tokens"
+    assert largest_pass(config, shape, 8, 4, 5000) == Pass(5064, 1000), "one response has a pass, whatever the bound"
+    found = estimate(config, longest_prompt=16)
+    assert found.memory.generator == 8 * 4 * 80 * shape.cache_bytes(4)
+    assert found.memory.logits == 1000 * shape.vocab_size * LOGITS_BYTES + 4 * shape.vocab_size * shape.hidden_size
+    in_rows = (4 * 80 / 272 - 1) * 4 * 4 * 64  # queries, keys, values and states of the prompt's further copies
+    layer = shape.activation_bytes(4, 4) + in_rows + 4 * 64  # the states once more
+    assert found.memory.activations == pytest.approx(1088 * (3 * layer + 8 * 64))
+    allowed = estimate(config)
+    assert (found.prompt_tokens, allowed.prompt_tokens) == (16, 256 - 64)
+    assert found.memory.peak < allowed.memory.peak
+
+
+def test_a_process_counts_on_a_cpu_and_so_does_a_generator_s_copy() -> None:
+    plain, sharded = estimate(compose([])), estimate(compose(["engine=deepspeed", "engine.zero_stage=1"]))
+    assert plain.memory.process == PROCESS_GIB * GIB
+    assert plain.memory.copy == 0
+    assert sharded.memory.copy == sharded.memory.weights
+    assert sharded.memory.optimizer == 1.5 * plain.memory.optimizer, "ZeRO steps a copy of the weights of its own"
+    assert sharded.memory.peak > plain.memory.peak + sharded.memory.copy
+    assert estimate(scale("small")).memory.process == 0
+
+
+def test_a_prompt_stands_once_where_that_is_the_cheapest() -> None:
+    """Prompts of 64 tokens with 4 responses of 16 are 4 * 80 tokens by themselves, and 128 behind one copy."""
+    config = compose(["rollout.prompts_per_step=8", "rollout.max_response_length=16", "rollout.n=4"])
+    shape = shape_of(config.model)
+    assert largest_pass(config, shape, 8, 4, 64) == Pass(8 * 128, 512)
+    on_a_gpu = replace(config, resources=replace(config.resources, gpus=1))
+    assert largest_pass(on_a_gpu, shape, 8, 4, 64) == Pass(8 * 320, 512), "where flash attention may pack"
+
+
+def test_a_shuffled_update_has_the_prompts_of_the_whole_step() -> None:
+    """Four updates of 2 prompts with 4 responses each, or of 8 prompts with one response each."""
+    sizes = ["rollout.prompts_per_step=8", "rollout.max_response_length=16", "rollout.n=4"]
+    grouped, shuffled = (
+        estimate(compose([*sizes, f"trainer.shuffle_responses={value}"]), longest_prompt=64).memory.activations
+        for value in ("false", "true")
+    )
+    assert shuffled / grouped == pytest.approx(8 * 80 / (2 * 128), rel=0.2)
+
+
+def test_documented_commands_fit_the_gpu_that_they_name() -> None:
+    """A command that names no GPU in a comment above it must fit in 24 GB."""
+    shapes = {  # add one for each new model in the pages
+        "Qwen/Qwen2.5-1.5B-Instruct": "model=qwen2_5_math_1_5b",
+        "Qwen/Qwen2.5-7B-Instruct": "model=qwen2_5_math_7b",
+        "Qwen/Qwen3-1.7B": "model=qwen2_5_math_1_5b model.hidden_size=2048 model.intermediate_size=6144 "
+        "model.num_heads=16 model.num_kv_heads=8",
+    }
+    gpus = {"": "l4-24gb", "40": "a100-40gb", "80": "a100-80gb"}
+    root = Path(__file__).parents[4]
+    pages = "".join(page.read_text() for page in (root / "README.md", *(root / "docs").rglob("*.md")))
+    commands = re.findall(r"(?:GPU with (\d+) GB.*\n)?minrl train (scale=one_gpu .*)model\.path=(\S+/\S+)(.*)", pages)
+    assert commands
+    for size, before, model, after in commands:
+        config = compose(f"{before} {after} {shapes[model]} resources.accelerator={gpus[size]}".split())
+        assert estimate(without_weights(config)).warnings == (), model

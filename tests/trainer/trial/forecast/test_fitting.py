@@ -1,0 +1,51 @@
+"""What a dry run suggests for a trial that does not fit."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from minrl.trainer.config.compose import compose
+from minrl.trainer.trial.forecast.estimate import estimate
+
+LARGE_PASSES = ["engine.gradient_checkpointing=false", "engine.micro_batch_tokens=32768"]
+MODEL = "model.path=nobody/has-this-model"  # so that the preset's own shape counts
+
+
+def suggested(warning: str) -> list[list[str]]:
+    """The settings of each way that a warning names."""
+    return [found.split() for found in re.findall(r"with ((?:[\w.]+=\S+ )+)\(", warning)]
+
+
+@pytest.mark.parametrize(
+    ("overrides", "gpus", "expected"),
+    [
+        (["scale=one_gpu", "model=qwen2_5_math_1_5b"], 1, "engine.offload=optimizer"),
+        (["scale=one_gpu", "model=qwen2_5_math_7b", "resources.accelerator=h100-80gb"], 4, "engine.ranks=4"),
+        (["scale=paper_qwen_7b", "engine.ranks=4"], None, "rollout.gpu_memory_utilization=0.35"),
+        (["scale=paper_qwen_1_5b", *LARGE_PASSES], None, "engine.micro_batch_tokens=16384"),
+        (["scale=small", "resources.gpus=0.25"], None, "engine.micro_batch_tokens=8192"),
+    ],
+)
+def test_a_trial_fits_with_the_settings_that_are_suggested(
+    overrides: list[str], gpus: int | None, expected: str
+) -> None:
+    config = [*overrides, *([MODEL] if "scale=small" not in overrides else [])]
+    (warning,) = estimate(compose(config), gpus=gpus).warnings
+    ways = suggested(warning)
+    assert expected in ways[0], warning
+    for settings in ways:
+        assert estimate(compose([*config, *settings]), gpus=gpus).warnings == (), settings
+        for left_out in settings:
+            if left_out.startswith(("engine.backend", "engine.zero_stage", "engine.ranks", "model.lora_rank")):
+                continue  # which others need
+            fewer = [each for each in settings if each != left_out]
+            assert estimate(compose([*config, *fewer]), gpus=gpus).warnings, f"{left_out} is not needed"
+
+
+def test_lora_is_a_second_way_unless_it_is_in_use() -> None:
+    scale = ["scale=one_gpu", "model=qwen2_5_math_7b", MODEL, "resources.accelerator=a100-80gb"]
+    (warning,) = estimate(compose(scale)).warnings
+    assert "model.lora_rank=32" in suggested(warning)[-1]
+    assert not estimate(compose([*scale, "model.lora_rank=32"])).warnings

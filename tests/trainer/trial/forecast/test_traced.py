@@ -1,0 +1,142 @@
+"""The forecast of a GPU's memory, compared with the tensors of the real engine at the size of real models.
+
+The tensors are fake: they have shapes and types, but no values. vLLM, ZeRO and fragmentation are not part of the trace.
+"""
+
+import math
+import weakref
+from dataclasses import replace
+
+import pytest
+import torch
+from torch._subclasses.fake_tensor import FakeTensor, FakeTensorMode, unset_fake_temporarily
+from torch.utils._python_dispatch import TorchDispatchMode
+from torch.utils._pytree import tree_leaves
+from transformers import AutoModelForCausalLM
+
+from benchmarks.work import config_from_init
+from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.config.choices import Dtype, EngineBackend
+from minrl.trainer.config.compose import compose
+from minrl.trainer.engines import forward_backward
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.models.attention import attend_by
+from minrl.trainer.models.build import architecture
+from minrl.trainer.models.gradient_checkpointing import enable_recompute
+from minrl.trainer.models.lora import add_adapters
+from minrl.trainer.rollout import Problem, Rollout, Scores
+from minrl.trainer.trial.forecast.estimate import estimate
+from minrl.trainer.trial.forecast.fitting import with_settings
+from minrl.trainer.trial.forecast.memory import GIB
+from minrl.trainer.trial.forecast.shapes import shape_of
+
+pytestmark = pytest.mark.long
+
+LONG_PROMPT = 1024
+CPU = torch.device("cpu")
+
+
+class Storages(TorchDispatchMode):
+    """Follows the bytes of all fake tensors that are alive."""
+
+    def __init__(self):
+        super().__init__()
+        self.alive = {}
+        self.now = self.peak = 0
+
+    def __torch_dispatch__(self, operator, types, arguments=(), options=None):
+        if operator is torch.ops.aten._local_scalar_dense.default and isinstance(arguments[0], FakeTensor):
+            return True if arguments[0].dtype is torch.bool else 1.0
+        result = operator(*arguments, **(options or {}))
+        for tensor in tree_leaves(result):
+            if isinstance(tensor, FakeTensor):
+                self.note(tensor.untyped_storage())
+        return result
+
+    def note(self, storage):
+        if id(storage) not in self.alive:
+            self.alive[id(storage)] = storage.nbytes()
+            self.now += storage.nbytes()
+            self.peak = max(self.peak, self.now)
+            weakref.finalize(storage, self.forget, id(storage))
+
+    def forget(self, key):
+        self.now -= self.alive.pop(key)
+
+
+def engine_of(config):
+    shape = architecture(config.model, shape_of(config.model).vocab_size)
+    is_lora = config.model.lora_rank > 0
+
+    def model():
+        return AutoModelForCausalLM.from_config(shape, dtype=torch.bfloat16 if is_lora else torch.float32)
+
+    policy = model()
+    attend_by(policy, config.engine, CPU)
+    if config.engine.gradient_checkpointing:
+        enable_recompute(policy, config.engine.stored_layers)
+    if is_lora:
+        add_adapters(policy, config.model, 0)
+    reference = None if is_lora else model()
+    return TorchEngine(policy, reference, config.engine, config.optim, config.rollout.max_response_length, CPU)
+
+
+def update(engine, config, prompts, prompt_length, lengths):
+    """Each prompt has responses of these lengths."""
+    problem = Problem("p", "", "", "set", "level")
+    rollouts = [
+        Rollout(problem, index, (prompt,) * prompt_length, (index,) * length, "", "length")
+        for prompt in range(prompts)
+        for index, length in enumerate(lengths)
+    ]
+    mini = MiniBatch(tuple(Sample(row, rollout, 1.0) for row, rollout in enumerate(rollouts)), tuple(lengths * prompts))
+    zeros = [torch.zeros(length) for length in lengths * prompts]
+    engine.update(mini, Scores(zeros, zeros, zeros), config.algorithm, 1e-6)
+
+
+@pytest.fixture(autouse=True)
+def _allow_fake_tensors(monkeypatch):
+    collate_for = forward_backward.collate_for
+
+    def with_real_tensors(*arguments):
+        with unset_fake_temporarily():
+            return collate_for(*arguments)
+
+    monkeypatch.setattr(forward_backward, "collate_for", with_real_tensors)
+    monkeypatch.setattr(torch.nn.Module, "to", lambda module, *_, **__: module)  # it cannot swap fake weights
+
+
+def trace_and_forecast(config, prompt_length, n):
+    """Both peaks in GiB, on one GPU. Micro-batches are full, and `n` responses share each prompt."""
+    one_gpu = {"engine.backend": EngineBackend.torch, "engine.ranks": 1, "engine.dtype": Dtype.bfloat16}
+    config = with_settings(config, one_gpu | {"model.path": "nobody/has-this-model"})  # so the preset's shape counts
+    budget = config.engine.micro_batch_tokens
+    prompts = math.ceil(budget / (prompt_length + n * config.rollout.max_response_length))
+    lengths = [(budget // prompts - prompt_length) // n] * n
+    with FakeTensorMode(allow_non_fake_inputs=True), Storages() as storages:
+        engine = engine_of(config)
+        update(engine, config, 1, prompt_length, [8])  # creates the optimizer's state
+        update(engine, config, 2 * prompts, prompt_length, lengths)  # the second pass has the gradients of the first
+    traced, forecast = storages.peak / GIB, replace(estimate(config).memory, generator=0.0).peak / GIB
+    print(f"traced {traced:.2f} GiB, forecast {forecast:.2f} GiB")
+    return traced, forecast
+
+
+def thorough(*values):
+    return [pytest.param(value, marks=pytest.mark.thorough) for value in values]
+
+
+@pytest.mark.parametrize("settings", thorough("scale=paper_qwen_1_5b", "scale=paper_qwen_7b model.lora_rank=32"))
+def test_the_forecast_is_at_most_a_seventh_above_the_trace(settings):
+    traced, forecast = trace_and_forecast(compose(settings.split()), LONG_PROMPT, n=1)
+    assert traced <= forecast <= 8 / 7 * traced
+
+
+@pytest.mark.parametrize(
+    "scale", ["paper_small", *thorough("one_gpu", "paper_qwen_1_5b", "paper_llama_3b", "paper_qwen_7b")]
+)
+def test_the_forecast_holds_with_the_recomputation_that_init_chooses(scale):
+    """Short prompts leave the most room for logits. With long ones, attention has the most copies."""
+    config = config_from_init(scale, "grpo")
+    traced, forecast = max(trace_and_forecast(config, length, config.rollout.n) for length in (16, LONG_PROMPT))
+    assert traced <= forecast <= 8 / 7 * traced

@@ -1,0 +1,544 @@
+"""Whole trials on a tiny task: what variants share, what a seed fixes, and what an interruption must not change."""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import shutil
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Generator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError, MachineError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.preset_files import presets
+from minrl.trainer.records.directory import MetricLine, State, Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.owner import ALIVE, owned
+from minrl.trainer.records.samples import read_samples
+from minrl.trainer.records.stop_request import request_stop
+from minrl.trainer.records.trial_ids import trial_id, weights_hash
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.run import run_trial
+
+Compose = Callable[..., TrialConfig]
+AT_REST = ("optim.lr=0", "trainer.steps=2")
+LONGER = ("trainer.steps=5", "algorithm=grpo", "evaluation.every=3")  # a checkpoint after steps 2 and 4
+
+
+def start(config: TrialConfig, path: Path, bases_dir: Path) -> Generator[Status, None, None]:
+    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+    return run_trial(config, identity, path, bases_dir, tracking=None)
+
+
+def run(config: TrialConfig, path: Path, bases_dir: Path) -> TrialRecord:
+    for _ in start(config, path, bases_dir):
+        pass
+    return TrialRecord(path)
+
+
+def steps_taken(run: Generator[Status, None, None], count: int) -> list[Status]:
+    """The first `count` statuses: of step 0, 1, ..."""
+    return [next(run) for _ in range(count)]
+
+
+def numbers(record: TrialRecord) -> list[tuple[int, dict[str, float]]]:
+    """What metrics.jsonl says, but for time and machine."""
+    return [
+        (line.step, {key: value for key, value in line.metrics.items() if not keys.is_machine_metric(key)})
+        for line in record.metric_lines()
+    ]
+
+
+def policy(record: TrialRecord) -> bytes:
+    return (record.path / "policy" / "model.safetensors").read_bytes()
+
+
+def times(lines: Sequence[MetricLine]) -> list[tuple[int, int]]:
+    return [(line.step, line.timestamp_ms) for line in lines]
+
+
+@pytest.fixture(scope="module")
+def undisturbed(tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, bases_dir: Path) -> TrialRecord:
+    return run(tiny_config(*LONGER), tmp_path_factory.mktemp("undisturbed") / "trial", bases_dir)
+
+
+# --- what variants share ----------------------------------------------------------------------------------------------
+
+
+def shared(record: TrialRecord) -> list[dict[str, float]]:
+    sections = ("rollout/", "group/", "response_length/", "verify/", "val/", keys.REWARD_ACCURACY)
+    return [
+        {key: value for key, value in metrics.items() if key.startswith(sections)} for _, metrics in numbers(record)
+    ]
+
+
+@pytest.fixture(scope="module")
+def reinforce_at_rest(
+    tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, bases_dir: Path
+) -> list[dict[str, float]]:
+    return shared(run(tiny_config(*AT_REST), tmp_path_factory.mktemp("rest") / "trial", bases_dir))
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "preset", [pytest.param(name, marks=[pytest.mark.long] * (name != "grpo")) for name in presets("algorithm")]
+)
+def test_with_learning_rate_zero_every_preset_measures_the_same(
+    preset: str,
+    tmp_path: Path,
+    tiny_config: Compose,
+    bases_dir: Path,
+    reinforce_at_rest: list[dict[str, float]],
+) -> None:
+    record = run(tiny_config(*AT_REST, f"algorithm={preset}"), tmp_path / "trial", bases_dir)
+    found = shared(record)
+    if preset == "random_reward":  # this metric describes the drawn rewards; all others must stay the true ones
+        for own, true in zip(found[1:], reinforce_at_rest[1:], strict=True):
+            assert own[keys.GROUP_VARIED_REWARD] > true[keys.GROUP_VARIED_REWARD]
+            own[keys.GROUP_VARIED_REWARD] = true[keys.GROUP_VARIED_REWARD]
+    assert found == reinforce_at_rest
+    assert len(reinforce_at_rest) == 3, "the evaluation before the first step, and two steps"
+    assert all(keys.ROLLOUT_ENTROPY in metrics and keys.GROUP_MIXED in metrics for metrics in reinforce_at_rest[1:])
+
+
+def test_the_tiny_task_has_groups_of_every_kind(reinforce_at_rest: list[dict[str, float]]) -> None:
+    """Otherwise the tests above would say little."""
+    for kind in (keys.GROUP_ALL_CORRECT, keys.GROUP_ALL_WRONG, keys.GROUP_MIXED):
+        assert any(metrics[kind] > 0 for metrics in reinforce_at_rest[1:])
+
+
+@pytest.mark.long
+def test_variants_differ_once_they_learn(tmp_path: Path, tiny_config: Compose, bases_dir: Path) -> None:
+    raft, grpo = (
+        shared(run(tiny_config(f"algorithm={preset}"), tmp_path / preset, bases_dir)) for preset in ("raft", "grpo")
+    )
+    assert raft[:2] == grpo[:2], "step 1 samples from the base, whatever the variant"
+    assert raft[2] != grpo[2]
+
+
+# --- what a seed fixes ------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.long
+def test_the_same_seed_gives_the_same_numbers_and_the_same_policy(
+    undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    again = run(tiny_config(*LONGER), tmp_path / "again", bases_dir)
+    assert numbers(again) == numbers(undisturbed)
+    assert policy(again) == policy(undisturbed)
+    other = run(tiny_config(*LONGER, "seed=1"), tmp_path / "other", bases_dir)
+    assert numbers(other) != numbers(undisturbed)
+
+
+def test_a_finished_trial_leaves_its_record_and_its_last_state(undisturbed: TrialRecord) -> None:
+    status = undisturbed.status()
+    assert status is not None
+    assert (status.state, status.step, status.steps) == (State.done, 5, 5)
+    assert [step for step, _ in numbers(undisturbed)] == [0, 1, 2, 3, 4, 5]
+    evaluated = [step for step, metrics in numbers(undisturbed) if keys.val("all", keys.average_at(4)) in metrics]
+    assert evaluated == [0, 3, 5]
+    assert sorted(p.name for p in (undisturbed.path / "samples").iterdir()) == [f"step_{k}.parquet" for k in evaluated]
+    rows = read_samples(undisturbed.path / "samples" / "step_5.parquet")
+    assert [row.sample_index for row in rows] == [0, 1, 2, 3] * 2
+    assert [path.name for path in (undisturbed.path / "checkpoints").iterdir()] == ["step_5"]
+    assert undisturbed.names().heldout == undisturbed.environment()["heldout_problems"] == 6
+
+
+@pytest.mark.long
+def test_a_trial_says_which_weights_its_base_had(
+    undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """A base's seed does not: the same recipe comes to other weights on another processor."""
+    base = ensure_base(undisturbed.config(), bases_dir)
+    assert undisturbed.environment()["base_weights"] == weights_hash(base)
+    config = tiny_config("trainer.steps=2")
+    began = start(config, tmp_path / "moved", bases_dir)
+    steps_taken(began, 1)
+    began.close()
+    record = TrialRecord(tmp_path / "moved")
+    record.write_environment({**record.environment(), "base_weights": "of another machine"})
+    run(config, record.path, bases_dir)
+    assert "moved continues with another base model than it began with" in caplog.text
+    assert record.environment()["base_weights"] == weights_hash(base)
+    given = run(tiny_config(f"model.path={base}", "trainer.steps=1"), tmp_path / "given", bases_dir)
+    assert "base_weights" not in given.environment()
+
+
+@pytest.mark.long
+def test_a_policy_says_of_itself_what_its_base_says(
+    undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    """Started from a policy that names a second end of sequence, and settings for users, as published models do."""
+    base = tmp_path / "base"
+    shutil.copytree(undisturbed.path / "policy", base)
+    generation = {"eos_token_id": [1, 9], "do_sample": True, "temperature": 0.6, "top_p": 0.9}
+    (base / "generation_config.json").write_text(json.dumps(generation))
+    record = run(tiny_config(f"model.path={base}", "trainer.steps=1"), tmp_path / "trial", bases_dir)
+    saved = record.path / "policy"
+    assert policy(record) != policy(undisturbed)
+    assert sorted(file.name for file in saved.iterdir()) == sorted(file.name for file in base.iterdir())
+    for name in ("generation_config.json", "tokenizer.json", "tokenizer_config.json"):
+        assert (saved / name).read_bytes() == (base / name).read_bytes()
+    before = read_samples(undisturbed.path / "samples" / "step_5.parquet")
+    rows = [row for step in (0, 1) for row in read_samples(record.path / "samples" / f"step_{step}.parquet")]
+    assert [row for row in before if "7" in row.response], "which is token 9"
+    assert not [row for row in rows if "7" in row.response], "where it is an end"
+
+
+def test_cumulative_counts_add_up(undisturbed: TrialRecord) -> None:
+    generated = [metrics[keys.PERF_GENERATED_TOKENS] for step, metrics in numbers(undisturbed) if step]
+    lengths = [metrics[keys.RESPONSE_LENGTH_MEAN] for step, metrics in numbers(undisturbed) if step]
+    assert generated == pytest.approx([sum(lengths[: i + 1]) * 32 for i in range(5)])
+    trained = [metrics[keys.PERF_TRAINED_TOKENS] for step, metrics in numbers(undisturbed) if step]
+    assert trained == sorted(trained)
+
+
+def test_the_trained_policy_and_its_base_are_as_readable_as_the_record(
+    undisturbed: TrialRecord, tiny_config: Compose, bases_dir: Path
+) -> None:
+    mode = (undisturbed.path / "trial.json").stat().st_mode
+    for folder in (undisturbed.path / "policy", ensure_base(tiny_config(*LONGER), bases_dir)):
+        assert (folder / "model.safetensors").stat().st_mode == mode
+
+
+# --- what an interruption must not change -----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("after", [pytest.param(1, marks=pytest.mark.long), 2, 3])
+def test_an_interrupted_trial_goes_on_to_the_same_bits(
+    after: int, undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    config, path = tiny_config(*LONGER), tmp_path / "trial"
+    first = start(config, path, bases_dir)
+    steps_taken(first, after + 1)
+    first.close()
+    record = TrialRecord(path)
+    status, before = record.status(), times(record.metric_lines())
+    assert status is not None
+    assert (status.state, status.step) == (State.interrupted, after)
+    assert f"step_{after}" in [p.name for p in (path / "checkpoints").iterdir()]
+
+    second = list(start(config, path, bases_dir))
+    assert [status.step for status in second] == list(range(after + 1, 6)), "no step is taken twice"
+    assert numbers(record) == numbers(undisturbed)
+    assert policy(record) == policy(undisturbed)
+    assert times(record.metric_lines())[: len(before)] == before
+
+
+def test_the_steps_of_a_killed_trial_never_fall(tmp_path: Path, tiny_config: Compose, bases_dir: Path) -> None:
+    """It repeats the steps since its checkpoint. Until it has passed them, its record says how far it had come."""
+    config, path = tiny_config(*LONGER), tmp_path / "trial"
+    first = start(config, path, bases_dir)
+    steps_taken(first, 4)
+    record = TrialRecord(path)
+    killed = record.status()
+    first.close()
+    assert killed is not None
+    assert killed.step == 3
+    shutil.rmtree(path / "checkpoints" / "step_3")
+    record.write_status(killed)
+
+    def reached(*_phase: object) -> None:
+        shown.append(getattr(record.status(), "step", 0))
+
+    shown: list[int] = []
+    identity = TrialIdentity("sweep", "variant", config.seed, trial_id(config))
+    taken = [status.step for status in run_trial(config, identity, path, bases_dir, None, on_phase=reached)]
+    assert taken == [3, 4, 5], "from the checkpoint after step 2"
+    assert shown == sorted(shown)
+    assert shown[0] == 3
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("refreshed", "goes_on_at"), [("2", 3), ("null", 1)])
+def test_samples_that_were_drawn_ahead_are_drawn_again_by_the_same_policy(
+    refreshed: str, goes_on_at: int, undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    config = tiny_config(*LONGER, f"rollout.refresh_every={refreshed}")
+    whole = run(config, tmp_path / "whole", bases_dir)
+    first = start(config, tmp_path / "parts", bases_dir)
+    steps_taken(first, 4)  # up to step 3, between two refreshes
+    first.close()
+    second = list(start(config, tmp_path / "parts", bases_dir))
+    assert [status.step for status in second if status.step] == list(range(goes_on_at, 6))
+    parts = TrialRecord(tmp_path / "parts")
+    assert numbers(parts) == numbers(whole)
+    assert policy(parts) == policy(whole)
+    own = [metrics[keys.ROLLOUT_ENTROPY] for step, metrics in numbers(undisturbed) if step]
+    late = [metrics[keys.ROLLOUT_ENTROPY] for step, metrics in numbers(whole) if step]
+    assert (late[0], late[1] == own[1]) == (own[0], False), "the second step's samples are the first policy's"
+
+
+@pytest.mark.long
+def test_a_trial_of_our_own_sampler_goes_on_to_the_same_bits_and_its_logprobs_are_the_engines(
+    tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    config = tiny_config(*LONGER, "rollout=native")
+    whole = run(config, tmp_path / "whole", bases_dir)
+    first = start(config, tmp_path / "parts", bases_dir)
+    steps_taken(first, 4)
+    first.close()
+    parts = run(config, tmp_path / "parts", bases_dir)
+    assert numbers(parts) == numbers(whole)
+    assert policy(parts) == policy(whole)
+    differences = [metrics[keys.SYNC_LOGPROB_DIFF_MAX] for step, metrics in numbers(whole) if step]
+    assert len(differences) == 5
+    assert max(differences) < 2e-5
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("preset", ["ppo", "dpo", "dapo"])
+def test_what_a_method_has_beside_the_policy_survives_an_interruption_too(
+    preset: str, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    config = tiny_config("trainer.steps=4", f"algorithm={preset}", "evaluation.every=4")
+    whole = run(config, tmp_path / "whole", bases_dir)
+    first = start(config, tmp_path / "parts", bases_dir)
+    steps_taken(first, 4)
+    first.close()
+    parts = run(config, tmp_path / "parts", bases_dir)
+    assert numbers(parts) == numbers(whole)
+    assert policy(parts) == policy(whole)
+    expected = {"ppo": keys.CRITIC_VALUE_LOSS, "dpo": keys.ACTOR_DPO_MARGIN, "dapo": keys.BATCH_FURTHER_PROMPTS}[preset]
+    assert any(expected in metrics for _, metrics in numbers(whole))
+
+
+@pytest.mark.long
+def test_a_trial_interrupted_before_its_first_step_starts_anew(
+    undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    config, path = tiny_config(*LONGER), tmp_path / "trial"
+    first = start(config, path, bases_dir)
+    steps_taken(first, 1)
+    first.close()
+    before = times(TrialRecord(path).metric_lines())
+    assert numbers(run(config, path, bases_dir)) == numbers(undisturbed)
+    assert times(TrialRecord(path).metric_lines())[:1] == before
+
+
+@pytest.mark.long
+def test_a_trial_killed_past_its_checkpoint_takes_the_lost_steps_again_and_keeps_their_lines(
+    undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    """What a killed process leaves behind is its directory as it stood between two steps."""
+    config, killed = tiny_config(*LONGER), tmp_path / "killed"
+    alive = start(config, tmp_path / "alive", bases_dir)
+    steps_taken(alive, 4)
+    shutil.copytree(tmp_path / "alive", killed)
+    alive.close()
+    record = TrialRecord(killed)
+    before = times(record.metric_lines())
+    assert [step for step, _ in before] == [0, 1, 2, 3]
+    assert [p.name for p in (killed / "checkpoints").iterdir()] == ["step_2"]
+    with open(killed / "metrics.jsonl", "ab") as file:  # and half a line, half a checkpoint, half a policy
+        file.write(b'{"crc32": 12, "line": {"step": 4, "timest')
+    for leftover in ("checkpoints/.step_4.1.tmp", ".policy.tmp"):
+        (killed / leftover).mkdir()
+        (killed / leftover / "state.pt").write_bytes(b"half")
+
+    run(config, killed, bases_dir)
+    assert numbers(record) == numbers(undisturbed)
+    assert policy(record) == policy(undisturbed)
+    assert times(record.metric_lines())[:4] == before
+    assert not list(killed.glob(".*"))
+
+
+@pytest.mark.long
+def test_a_trial_has_one_owner(tmp_path: Path, tiny_config: Compose, bases_dir: Path) -> None:
+    first = start(tiny_config(*LONGER), tmp_path / "trial", bases_dir)
+    next(first)
+    lines = TrialRecord(tmp_path / "trial").metric_lines()
+    with pytest.raises(ConfigError, match=rf"trial is being run by process {os.getpid()}: wait for it, or stop it"):
+        next(start(tiny_config(*LONGER), tmp_path / "trial", bases_dir))
+    assert TrialRecord(tmp_path / "trial").metric_lines() == lines
+    first.close()
+    next(start(tiny_config(*LONGER), tmp_path / "trial", bases_dir))
+
+
+def test_an_owner_on_another_host_is_told_until_it_has_been_silent_for_minutes(tmp_path: Path) -> None:
+    record = TrialRecord(tmp_path / "trial")
+    now = time.time()
+    status = Status(State.running, 3, 9, started_at=now, updated_at=now - 20, pid=1, host="far.away")
+    record.write_status(status)
+    told = r"on far.away, last heard of 2\d s ago: .* gone after 3 min of silence"
+    with pytest.raises(ConfigError, match=told), owned(record.path):
+        pass
+    os.utime(record.path / ALIVE, (now - 200, now - 200))
+    record.write_status(replace(status, updated_at=now - 200))
+    with owned(record.path):
+        pass
+
+
+def test_a_trial_whose_directory_is_removed_ends_and_makes_no_other(
+    tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    trial = start(tiny_config(*LONGER), tmp_path / "trial", bases_dir)
+    steps_taken(trial, 2)
+    shutil.rmtree(tmp_path / "trial")
+    with pytest.raises(MachineError, match="trial was removed during training"):
+        next(trial)
+    assert not (tmp_path / "trial").exists()
+
+
+def test_a_finished_trial_is_not_run_again(undisturbed: TrialRecord, tiny_config: Compose, bases_dir: Path) -> None:
+    before = (undisturbed.path / "metrics.jsonl").read_bytes()
+    [status] = start(tiny_config(*LONGER), undisturbed.path, bases_dir)
+    assert status.state is State.done
+    assert (undisturbed.path / "metrics.jsonl").read_bytes() == before
+
+
+def at_rate(config: TrialConfig, lr: float) -> TrialConfig:
+    """At a learning rate that nobody may write, which does at once what else takes a trial many steps."""
+    return replace(config, optim=replace(config.optim, lr=lr))
+
+
+def test_a_loss_that_is_not_finite_ends_a_trial_as_diverged(
+    tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    record = run(at_rate(tiny_config(), 1e30), tmp_path / "trial", bases_dir)
+    status = record.status()
+    assert status is not None
+    assert status.state is State.diverged
+    assert status.state.final
+    assert status.reason == "step 1: the loss or its gradient is not finite"
+    assert [step for step, _ in numbers(record)] == [0]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("rollout", "told"), [("native", "log-probabilities"), ("transformers", "logits")])
+@pytest.mark.parametrize(("every", "step"), [(1, 1), (5, 2)])
+def test_a_policy_that_gives_no_probabilities_any_more_has_diverged(
+    rollout: str, told: str, every: int, step: int, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    """Its weights are finite, but too large to compute with: seen in an evaluation, or when the next step samples."""
+    once = ("trainer.updates_per_step=1", f"rollout={rollout}", f"evaluation.every={every}")
+    status = run(at_rate(tiny_config(*once), 1e18), tmp_path / "trial", bases_dir).status()
+    assert status is not None
+    assert (status.state, status.reason) == (State.diverged, f"step {step}: the policy's {told} are not finite")
+
+
+@pytest.mark.parametrize(
+    "algorithm",
+    ["grpo", *(pytest.param(name, marks=pytest.mark.long) for name in ("rloo", "reinforce_rej_std", "dpo"))],
+)
+def test_one_response_a_problem_is_enough_to_evaluate(
+    algorithm: str, tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    """Its samples are recorded with what the algorithm makes of them: a group of one is its own mean."""
+    config = tiny_config("trainer.steps=1", "evaluation.k=1", f"algorithm={algorithm}")
+    record = run(config, tmp_path / "trial", bases_dir)
+    assert keys.val("all", keys.average_at(1)) in record.metric_lines()[-1].metrics
+    assert {row.advantage for row in read_samples(record.path / "samples" / "step_1.parquet")} <= {0.0, None}
+
+
+@pytest.mark.long
+def test_a_run_stops_as_done_once_its_bound_is_reached(tmp_path: Path, tiny_config: Compose, bases_dir: Path) -> None:
+    record = run(tiny_config("+trainer.stop_at={actor/grad_norm: 0}"), tmp_path / "trial", bases_dir)
+    status = record.status()
+    assert status is not None
+    assert (status.state, status.step) == (State.done, 1)
+    assert status.reason == "stop_at: actor/grad_norm reached 0.0"
+    assert keys.val("all", keys.average_at(4)) in record.metric_lines()[-1].metrics
+    assert policy(record)
+
+
+@pytest.mark.long
+def test_a_run_is_stopped_below_a_bound_and_by_its_user(tmp_path: Path, tiny_config: Compose, bases_dir: Path) -> None:
+    bounded = run(tiny_config("+trainer.stop_below={actor/ratio/min: 10}"), tmp_path / "bounded", bases_dir)
+    config = tiny_config()
+    began = start(config, tmp_path / "asked", bases_dir)
+    steps_taken(began, 1)
+    request_stop(tmp_path / "asked", "answers are\nempty")
+    *_, last = began
+    for status, reason in ((bounded.status(), "actor/ratio/min fell below 10"), (last, "answers are empty")):
+        assert status is not None
+        assert (status.state, status.reason) == (State.stopped, reason)
+        assert status.step < config.trainer.steps
+    assert policy(bounded)
+    assert policy(TrialRecord(tmp_path / "asked"))
+    assert [status.state for status in start(config, tmp_path / "asked", bases_dir)] == [State.stopped]
+
+
+@pytest.mark.long
+def test_a_rule_that_holds_before_training_fails_the_trial(
+    tmp_path: Path, tiny_config: Compose, bases_dir: Path
+) -> None:
+    with pytest.raises(ConfigError, match=r"stop: rollout/entropy is \S+ before training, so it already reaches 0.01"):
+        run(tiny_config("+trainer.stop_at={rollout/entropy: 0.01}"), tmp_path / "trial", bases_dir)
+
+
+# --- verifiers --------------------------------------------------------------------------------------------------------
+
+COUNTING = """
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
+
+class Counting(ArithmeticTask):
+    asked = closed = 0
+
+    def verify_all(self, pairs):
+        Counting.asked += 1
+        return [self.verify(problem, response) for problem, response in pairs]
+
+    def close(self):
+        Counting.closed += 1
+"""
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("ending", ["done", "stopped"])
+def test_a_verifier_that_keeps_processes_is_closed_with_its_trial(
+    ending: str, tiny_config: Compose, bases_dir: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "counting.py").write_text(COUNTING)
+    monkeypatch.syspath_prepend(tmp_path)
+    config = tiny_config("task.name=counting:Counting", "model.base.skill_steps=2")
+    ensure_base(config, bases_dir)
+    task = sys.modules["counting"].Counting
+    task.closed = 0  # the base's report has one of its own
+    trial = start(config, tmp_path / "trial", bases_dir)
+    if ending == "done":
+        list(trial)
+    else:
+        steps_taken(trial, 2)
+        trial.close()
+    assert task.asked >= 2
+    assert task.closed == 1
+
+
+# --- memory -----------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.long
+def test_the_peak_is_that_of_this_process_since_the_trial_began() -> None:
+    """Not of what it held before, nor of the process that started it: getrusage tells the larger of all three."""
+    code = (
+        "from minrl.trainer.config.compose import compose; from minrl.trainer.trial.memory import peak, start_afresh\n"
+        "config = compose([]); held = b'x' * 2**29; [before] = peak(config).values(); del held\n"
+        "start_afresh(config); print(before, *peak(config).values())"
+    )
+    held = b"x" * (3 * 2**29)
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    before, after = map(float, done.stdout.split())
+    assert 0.5 < before < len(held) / 2**30
+    assert after < before - 0.4
+
+
+@pytest.mark.long
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="another C library")
+def test_freed_tensors_between_others_go_back_to_the_system() -> None:
+    code = (
+        "import re, torch; from minrl.core.allocator import give_back\n"
+        "def held(): return int(re.search(r'VmRSS:\\s+(\\d+)', open('/proc/self/status').read())[1]) / 1024\n"
+        "torch.ones(7 * 2**20)  # once 28 MB have been freed, such sizes are kept\n"
+        "tensors = [torch.ones(2**20) for _ in range(128)]; del tensors[::2]\n"
+        "before = held(); give_back(); print(before - held())"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert float(done.stdout) > 200, "of the 256 MiB that were freed"

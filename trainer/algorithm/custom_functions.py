@@ -1,0 +1,168 @@
+"""Loads the functions that settings such as `algorithm.loss` name, with their parameters."""
+
+from __future__ import annotations
+
+import copy
+import dis
+import inspect
+import math
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.trainer.algorithm import ACROSS, GREEDY, AdvantageInputs
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.config.preset_files import presets
+from minrl.trainer.custom_code.loading import load_custom
+from minrl.trainer.rollout import Group
+
+# A loss with a parameter of one of these names gets the setting's value, so that variants share it.
+CLIP_SETTINGS = ("clip_ratio_low", "clip_ratio_high", "clip_ratio_c")
+_INPUTS = {
+    "algorithm.step": "the step",
+    "algorithm.advantage": "a group",
+    "algorithm.loss": "a batch of responses",
+    "optim.optimizer": "the named parameters",
+}
+
+
+@dataclass(frozen=True)
+class CustomFunction:
+    """A custom function, and the arguments that it gets after its inputs. `given` is the setting, for messages."""
+
+    given: str
+    function: Callable[..., Any]
+    arguments: Mapping[str, Any]
+
+    def __call__(self, inputs: Any) -> Any:
+        return self.function(inputs, **copy.deepcopy(self.arguments))  # a changed list must not reach the next call
+
+    @property
+    def place(self) -> str:
+        """The setting with the line of the function's definition, if it has one."""
+        code = getattr(inspect.unwrap(self.function), "__code__", None)
+        return (
+            self.given if code is None else f"{self.given} ({Path(code.co_filename).name} line {code.co_firstlineno})"
+        )
+
+    def ignores(self, name: str) -> bool:
+        """Whether the function does not get this argument, or certainly never reads it."""
+        if name not in self.arguments:
+            return True
+        code = getattr(self.function, "__code__", None)
+        if code is None or {"locals", "vars", "eval"} & set(code.co_names):
+            return False
+        taken = inspect.getargs(code)
+        variable = name if name in taken.args else taken.varkw
+        for instruction in dis.get_instructions(code):
+            named = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
+            if "LOAD_FAST" in instruction.opname and variable in named:
+                return False
+        return variable not in code.co_cellvars
+
+    @property
+    def compares_responses(self) -> bool:
+        return bool(getattr(self.function, ACROSS, False))
+
+    @property
+    def needs_greedy(self) -> bool:
+        return bool(getattr(self.function, GREEDY, False))
+
+
+def step_function(algorithm: AlgorithmConfig) -> CustomFunction:
+    """The custom step function. Raises `ConfigError` like `advantage_function`."""
+    assert algorithm.step is not None
+    return custom_function("algorithm.step", algorithm.step, algorithm.step_params, {})
+
+
+def advantage_function(algorithm: AlgorithmConfig) -> CustomFunction:
+    """The custom advantage function. Raises `ConfigError` if it does not exist, or if its parameters do not fit."""
+    assert algorithm.advantage is not None
+    return custom_function("algorithm.advantage", algorithm.advantage, algorithm.advantage_params, {})
+
+
+def loss_function(algorithm: AlgorithmConfig) -> CustomFunction:
+    """The custom loss function.
+
+    Raises `ConfigError` like `advantage_function`, and for clip settings without effect.
+    """
+    assert algorithm.loss is not None
+    clips = {name: getattr(algorithm, name) for name in CLIP_SETTINGS}
+    found = custom_function("algorithm.loss", algorithm.loss, algorithm.loss_params, clips)
+    for name, value in clips.items():
+        usual = getattr(AlgorithmConfig, name)
+        if name not in found.arguments and value not in (None, usual):
+            raise ConfigError(
+                f"algorithm.{name}={value} has no effect, because {found.given} has no parameter {name}: "
+                f"add it to the function, or set algorithm.{name}={'null' if usual is None else usual}"
+            )
+    return found
+
+
+def custom_advantages(
+    groups: Sequence[Group],
+    rewards: Sequence[Sequence[float]],
+    greedy: Sequence[float | None],
+    algorithm: AlgorithmConfig,
+) -> tuple[list[list[float]], list[Mapping[str, float]]]:
+    """The advantages of each group's responses, and what the function logs for each group.
+
+    `greedy` is the reward of each group's greedy response, or None. Raises `ConfigError` if the function returns
+    anything but one finite number per response.
+    """
+    function = advantage_function(algorithm)
+    advantages: list[list[float]] = []
+    metrics: list[Mapping[str, float]] = []
+    for group, earned, baseline in zip(groups, rewards, greedy, strict=True):
+        returned = function(AdvantageInputs(tuple(earned), group, baseline))
+        values, logged = returned if _has_metrics(returned) else (returned, {})
+        advantages.append(_numbers(values, len(earned), function.given))
+        metrics.append({name: float(value) for name, value in logged.items()})
+    return advantages, metrics
+
+
+def _has_metrics(returned: Any) -> bool:
+    return isinstance(returned, tuple) and len(returned) == 2 and isinstance(returned[1], Mapping)
+
+
+def _numbers(values: Any, n: int, given: str) -> list[float]:
+    try:
+        numbers = [float(value) for value in values]
+    except (TypeError, ValueError) as error:
+        raise ConfigError(f"{given} must return a list of numbers, one for each response, not {values!r}") from error
+    if len(numbers) != n:
+        raise ConfigError(f"{given} returned {len(numbers)} advantages for a group of {n} responses")
+    if not all(map(math.isfinite, numbers)):
+        raise ConfigError(f"{given} returned {next(x for x in numbers if not math.isfinite(x))} as an advantage")
+    return numbers
+
+
+def custom_function(setting: str, name: str, params: Mapping[str, Any], settings: Mapping[str, Any]) -> CustomFunction:
+    """Loads a function. Parameters with a name in `settings` get that value, unless `params` has one for them."""
+    preset = f" (algorithm={name} is a preset)" if ":" not in name and name in presets("algorithm") else ""
+    wanted = f"function: write module:function, e.g. my_idea:{setting.rpartition('.')[2]}{preset}"
+    return bound(setting, name, load_custom(setting, name, wanted), params, settings)
+
+
+def bound(
+    setting: str, name: str, function: Any, params: Mapping[str, Any], settings: Mapping[str, Any]
+) -> CustomFunction:
+    """`custom_function` for a function that is loaded already."""
+    given = f"{setting}={name}"
+    if not callable(function) or inspect.isclass(function):
+        raise ConfigError(f"{given} is not a function")
+    taken = list(inspect.signature(function).parameters.values())
+    if not taken or taken[0].kind not in (taken[0].POSITIONAL_ONLY, taken[0].POSITIONAL_OR_KEYWORD):
+        raise ConfigError(f"{given} takes no inputs: its first parameter must be {_INPUTS[setting]}")
+    named = {each.name: each for each in taken[1:] if each.kind not in (each.VAR_KEYWORD, each.VAR_POSITIONAL)}
+    takes_any = any(each.kind is each.VAR_KEYWORD for each in taken)
+    for key in params:
+        if key not in named and not takes_any:
+            raise ConfigError(f"unknown key '{setting}_params.{key}' for {name}{nearest(key, list(named))}")
+    arguments = {key: value for key, value in settings.items() if key in named} | dict(params)
+    for key, parameter in named.items():
+        if parameter.default is parameter.empty and key not in arguments:
+            raise ConfigError(f"{given} needs {setting}_params.{key}: add {setting}_params.{key}=<value>")
+    return CustomFunction(given, function, arguments)

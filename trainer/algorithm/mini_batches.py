@@ -1,0 +1,94 @@
+"""Splits groups into mini-batches, and only then drops rejected samples.
+
+This order gives all variants of a seed the same prompts in each update, and the same number of updates.
+"""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from minrl.trainer.algorithm.advantage import Credit, TokenCredit
+from minrl.trainer.config import AlgorithmConfig
+from minrl.trainer.rollout import Group, Rollout
+
+
+@dataclass(frozen=True, slots=True)
+class Sample:
+    """A kept response with its advantage. `index` is its row among all responses of the step (group by group).
+
+    `tokens`, if given, has one advantage per token, which replaces `advantage`.
+    """
+
+    index: int
+    rollout: Rollout
+    advantage: float
+    tokens: TokenCredit | None = None
+
+    @property
+    def num_tokens(self) -> int:
+        return self.rollout.num_tokens
+
+
+@dataclass(frozen=True, slots=True)
+class MiniBatch:
+    """The samples of one optimizer update, and the lengths of all its responses, including rejected ones.
+
+    Samples are in the order of the groups. DPO keeps two samples of a group or none, so its samples are in pairs.
+    """
+
+    samples: tuple[Sample, ...]
+    all_lengths: tuple[int, ...]
+
+    @property
+    def kept_lengths(self) -> tuple[int, ...]:
+        return tuple(len(sample.rollout.response_ids) for sample in self.samples)
+
+
+def cut(
+    groups: Sequence[Group], credits: Sequence[Credit], updates: int, shuffle_seed: int | None = None
+) -> list[MiniBatch]:
+    """`updates` mini-batches of consecutive groups, as even as possible, without the samples that were not kept.
+
+    With a `shuffle_seed`, the mini-batches have as many responses as without, drawn at random from all groups.
+    """
+    numbers = [place * updates // len(groups) for place, group in enumerate(groups) for _ in group.rollouts]
+    if shuffle_seed is not None:
+        random.Random(shuffle_seed).shuffle(numbers)
+    samples: list[list[Sample]] = [[] for _ in range(updates)]
+    lengths: list[list[int]] = [[] for _ in range(updates)]
+    rows = (
+        row
+        for group, it in zip(groups, credits, strict=True)
+        for row in zip(group.rollouts, it.advantages, it.kept, it.tokens or (None,) * len(it.kept), strict=True)
+    )
+    for index, (update, (rollout, advantage, kept, tokens)) in enumerate(zip(numbers, rows, strict=True)):
+        lengths[update].append(len(rollout.response_ids))
+        if kept:
+            samples[update].append(Sample(index, rollout, advantage, tokens))
+    return [MiniBatch(tuple(kept), tuple(all_)) for kept, all_ in zip(samples, lengths, strict=True)]
+
+
+def with_gradient(samples: Sequence[Sample], algorithm: AlgorithmConfig) -> list[int]:
+    """The positions of the samples that can change an update.
+
+    Without KL loss and entropy bonus, a sample with zero advantage adds 0 to the loss and to every gradient, unless a
+    custom loss has a term without the advantage. If all samples are like that, the shortest stays. Its zero gradient
+    lets the optimizer take a step with its moments and weight decay; without any gradient there would be no step.
+    """
+    every = list(range(len(samples)))
+    if algorithm.kl_loss_coef or algorithm.entropy_coeff or _learns_without_advantage(algorithm):
+        return every
+    learning = [i for i in every if samples[i].advantage or samples[i].tokens is not None]
+    if learning or not samples:
+        return learning
+    return [min(every, key=lambda i: samples[i].num_tokens)]
+
+
+def _learns_without_advantage(algorithm: AlgorithmConfig) -> bool:
+    if algorithm.loss is None:
+        return False
+    from minrl.trainer.algorithm.smoke_test import learns_without_advantage  # imported here because it brings torch
+
+    return learns_without_advantage(algorithm)

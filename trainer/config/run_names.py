@@ -1,0 +1,191 @@
+"""Readable names for runs: the model, the task and the held-out problems.
+
+They come from settings with dotted names, as in `compose.flatten`, in MLflow and in tables of runs. So they also work
+for old runs, as far as their parameters are known. Unknown parts are left out, never guessed.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from pathlib import PurePath
+from typing import Any
+
+import yaml
+
+from minrl.trainer.config.schema import defaults
+
+TOY_VOCABULARY = 98  # printable ASCII characters, padding, end of sequence
+_SETS, _MIX = "task.params.eval", "task.params.mix"
+_SHAPE = ("model.hidden_size", "model.intermediate_size", "model.num_layers")
+_FAMILIES = {"qwen2": "Qwen2", "llama": "Llama"}
+
+
+@dataclass(frozen=True, order=True)
+class Names:
+    """The names of one run, or of several similar ones; None if unknown.
+
+    `heldout` is the number of held-out problems used during training, and `final` that of the final evaluation.
+    """
+
+    model: str | None = None
+    task: str | None = None
+    heldout: int | None = None
+    final: int | None = None
+
+    @property
+    def is_toy(self) -> bool:
+        """Stored runs record only the name of their model."""
+        return self.model is not None and self.model.startswith("toy ")
+
+    def __str__(self) -> str:
+        return description_of([self])
+
+
+def names_of(settings: Mapping[str, Any], heldout: int | None = None) -> Names:
+    """The names of a run with these `settings`. None and MLflow's texts for null count as not set.
+
+    `heldout` is the number that a trial has recorded. Without it, the number is given only if the settings determine
+    it.
+    """
+    known = {key: value for key, value in settings.items() if value not in (None, "", "null", "None")}
+    if "program.command" in known:
+        return Names(task=_program(str(known["program.command"])))
+    return Names(_model(settings, known), _task(known), _heldout(known) if heldout is None else heldout)
+
+
+def _program(command: str) -> str:
+    """A command without its options: ``python train.py``, ``python -m verl.trainer.main_ppo``."""
+    python = re.search(r"python\S*( -\w)* \S+", command)
+    return python[0] if python else re.split(r" -|{", command)[0].strip()
+
+
+def description_of(all_names: Iterable[Names]) -> str:
+    """One text for one or several kinds of runs; empty if nothing is known.
+
+    Example: ``toy Qwen2, 0.2 M parameters; math (math500, minerva_math), 772 held-out problems``.
+    """
+    kinds = list(all_names)
+    model = _listed(names.model for names in kinds)
+    counts = [str(count) for count in sorted({names.heldout for names in kinds if names.heldout is not None})]
+    noun = "problem" if counts == ["1"] else "problems"
+    problems = f"{' or '.join(counts)} held-out {noun}" if counts else ""
+    of_task = ", ".join(filter(None, (_listed(names.task for names in kinds), problems)))
+    return with_final("; ".join(filter(None, (model, of_task))), (names.final for names in kinds))
+
+
+def with_final(description: str, counts: Iterable[float | None]) -> str:
+    """Adds the number of problems in the final evaluation to a text of `told` that ends with another number."""
+    final = " or ".join(str(int(count)) for count in sorted({count for count in counts if count is not None}))
+    during = re.search(r"(\d+(?: or \d+)*) held-out problems?$", description)
+    return (
+        f"{description} ({final} in the final evaluation)" if final and during and during[1] != final else description
+    )
+
+
+def model_name(path: str) -> str:
+    """A short name for a model: the last part of its folder or hub name. So a copy elsewhere has the same name.
+
+    Trained policies are always in ``policy``, so their trial's folder is included. In the hub's cache, the last folder
+    is a hash, and the model's name is above it.
+    """
+    parts = path.rstrip("/").split("/")
+    hub = [part for part in parts if part.startswith("models--")]
+    if hub and "snapshots" in parts:
+        return hub[-1].split("--")[-1]
+    return "/".join(parts[-2:] if parts[-1] == "policy" else parts[-1:])
+
+
+def _model(settings: Mapping[str, Any], known: Mapping[str, Any]) -> str | None:
+    """The name of a given model, with the number of fine-tuning steps if it has any; or a toy model's shape."""
+    if "model.fetched" in known:
+        name = str(known["model.fetched"])
+    elif "model.path" in known:
+        name = model_name(str(known["model.path"]))
+    else:
+        return _toy(settings, known)
+    steps = int(float(known.get("model.sft.steps", 0)))
+    return f"{name} after {steps} steps of SFT" if steps else name
+
+
+def _toy(settings: Mapping[str, Any], known: Mapping[str, Any]) -> str | None:
+    """A toy model's name, from its shape. None for runs that do not record that `model.path` is not set."""
+    if "model.path" not in settings or any(key not in known for key in _SHAPE):
+        return None
+    shape = {**defaults(), **known}
+    family = str(shape["model.architecture"])
+    return f"toy {_FAMILIES.get(family, family)}, {_count(_parameters(shape, family))} parameters"
+
+
+def _parameters(shape: Mapping[str, Any], family: str) -> int:
+    """The number of parameters of Hugging Face's Qwen2 and Llama.
+
+    `trainer.trial.forecast.shapes` calculates it by parts.
+    """
+    hidden, middle, layers = (int(shape[key]) for key in _SHAPE)
+    heads = int(shape["model.num_heads"])
+    keys = hidden // heads * int(shape["model.num_kv_heads"] or heads)
+    bias = hidden + 2 * keys if family == "qwen2" else 0
+    layer = 2 * hidden * (hidden + keys) + 3 * hidden * middle + bias + 2 * hidden
+    tied = str(shape["model.tie_embeddings"]).lower() == "true"
+    return layers * layer + hidden + TOY_VOCABULARY * hidden * (1 if tied else 2)
+
+
+def _count(number: int) -> str:
+    """``0.2 M``, ``34 M``, ``3.2 k``: two digits are enough to tell toy models apart."""
+    unit, size = ("M", 1e6) if number >= 1e5 else ("k", 1e3)
+    return f"{number / size:.2g} {unit}" if number < 100 * size else f"{number / size:.0f} {unit}"
+
+
+def _task(known: Mapping[str, Any]) -> str | None:
+    if "task.name" not in known:
+        return None
+    match name := str(known["task.name"]):
+        case "math":
+            parts = _sets(known)
+        case "reasoning_gym":
+            name = "reasoning-gym"
+            parts = _data_sets(known)
+        case "verifiers" if "task.params.environment" in known:
+            parts = [str(known["task.params.environment"])]
+        case _:
+            parts = []
+    return f"{name} ({', '.join(parts)})" if parts else name
+
+
+def _data_sets(known: Mapping[str, Any]) -> list[str]:
+    """The data sets of `trainer.tasks.environments.reasoning_gym`: a single one, or those of the mix."""
+    mixed = sorted(key.split(".")[3] for key in known if key.startswith(f"{_MIX}.") and key.endswith(".weight"))
+    return [str(known["task.params.dataset"])] if "task.params.dataset" in known else mixed
+
+
+def _sets(known: Mapping[str, Any]) -> list[str]:
+    """The held-out sets of `trainer.tasks.math`, from their names or from a list of folders, which is kept as text."""
+    named = sorted(key.removeprefix(f"{_SETS}.") for key in known if key.startswith(f"{_SETS}."))
+    try:
+        listed = yaml.safe_load(str(known.get(_SETS)))
+    except (yaml.YAMLError, RecursionError):  # MLflow cuts off long texts
+        return named
+    folders = listed if isinstance(listed, list) else []
+    return named or sorted(PurePath(str(path)).name for path in folders)
+
+
+def _heldout(known: Mapping[str, Any]) -> int | None:
+    """The number of held-out problems if the settings determine it.
+
+    For generated sums it is a parameter. Rounding by level may reduce it by less than one per level.
+    """
+    bound = known.get("evaluation.problems")
+    there = known.get("task.params.heldout_problems")
+    if known.get("task.name") == "reasoning_gym" and bound is not None and there is not None:
+        return min(int(bound), int(there))
+    if known.get("task.name") not in ("arithmetic", "calculator") or bound is None or there is None:
+        return None
+    levels = {key.split(".")[3] for key in known if key.startswith("task.params.levels.")}
+    return int(bound) if levels and int(bound) <= int(there) - len(levels) else None
+
+
+def _listed(names: Iterable[str | None]) -> str:
+    found: Collection[str] = sorted({name for name in names if name})
+    return " and ".join(found)

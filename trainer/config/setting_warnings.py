@@ -1,0 +1,63 @@
+"""Warnings about settings that are allowed but rarely intended."""
+
+from __future__ import annotations
+
+from minrl.trainer.config.backslashes import literal_backslash
+from minrl.trainer.config.choices import Baseline, Dtype, Normalize, Objective, Reward, Sign
+from minrl.trainer.config.external_trainer import ProgramConfig
+from minrl.trainer.config.machine import slow_arithmetic
+from minrl.trainer.config.model import LORA_LR
+from minrl.trainer.config.schema import TrialConfig, is_given
+
+HIGH_LEARNING_RATE = 5e-5  # for all weights of a pretrained model; published runs use 1e-6 to 5e-6
+NO_PENALTY = "with rewards of 1 and 0, Reinforce-Rej penalises no wrong response, unlike the paper's method"
+
+
+def cautions(config: TrialConfig) -> list[str]:
+    """One line per warning. minrl's own settings do not apply to a custom trainer."""
+    if config.program.command is not None:
+        return _check_released_code(config.program)
+    lines = [slow_arithmetic(config), _learning_rate(config), _rounded_fine_tuning(config)]
+    lines.append(_check_rewards(config))
+    for name in ("instruction", "system"):
+        text = config.task.params.get(name)
+        if isinstance(text, str):
+            lines.append(literal_backslash(f"task.params.{name}", text))
+    return [line for line in lines if line is not None]
+
+
+def _check_rewards(config: TrialConfig) -> str | None:
+    algorithm = config.algorithm
+    is_custom = algorithm.advantage or algorithm.loss or algorithm.step
+    if is_custom or algorithm.objective is not Objective.surrogate or algorithm.sign is not Sign.both:
+        return None
+    keeps_only_mixed = not algorithm.keep_all_correct and not algorithm.keep_all_wrong
+    uses_raw_reward = algorithm.baseline is Baseline.none and algorithm.normalize is Normalize.none
+    if keeps_only_mixed and uses_raw_reward and algorithm.reward is Reward.zero_one:
+        return f"{NO_PENALTY}: set algorithm.reward=pm1, as released/reinforce_rej_pm1 does"
+    return None
+
+
+def _check_released_code(program: ProgramConfig) -> list[str]:
+    """The same warning for the sweep `minimal_rl` and its copies."""
+    text = " ".join([program.command or "", *program.values.values()])
+    is_released = "MINIMAL_RL" in text and program.values.get("estimator") == "reinforce_rej"
+    if is_released and "custom_reward_function" not in text:
+        return [f"{NO_PENALTY}: the variant reinforce_rej_pm1 of the built-in sweep minimal_rl has 1 and -1"]
+    return []
+
+
+def _learning_rate(config: TrialConfig) -> str | None:
+    rate = config.optim.lr * config.optim.lr_scale
+    times, usual = (LORA_LR, "1e-5 for LoRA") if config.model.lora_rank else (1, "1e-6")
+    if not is_given(config.model) or rate < times * HIGH_LEARNING_RATE:
+        return None
+    return f"a learning rate of {rate:g} is high for a pretrained model: most published runs use optim.lr={usual}"
+
+
+def _rounded_fine_tuning(config: TrialConfig) -> str | None:
+    """Most models are published in bfloat16, so rounding returns a weight that has moved little to its old value."""
+    narrow = (Dtype.bfloat16, Dtype.auto) if config.resources.gpus > 0 else (Dtype.bfloat16,)
+    if not config.model.sft.steps or config.engine.dtype not in narrow or config.model.sft.dtype in narrow:
+        return None
+    return "trials use bfloat16, which can undo much of a fine-tuning in float32: set model.sft.dtype=bfloat16"

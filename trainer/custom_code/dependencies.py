@@ -1,0 +1,175 @@
+"""Finds what custom code depends on besides its own folder: local modules that it imports, and files in parameters.
+
+A module is local if it is next to the sweep file, in the current folder, or in a folder of PYTHONPATH that has no
+installed packages. Imports by ``importlib`` are not found.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
+from itertools import islice
+from pathlib import Path
+from types import ModuleType
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.core.former import hint
+from minrl.core.moved import OWN, PACKAGES
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code.file_hashes import files_in, hashes
+from minrl.trainer.custom_code.loading import import_name, import_root, looked_beside, module_file, pythonpath
+from minrl.trainer.custom_code.source_hashes import parsed
+from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.custom_code.trial_hashes import (
+    custom_files,
+    file_code,
+    imported_by,
+    is_installed,
+    reached,
+    task_file,
+)
+
+MOST_FILES = 1000  # of a folder in a parameter
+FILE = "file "  # before the setting that names a file
+
+
+def local_modules(config: TrialConfig) -> dict[str, Path]:
+    """The trial's custom modules and all local ones that they import, by name. Imports only a custom task's module."""
+    return {name: file for own, helpers in _modules(config) for name, file in (own | helpers).items()}
+
+
+def imported_modules(config: TrialConfig) -> dict[str, ModuleType]:
+    """Those of `local_modules` that this process has imported, by their names in it."""
+    return modules_in(local_modules(config).values())
+
+
+def modules_from(module: str, file: Path) -> dict[str, Path]:
+    """One custom module and the local ones that it imports, by name. Imports nothing."""
+    own, helpers = _with_helpers(module, file)
+    return own | helpers
+
+
+def modules_in(sources: Iterable[Path]) -> dict[str, ModuleType]:
+    """The modules that this process has imported from these files, by name."""
+    files = {file.resolve() for file in sources}
+    names = {file.name for file in files}
+    modules = sys.modules.copy()  # another thread may import during any loop over the original
+    loaded = {name: getattr(module, "__dict__", {}).get("__file__") for name, module in modules.items()}
+    return {
+        name: modules[name]
+        for name, file in loaded.items()
+        if isinstance(file, str) and os.path.basename(file) in names and Path(file).resolve() in files
+    }
+
+
+def helper_hashes(config: TrialConfig) -> dict[str, str]:
+    """The hash of each local module that the hashes of the custom modules do not cover."""
+    helpers = {name: file for _, each in _modules(config) for name, file in each.items()}
+    return {f"module {name}": code for name, file in helpers.items() if (code := _read(name, file, file_mark(file))[1])}
+
+
+def _modules(config: TrialConfig) -> Iterator[tuple[dict[str, Path], dict[str, Path]]]:
+    """For each custom module, the files that its hash covers, and the local ones that these import besides."""
+    return (_with_helpers(module, file) for module, file in custom_files(config).items())
+
+
+def _with_helpers(module: str, file: Path) -> tuple[dict[str, Path], dict[str, Path]]:
+    name = import_name(module, file)
+    root = import_root(name, file)
+    try:
+        own = _reached(name, file, file_mark(file))
+        return own, {} if is_installed(root) else _helpers(own, [root, *_local_folders()])
+    except (SyntaxError, ValueError, OSError) as error:
+        raise ConfigError(f"module {module}: a source that it imports cannot be read: {error}") from error
+
+
+def _helpers(own: Mapping[str, Path], folders: list[Path]) -> dict[str, Path]:
+    found, waiting = dict(own), dict(own)
+    while waiting:
+        name, file = waiting.popitem()
+        imported = (name, *_read(name, file, file_mark(file))[0])
+        packages = {each.rsplit(".", up)[0] for each in imported for up in range(each.count(".") + 1)}
+        for each in sorted(packages - found.keys()):
+            files = (module_file(each, folder) for folder in folders if not _is_minrl(each, folder))
+            if (helper := next(filter(None, files), None)) is not None:
+                found[each] = waiting[each] = helper
+    return {name: file for name, file in found.items() if name not in own}
+
+
+def _is_minrl(module: str, folder: Path) -> bool:
+    package = module.partition(".")[0]
+    return package == "minrl" or (package in PACKAGES and folder.resolve() == OWN.parent.resolve())
+
+
+def _local_folders() -> list[Path]:
+    of_path = [folder for folder in pythonpath() if not is_installed(folder) and not any(folder.glob("*.dist-info"))]
+    folders = [Path.cwd(), *of_path]
+    beside = looked_beside()
+    return folders if beside is None else [beside, *folders]
+
+
+def file_mark(file: Path) -> tuple[int, int]:
+    return (found := file.stat()).st_mtime_ns, found.st_size
+
+
+@lru_cache(1024)  # a sweep asks for each of its trials
+def _reached(name: str, file: Path, mark: tuple[int, int]) -> dict[str, Path]:
+    return reached(name, file)
+
+
+@lru_cache(1024)
+def _read(name: str, file: Path, mark: tuple[int, int]) -> tuple[tuple[str, ...], str | None]:
+    """What a module imports, and its hash; None for a file without statements."""
+    return tuple(imported_by(name, file)), file_code(name, file) if parsed(file).body else None
+
+
+# --- files in parameters ----------------------------------------------------------------------------------------------
+
+
+def custom_parameters(config: TrialConfig) -> dict[str, Any]:
+    """The parameters of custom code, by their setting."""
+    algorithm, task = config.algorithm, config.task
+    given = {f"algorithm.{name}_params": getattr(algorithm, f"{name}_params") for name in ("step", "advantage", "loss")}
+    given |= {"optim.optimizer_params": config.optim.optimizer_params, "task.reward_params": task.reward_params}
+    given["task.tool_params"] = task.tool_params
+    if task_file(task.name) is not None:  # those in its `DATA` are in the id already
+        given["task.params"] = {key: it for key, it in task.params.items() if key not in data_parameters(task.name)}
+    return given
+
+
+def parameter_hashes(config: TrialConfig) -> dict[str, str]:
+    """The hash of each existing file or folder that a parameter of custom code names, by `FILE` and its setting."""
+    given = custom_parameters(config)
+    found = {}
+    for setting, text in (each for name, values in given.items() for each in texts_in(values, name)):
+        if files := _files(setting, os.path.expanduser(text) if "\0" not in text else ""):
+            found[f"{FILE}{setting}={text}"] = hashlib.sha256(repr(sorted(hashes(files).items())).encode()).hexdigest()
+    return found
+
+
+def texts_in(value: Any, setting: str) -> Iterator[tuple[str, str]]:
+    """Each text in a parameter, with the setting that has it."""
+    if isinstance(value, Mapping):
+        for name, item in value.items():
+            yield from texts_in(item, f"{setting}.{name}")
+    elif isinstance(value, list | tuple):
+        for item in value:
+            yield from texts_in(item, setting)
+    elif isinstance(value, str) and value:
+        yield setting, value
+
+
+def _files(setting: str, text: str) -> dict[str, Path]:
+    """A folder that contains the current one, such as ``.``, has the runs, too, and does not count."""
+    if os.path.isfile(text):
+        return {"": Path(text)}
+    if not os.path.isdir(text) or Path.cwd().is_relative_to(Path(text).resolve()):
+        return {}
+    if any(islice((name for _, _, names in os.walk(text) for name in names), MOST_FILES, None)):
+        hint(f"{setting}={text} has more than {MOST_FILES:,} files, so minrl does not notice changes in them")
+        return {}
+    return files_in(Path(text), (".*", "__pycache__"))

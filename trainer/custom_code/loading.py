@@ -1,0 +1,333 @@
+"""Finds and imports custom code that a setting names as ``module:name`` or ``path/to/file.py:name``.
+
+The module or file may be next to the sweep file that names it, in the current directory, or on Python's path. Functions
+here call the text before the colon `module`, also if it is a file. Errors and exits of such code become one line.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import importlib
+import importlib.util
+import os
+import re
+import signal
+import sys
+import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
+from importlib.machinery import ModuleSpec
+from pathlib import Path
+from textwrap import shorten
+from types import ModuleType
+from typing import TYPE_CHECKING, Any
+
+from minrl.core.checkout import search_checkout_last
+from minrl.core.errors import ConfigError, DivergedError, MachineError, RankDiedError, nearest
+from minrl.core.files import is_module_name, local_path
+from minrl.core.moved import OWN, PACKAGES, own_module, users_spec
+from minrl.core.signals import REQUESTS
+from minrl.trainer.custom_code.file_reads import start_recording_reads
+
+if TYPE_CHECKING:
+    from minrl.trainer.config import TaskConfig
+
+BESIDE = "MINRL_BESIDE"  # an environment variable, so that child processes inherit it
+THREAD_ERROR = re.compile(  # of sqlite3, signal, asyncio, greenlet (Playwright) and threading
+    "SQLite objects created in a thread|signal only works in main thread|There is no current event loop in thread"
+    "|[Cc]annot switch to a different thread|can't start new thread"
+)
+THREAD_ADVICE = "set `threaded = False` on the task or the function, so that it runs in the main thread"
+LONGEST = 400  # characters of an error's own text
+_RELATIVE_IMPORT = re.compile(rb"^\s*from\s+\.", re.MULTILINE)
+_IMPORT = re.compile(r"^\s*(?:from|import)\s+(\w+)", re.MULTILINE)
+
+_loaded: set[str] = set()  # the files of all custom modules that settings have named
+
+
+def names_in(value: str) -> list[str]:
+    """The names in a setting that may have several: ``a.py:f,b.py:g``, also in brackets."""
+    return [name.strip(" '\"") for name in value.strip(" '\"").removeprefix("[").removesuffix("]").split(",")]
+
+
+def task_functions(task: TaskConfig) -> list[tuple[str, str]]:
+    """Each setting with the ``module:name`` of a function that grades responses, or of a tool."""
+    named = []
+    if task.reward:
+        named += [("task.reward", name) for name in names_in(task.reward)]
+        if task.correct_by and ":" in task.correct_by:
+            named.append(("task.correct_by", task.correct_by))
+    if task.tools:
+        named += [("task.tools", name) for name in names_in(task.tools)]
+    return named
+
+
+def is_file_name(module: str) -> bool:
+    """Whether the text before the colon names a file, and not a module."""
+    return module.endswith(".py")
+
+
+def look_beside(folder: Path) -> None:
+    """Lets this process, and all processes that it starts, also find modules in `folder`."""
+    os.environ[BESIDE] = str(folder.resolve())
+    make_importable()
+
+
+def looked_beside() -> Path | None:
+    """The folder last given to `look_beside`; None if there was none."""
+    folder = os.environ.get(BESIDE)
+    return Path(folder) if folder else None
+
+
+def make_importable() -> None:
+    """Adds the current directory and the sweep file's folder to Python's path.
+
+    The current directory comes last, because it must hide no package. The sweep file's folder comes just before it,
+    because a module there is the one that the file means. `python -m` looks in the current directory by itself, but a
+    console script does not.
+    """
+    search_checkout_last()
+    here, beside = os.getcwd(), looked_beside()
+    if here not in sys.path:
+        sys.path.append(here)
+    first = next(place for place, folder in enumerate(sys.path) if folder in ("", here))
+    if beside is not None and str(beside) not in sys.path[: first + 1]:
+        sys.path.insert(first, str(beside))
+
+
+def hide_no_package() -> None:
+    """Removes the current directory from the start of the path, where Ray puts it for its workers.
+
+    There, a user's `profile.py` would hide Python's own. The directory stays if PYTHONPATH contains it, as for code
+    that was sent to a cluster.
+    """
+    # Needed until tests/upstream/test_ray.py::test_path_of_workers fails.
+    if sys.path[0] == os.getcwd():
+        del sys.path[0]
+    make_importable()
+
+
+def on_pythonpath(module: str) -> bool:
+    """Whether a folder in PYTHONPATH has the module. Imports nothing."""
+    return any(module_file(module, folder) is not None for folder in pythonpath())
+
+
+def pythonpath() -> list[Path]:
+    return [Path(folder) for folder in os.environ.get("PYTHONPATH", "").split(os.pathsep) if folder]
+
+
+def module_file(module: str, folder: Path) -> Path | None:
+    """The file of ``a.b`` in `folder`: a/b/__init__.py or a/b.py. A named file must be inside it. Imports nothing."""
+    if is_file_name(module):
+        named = Path(os.path.abspath(folder / local_path(module, "file")))
+        return named if named.is_relative_to(os.path.abspath(folder)) and named.is_file() else None
+    place = folder.joinpath(*module.split("."))
+    return next((file for file in (place / "__init__.py", place.with_name(f"{place.name}.py")) if file.is_file()), None)
+
+
+def package_spec(package: str) -> ModuleSpec | None:
+    """Where Python finds a package or a module without dots in its name. Imports nothing."""
+    return users_spec(package) if package in PACKAGES else importlib.util.find_spec(package)
+
+
+def custom_file(name: str) -> tuple[str, Path]:
+    """The module of ``module:name``, and the file that Python would import for it. Imports nothing.
+
+    Raises `ConfigError` if there is none.
+    """
+    module = name.partition(":")[0]
+    if is_file_name(module):
+        return module, _named_file(name, module)
+    make_importable()
+    package = package_spec(module.partition(".")[0]) if is_module_name(module) else None
+    places = [Path(each).parent for each in (package.submodule_search_locations or ())] if package else []
+    origin = [Path(package.origin).parent] if package and package.origin and not places else []
+    found = next((file for place in (*places, *origin) if (file := module_file(module, place)) is not None), None)
+    if found is None:
+        raise ConfigError(f"{name}: there is no module {module!r} here or on PYTHONPATH")
+    return module, found
+
+
+def load_custom(setting: str, name: str, wanted: str) -> Any:
+    """The object named ``module:name``. Raises `ConfigError` if `setting` names nothing that can be imported."""
+    module, _, attribute = name.partition(":")
+    if not ((is_module_name(module) or is_file_name(module)) and attribute.isidentifier()):
+        raise ConfigError(f"{setting}={name!r} names no {wanted}")
+    make_importable()
+    if setting.startswith("task."):  # a reward function's module may also have the tools
+        start_recording_reads()
+    return attribute_of(f"{setting}={name}", module, attribute)
+
+
+def attribute_of(given: str, module_name: str, attribute: str) -> Any:
+    """An attribute of a module. `given` is the setting as the user wrote it, for one-line error messages."""
+    file = _named_file(given, module_name) if is_file_name(module_name) else None
+    own = None if file else own_module(module_name)
+    try:
+        module = _import_file(module_name, file) if file else importlib.import_module(own or module_name)
+    except ModuleNotFoundError as error:
+        raise ConfigError(f"{given}: there is no module {error.name!r} here or on PYTHONPATH") from error
+    except (Exception, SystemExit) as error:  # a user's file may raise anything
+        said = " ".join(str(error).split())
+        raise ConfigError(f"{given}: module {module_name} raised {type(error).__name__}: {said}") from error
+    if own is None and (source := getattr(module, "__file__", None)):
+        _loaded.add(source)
+    if not hasattr(module, attribute):
+        hint = nearest(attribute, dir(module))
+        raise ConfigError(f"{given}: module {module_name!r} has no {attribute!r}{hint}")
+    return getattr(module, attribute)
+
+
+# --- files ------------------------------------------------------------------------------------------------------------
+
+
+def import_name(module: str, file: Path) -> str:
+    """The name under which `module` is imported. A file counts as part of its package if it has relative imports."""
+    if not is_file_name(module):
+        return module
+    is_package = file.name == "__init__.py"
+    parts = [] if is_package else [file.stem.replace(".", "_")]
+    folder = file.parent
+    if is_package or _RELATIVE_IMPORT.search(file.read_bytes()):
+        while (folder / "__init__.py").is_file() and folder.name:
+            parts, folder = [folder.name, *parts], folder.parent
+    return ".".join(parts)
+
+
+def import_root(module: str, file: Path) -> Path:
+    """The folder from which Python imports the module of this name, and the modules next to it."""
+    depth = module.count(".")
+    if file.name == "__init__.py":
+        depth += 1
+    return file.resolve().parents[depth]
+
+
+def searched_folders() -> list[Path]:
+    """Where named files are looked for, in this order."""
+    return [folder for folder in (looked_beside(), Path.cwd(), *pythonpath()) if folder is not None]
+
+
+def _named_file(given: str, path: str) -> Path:
+    folders = searched_folders()
+    named = local_path(path, "file")
+    found = next((folder / named for folder in folders if (folder / named).is_file()), None)
+    if found is None:
+        raise ConfigError(f"{given}: file {path} not found in {' or '.join(dict.fromkeys(map(str, folders[:2])))}")
+    return found.resolve()
+
+
+def _import_file(path: str, file: Path) -> ModuleType:
+    """Imports a file once. It can import the modules next to it, and hides no other module, even as ``math.py``.
+
+    Raises ImportError if it would get a module from another of the user's folders, which the trial's id would miss.
+    """
+    name = import_name(path, file)
+    root = import_root(name, file)
+    if str(root) not in sys.path:
+        sys.path.append(str(root))
+    importlib.invalidate_caches()
+    for each in _IMPORT.findall(file.read_text(errors="replace")):
+        other = elsewhere(each, root) if module_file(each, root) else None
+        if other is not None and os.path.isabs(other) and not other.startswith((sys.prefix, sys.base_prefix)):
+            raise ImportError(f"{each} next to it is hidden by {other}: give one of them another name")
+    hidden_by = elsewhere(name.partition(".")[0], root)
+    if hidden_by is None:
+        return importlib.import_module(name)
+    if "." in name:
+        raise ImportError(f"its package is hidden by {hidden_by}")
+    name = f"{name}_{hashlib.sha256(bytes(file)).hexdigest()[:8]}"
+    if name not in sys.modules:
+        spec = importlib.util.spec_from_file_location(name, file)
+        assert spec is not None
+        assert spec.loader is not None
+        module = sys.modules[name] = importlib.util.module_from_spec(spec)  # dataclasses and pickle look it up
+        try:
+            spec.loader.exec_module(module)
+        except BaseException:
+            del sys.modules[name]
+            raise
+    return sys.modules[name]
+
+
+def elsewhere(package: str, folder: Path) -> str | None:
+    """Where Python finds `package`, if not in `folder`. Nothing is imported if the name has no dots."""
+    try:
+        spec = package_spec(package)
+    except ValueError:  # for a module that was created without a file, like __main__
+        return "one that is running"
+    found = None if spec is None else next(iter(spec.submodule_search_locations or ()), spec.origin)
+    return None if found is not None and Path(found).parent.resolve() == folder else str(found)
+
+
+# --- errors -----------------------------------------------------------------------------------------------------------
+
+
+def is_failure(error: BaseException) -> bool:
+    """Whether custom code has failed, which includes ``sys.exit()``.
+
+    It has not if the process was asked to stop, if memory ran out, or if minrl has raised the error for the user.
+    """
+    if isinstance(error, KeyboardInterrupt | GeneratorExit | ConfigError | MachineError | MemoryError):
+        return False
+    if type(error).__name__ == "OutOfMemoryError" or "can't allocate memory" in str(error):  # torch's forms
+        return False
+    handlers = {getattr(signal.getsignal(number), "__code__", None) for number in REQUESTS}  # Ray's calls sys.exit
+    return not any(frame.f_code in handlers for frame, _ in traceback.walk_tb(error.__traceback__))
+
+
+def is_thread_error(error: BaseException) -> bool:
+    """Whether an error, or the one that it reports, comes from running in the wrong thread."""
+    causes = [error]
+    while (cause := causes[-1].__cause__ or causes[-1].__context__) is not None and cause not in causes:
+        causes.append(cause)
+    return any(THREAD_ERROR.match(str(cause)) and type(cause).__name__ != "ToolError" for cause in causes)
+
+
+def place_of(error: BaseException) -> str:
+    """The last line in the user's files before an error: ``rewards.py line 3``."""
+    frames = traceback.extract_tb(error.__traceback__)
+    others = ("<", str(OWN), sys.prefix, sys.base_prefix)
+    last = ([each for each in frames if each.filename in _loaded or not each.filename.startswith(others)] or frames)[-1]
+    return f"{Path(last.filename).name} line {last.lineno}"
+
+
+def failure(who: str, error: BaseException, hint: str, at: str = "") -> ConfigError:
+    """One line about an error of custom code: what was raised, where, and what to do."""
+    said = shorten(str(error), LONGEST, placeholder=" ...")
+    if isinstance(error, SystemExit):
+        hint = "custom code must not exit; run generated code in another process, or catch SystemExit"
+    if is_thread_error(error):
+        hint = THREAD_ADVICE
+    where = ", ".join(filter(None, [at, place_of(error)]))
+    return ConfigError(f"{who} raised {type(error).__name__}{f' ({said})' if said else ''} at {where}: {hint}")
+
+
+@contextmanager
+def reported_at_line(given: str, passing: type[Exception] = DivergedError) -> Iterator[None]:
+    """Names the user's line in an error of the function `given`, also if minrl raises it for one of its calls.
+
+    Errors of training itself, and those of the type `passing`, stay as they are.
+    """
+    try:
+        yield
+    except (DivergedError, RankDiedError, passing):
+        raise
+    except ConfigError as error:
+        raise type(error)(f"{given}, at {place_of(error)}: {error}") from error
+    except BaseException as error:
+        if not is_failure(error):
+            raise
+        raise failure(given, error, "correct the code, then run the same command again") from error
+
+
+@contextmanager
+def custom_errors(kind: type[BaseException] = BaseException) -> Iterator[None]:
+    """Turns an error or an exit of this `kind` that comes through a custom module into a `ConfigError`."""
+    try:
+        yield
+    except kind as error:
+        called = [each for each in traceback.extract_tb(error.__traceback__) if each.filename in _loaded]
+        if not called or not is_failure(error):
+            raise
+        who = f"{Path(called[0].filename).stem}:{called[0].name}"
+        raise failure(who, error, "correct the code, then run the same command again") from error

@@ -1,0 +1,150 @@
+"""Finds in the source of custom code which settings it may read, and which of its imports choose what runs.
+
+The source also covers trunks, branches of later steps, and trials that earlier releases have trained.
+"""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from pathlib import Path
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.schema import operational_settings
+from minrl.trainer.custom_code.dependencies import file_mark, modules_from
+from minrl.trainer.custom_code.loading import custom_file
+from minrl.trainer.custom_code.source_hashes import parsed
+from minrl.trainer.custom_code.trial_hashes import custom_settings
+
+Files = tuple[tuple[str, Path, tuple[int, int]], ...]  # each module with its file, and what an edit changes of that
+
+_DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef)
+_BY_TEXT = {"getattr", "attrgetter", "vars", "globals", "asdict", "__dict__", "trainer_state"}
+
+
+def settings_read(config: TrialConfig) -> set[str]:
+    """The `OPERATIONAL` settings that the trial's custom code may read, from `step.config` or `trainer_state`."""
+    names = names_in_code(config)
+    found = set()
+    if config.algorithm.step is not None and "config" in names:
+        found = {key for key in operational_settings() if names.issuperset(key.split("."))}
+    if {"trainer_state", "max_steps"} <= names:
+        found.add("trainer.steps")
+    return found
+
+
+def names_in_code(config: TrialConfig) -> set[str]:
+    """The attributes and arguments in the functions that the settings name, and in local ones that these may call."""
+    return {name for function, files in _custom_code(config) for name in _names(function, files)}
+
+
+def import_hashes(config: TrialConfig) -> dict[str, str]:
+    """For each custom function, the hash of the imports that `modules_hash` misses, if there are any."""
+    found = {}
+    for function, files in _custom_code(config):
+        module = files[0][0]
+        found[f"an import for {module}:{function}"] = _deciding_imports(function, files)
+    return {key: hashlib.sha256(repr(lines).encode()).hexdigest()[:16] for key, lines in found.items() if lines}
+
+
+def _custom_code(config: TrialConfig) -> Iterator[tuple[str, Files]]:
+    """The name of each function, and its local modules, its own first. Imports nothing."""
+    for _, name in custom_settings(config):
+        with suppress(ConfigError, ValueError):  # it has no file, like a notebook's __main__, or loading reports it
+            modules = modules_from(*custom_file(name))
+            yield name.partition(":")[2], tuple((it, file, file_mark(file)) for it, file in modules.items())
+
+
+@lru_cache(256)  # a sweep asks for each of its trials
+def _names(function: str, files: Files) -> frozenset[str]:
+    statements = [statement for _, file, _ in files for statement in parsed(file).body]
+    nodes = _reachable(function, statements)
+    if any(isinstance(node, ast.Name) and node.id in ("globals", "getattr") for node in nodes):
+        nodes = [node for statement in statements for node in ast.walk(statement)]
+    names = {node.attr for node in nodes if isinstance(node, ast.Attribute)}
+    names |= {node.arg for node in nodes if isinstance(node, ast.arg)}
+    texts = {node.value for node in nodes if isinstance(node, ast.Constant) and isinstance(node.value, str)}
+    if _BY_TEXT & (_mentioned(nodes) | texts):
+        names |= {part for text in texts for part in text.split(".")}
+    return frozenset(names)
+
+
+def _reachable(function: str, statements: list[ast.stmt]) -> list[ast.AST]:
+    """The nodes of all statements, except of definitions that nothing names. A decorator may register its function."""
+    aliases = [node for statement in statements for node in ast.walk(statement) if isinstance(node, ast.alias)]
+    names = {function}
+    while True:
+        before = len(names)
+        names |= {alias.name for alias in aliases if alias.asname in names}
+        reached = [it for it in statements if not isinstance(it, _DEFINITIONS) or it.decorator_list or it.name in names]
+        nodes = [node for statement in reached for node in ast.walk(statement)]
+        names |= _mentioned(nodes)
+        if len(names) == before:
+            return nodes
+
+
+def _mentioned(nodes: Iterable[ast.AST]) -> set[str]:
+    names = set()
+    for node in nodes:
+        if isinstance(node, ast.Name):
+            names.add(node.id)
+        elif isinstance(node, ast.Attribute):
+            names.add(node.attr)
+    return names
+
+
+@lru_cache(256)
+def _deciding_imports(function: str, files: Files) -> tuple[str, ...]:
+    """`modules_hash` covers an import through the statements that use its name, and only the last one of that name.
+
+    So it misses a name that is only passed on, a name with several meanings, and which local module an alias means.
+    """
+    trees = {module: parsed(file) for module, file, _ in files}
+    wanted = set()
+    for node in (node for tree in trees.values() for node in ast.walk(tree)):
+        if isinstance(node, ast.Attribute):
+            wanted.add(node.attr)
+        elif isinstance(node, ast.ImportFrom):
+            wanted |= {each.name for each in node.names if _may_pass_on(node, trees)}
+    for tree in trees.values():
+        if "*" in _bindings(tree):
+            wanted |= _mentioned(ast.walk(tree))
+    lines = []
+    for place, tree in enumerate(trees.values()):
+        offered = {function} | wanted if place else {function}  # the first module is the one that the setting names
+        used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
+        for name, origins in _bindings(tree).items():
+            is_passed_on = name in offered and name not in used and origins[-1] not in ("", name)
+            is_alias = len(trees) > 2 and origins[-1] != name and origins[-1] in trees
+            if is_passed_on or is_alias or len(set(origins)) > 1:
+                lines.append(f"{name}={origins}")
+    return tuple(sorted(lines))
+
+
+def _may_pass_on(node: ast.ImportFrom, trees: Mapping[str, ast.Module]) -> bool:
+    """Whether it imports from a local module that may have imported the name itself."""
+    if node.level:
+        return True
+    if node.module is None or node.module not in trees:
+        return False
+    bindings = _bindings(trees[node.module])
+    return any(any(bindings.get(alias.name, ())) for alias in node.names)
+
+
+def _bindings(tree: ast.Module) -> dict[str, list[str]]:
+    """Where each name comes from, in the order of the file. A definition has the origin ""."""
+    found: dict[str, list[str]] = defaultdict(list)
+    for statement in tree.body:
+        if isinstance(statement, _DEFINITIONS):
+            found[statement.name].append("")
+        for node in ast.walk(statement):
+            if isinstance(node, ast.Import | ast.ImportFrom):
+                source = f"{'.' * node.level}{node.module or ''}." if isinstance(node, ast.ImportFrom) else ""
+                for alias in node.names:
+                    found[alias.asname or alias.name].append(source + alias.name)
+    return found

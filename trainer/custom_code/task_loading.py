@@ -1,0 +1,219 @@
+"""Finds, creates and closes the task that `task.name` names.
+
+A task is a class whose constructor takes the values in `task.params`. There are two ways to name it: by its entry point
+in the group ``minrl.tasks`` (``task.name=arithmetic``), or, without installing anything, as ``module:Class``
+(``task.name=parity:Parity``). The module must be in the current directory or on Python's path. The name is used only if
+it is a class with the methods of a task. `trainer.custom_code.permission` decides which modules a file may name.
+A reward function (`trainer.rewards.reward_functions`) replaces the `verify` of any task.
+
+Some attributes of the class affect the ids of its trials:
+
+- ``DATA = ("train", "eval")`` names parameters that are paths: a path, a list of paths, or a dictionary of them. The id
+  then depends on the contents of these files, not on where they are.
+- ``NOT_IN_THE_BASE = ("difficulty",)`` names parameters that do not affect a toy or fine-tuned base model. All their
+  values then share one base model.
+- ``PACKAGES = ("reasoning-gym",)`` names packages that the problems and verdicts come from. The id then depends on
+  their versions.
+- The static method ``foreign(params)`` returns other code that the task runs, as a dictionary from module to file. The
+  id then depends on that code.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Mapping
+from functools import cache
+from importlib.metadata import EntryPoint, entry_points
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.core.files import local_path
+from minrl.core.moved import own_module, stored_name
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.custom_code.concurrent_calls import finish, is_async
+from minrl.trainer.custom_code.loading import attribute_of, custom_errors, load_custom
+from minrl.trainer.custom_code.open_episodes import close_ungraded_episodes
+from minrl.trainer.custom_code.task_protocols import BatchVerifier, CleaningTask, Task
+
+ENTRY_POINTS = "minrl.tasks"
+DATA_TASK = EntryPoint("data", "minrl.trainer.tasks.data:DataTask", ENTRY_POINTS)  # works without installing again
+METHODS = ("train", "heldout", "verify")  # every task has these
+
+
+def cleans_files(config: TaskConfig) -> bool:
+    """Whether data files are cleaned. A reward function may read answers that the answer checker cannot."""
+    return config.clean and config.reward is None
+
+
+def data_paths(config: TaskConfig, parameter: str) -> dict[str, Path]:
+    """The files or folders that a parameter in the task's `DATA` names, by their key or else by their own name."""
+    given = config.params.get(parameter)
+    if isinstance(given, Mapping):
+        named = dict(given)
+    elif isinstance(given, list | tuple):
+        named = {Path(str(each)).name: each for each in given}
+    else:
+        named = {Path(str(given)).name: given}
+    where = f"task.params.{parameter}"
+    return {name: local_path(path, where) for name, path in named.items() if path and isinstance(path, str)}
+
+
+def load_task(config: TaskConfig) -> Task:
+    """The task that `config` names, created with its parameters.
+
+    Raises `ConfigError` for an unknown name, and for unknown or missing parameters.
+    """
+    factory = _known_as_task(config.name)
+    _check_parameters(config, factory)
+    with custom_errors():
+        try:
+            task = factory(**config.params)
+        except MissingError as error:
+            raise MissingError(f"task {config.name}: {error}") from error
+        except (TypeError, ValueError) as error:
+            raise ConfigError(f"task.params of {config.name}: {error}") from error
+    if isinstance(task, CleaningTask):
+        task.cleans_files = cleans_files(config)
+        task.clean_version = config.clean_version if config.clean else None
+    assert isinstance(task, Task)
+    return task
+
+
+def close(task: Task) -> None:
+    """Closes the task's remaining episodes, and ends the processes of its answer checker."""
+    close_ungraded_episodes(task)
+    if isinstance(task, BatchVerifier):
+        task.close()
+    elif is_verify_concurrent(task) and callable(end := getattr(task, "close", None)):
+        finish(end)
+
+
+def is_verify_concurrent(task: Task) -> bool:
+    return is_async(task.verify) or bool(getattr(task, "threaded", False))
+
+
+def task_class(name: str) -> Any:
+    """The object that ``task.name`` names, imported but not called. Raises `ConfigError` for an unknown name."""
+    return _imported(name) if ":" in name else _installed(name)
+
+
+def _known_as_task(name: str) -> type[Any]:
+    """`task_class`, checked before it is called: raises `ConfigError` unless it is a class with a task's methods."""
+    found = task_class(name)
+    if not inspect.isclass(found):
+        raise ConfigError(
+            f"task.name={name} is not a task: it must be a class with {'(), '.join(METHODS)}(). "
+            f"For a reward function, write task.reward={name}"
+        )
+    lacking = [method for method in METHODS if not callable(getattr(found, method, None))]
+    if lacking:
+        raise ConfigError(f"task.name={name} is not a task: it lacks {', '.join(lacking)}()")
+    return found
+
+
+def offered_modules() -> frozenset[str]:
+    """The modules in which installed packages, including minrl, offer a task."""
+    return frozenset(stored_name(entry.module) for entry in _entries().values())
+
+
+@cache
+def data_parameters(name: str) -> tuple[str, ...]:
+    """The parameters of a task that its class lists in `DATA`, because they are paths of data.
+
+    Raises `ConfigError` for an unknown task, and for a `DATA` that does not list parameters.
+    """
+    # These are not in `DATA`, because the constructor of a subclass need not take them.
+    templates: tuple[str, ...] = getattr(task_class(name), "TEMPLATE_FILES", ())
+    return (*_listed(name, "DATA", '("train", "eval")'), *templates)
+
+
+def _listed(name: str, attribute: str, example: str) -> tuple[str, ...]:
+    """The parameters in this attribute of a task's class. Raises `ConfigError` if it holds anything else."""
+    factory = task_class(name)
+    declared = getattr(factory, attribute, ())
+    if not isinstance(declared, tuple | list) or not all(isinstance(each, str) for each in declared):
+        raise ConfigError(
+            f"task.name={name}: its {attribute} must list names of parameters, as {attribute} = {example}"
+        )
+    parameters = inspect.signature(factory).parameters if declared else {}
+    takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
+    unknown = [each for each in declared if each not in parameters and not takes_any]
+    if unknown:
+        hint = nearest(unknown[0], list(parameters))
+        raise ConfigError(
+            f"task.name={name}: its constructor does not take {unknown[0]!r}, which its {attribute} lists{hint}"
+        )
+    return tuple(declared)
+
+
+def base_parameters(name: str, params: Mapping[str, Any]) -> dict[str, Any]:
+    """The parameters that a trained base model depends on: all but those that the class lists in `NOT_IN_THE_BASE`."""
+    others = _listed(name, "NOT_IN_THE_BASE", '("difficulty",)')
+    return {key: value for key, value in params.items() if key not in others}
+
+
+def foreign_modules(config: TaskConfig) -> dict[str, Path]:
+    """The code that a task's parameters name, from module to file. Few tasks have any; their classes define `foreign`.
+
+    Raises `ConfigError` for an unknown task, and for parameters that name no code.
+    """
+    if not hasattr(task_class(config.name), "foreign"):
+        return {}
+    return dict(_known_as_task(config.name).foreign(config.params))
+
+
+@cache
+def module_of(name: str) -> str | None:
+    """The module of the task that ``task.name`` names, without importing it; None for an unknown name."""
+    target = _targets().get(name, stored_name(name))
+    return target.partition(":")[0] if ":" in target else None
+
+
+@cache
+def one_name(name: str) -> str:
+    """One name for each class, because ``task.name`` can name it in different ways.
+
+    A built-in task has the name of its entry point. Others have ``module:Class``, because their entry points depend on
+    what is installed here.
+    """
+    target = _targets().get(name, stored_name(name))
+    own = {value: entry for entry, value in _targets().items() if own_module(value.partition(":")[0])}
+    return own.get(target, target)
+
+
+def _targets() -> dict[str, str]:
+    """The ``module:Class`` of every entry point."""
+    return {name: stored_name(f"{entry.module}:{entry.attr}") for name, entry in _entries().items()}
+
+
+def _installed(name: str) -> Any:
+    known = _entries()
+    if name not in known:
+        raise ConfigError(
+            f"unknown task.name={name}{nearest(name, sorted(known))}; installed: {', '.join(sorted(known)) or 'none'} "
+            "(a new entry point counts once its package is installed again); name a custom class as module:Class"
+        )
+    return attribute_of(f"task.name={name}", known[name].module, known[name].attr)
+
+
+@cache
+def _entries() -> dict[str, EntryPoint]:
+    """Entry points by name. Cached, because this searches all installed packages."""
+    return {entry.name: entry for entry in (*entry_points(group=ENTRY_POINTS), DATA_TASK)}
+
+
+def _imported(name: str) -> Any:
+    return load_custom("task.name", name, "class: write module:Class, e.g. parity:Parity")
+
+
+def _check_parameters(config: TaskConfig, factory: Any) -> None:
+    parameters = inspect.signature(factory).parameters
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values()):
+        return
+    for key in config.params:
+        if key not in parameters:
+            raise ConfigError(f"unknown key 'task.params.{key}' for task {config.name}{nearest(key, list(parameters))}")
+    for key, parameter in parameters.items():
+        if parameter.default is parameter.empty and key not in config.params:
+            raise ConfigError(f"task {config.name} needs task.params.{key}: add task.params.{key}=<value>")

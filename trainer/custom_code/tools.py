@@ -1,0 +1,171 @@
+"""Finds out what a task offers the model: its tools, and whether it replies."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from copy import deepcopy
+from dataclasses import dataclass, field
+from functools import cached_property, partial
+from typing import Any, Protocol, get_type_hints, runtime_checkable
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.custom_code.loading import load_custom, names_in
+from minrl.trainer.custom_code.return_values import shortened
+from minrl.trainer.custom_code.task_protocols import EPISODE, takes
+from minrl.trainer.rollout import Episode
+
+Schema = Mapping[str, Any]  # of a tool, as chat templates take it: {"type": "function", "function": {...}}
+
+
+@runtime_checkable
+class RemoteTurns(Protocol):
+    """A task whose replies and tools run in other processes, for all episodes of a turn at once."""
+
+    @property
+    def has_turns(self) -> bool: ...
+
+    @property
+    def tool_schemas(self) -> Sequence[Schema]: ...
+
+    def continue_all(self, episodes: Sequence[Episode]) -> None:
+        """Adds the results of its calls, or a reply, to the last turn of each episode."""
+
+
+@dataclass(frozen=True)
+class Tool:
+    """A function that the model can call. params: its arguments from `task.tool_params`, which the model never sees."""
+
+    function: Callable[..., Any]
+    params: Mapping[str, Any] = field(default_factory=dict)
+
+    @property
+    def name(self) -> str:
+        return str(self.function.__name__)
+
+    @cached_property
+    def schema(self) -> Schema:
+        """What the model reads. Raises `ConfigError` if a type hint or a description is missing."""
+        from transformers.utils import DocstringParsingException, TypeHintParsingException, get_json_schema
+
+        try:
+            return dict(get_json_schema(self._hide_parameters()))
+        except (DocstringParsingException, TypeHintParsingException, NameError, TypeError, ValueError) as error:
+            raise ConfigError(
+                f"the tool {self.name} cannot be described to the model ({error}): give each argument a type hint, and "
+                "a line under Args: in the docstring"
+            ) from error
+
+    def _hide_parameters(self) -> Callable[..., None]:
+        """A function with the same name and docstring, and with only the parameters that the model sets."""
+
+        def visible() -> None: ...
+
+        hidden = {EPISODE, *self.params, *(self.function.keywords if isinstance(self.function, partial) else ())}
+        signature = inspect.signature(self.function)
+        parameters = [each for name, each in signature.parameters.items() if name not in hidden]
+        original = _unwrap_partial(self.function)
+        shown = {"return", *(each.name for each in parameters)}
+        visible.__name__ = self.name
+        visible.__doc__ = self.function.__doc__
+        visible.__annotations__ = {name: hint for name, hint in original.__annotations__.items() if name in shown}
+        namespace = getattr(inspect.unwrap(original), "__globals__", {})
+        visible.__annotations__ = get_type_hints(visible, namespace, {"Episode": Episode})
+        vars(visible)["__signature__"] = signature.replace(parameters=parameters)
+        return visible
+
+
+def tools_of(task: object, config: TaskConfig) -> list[Tool]:
+    """The task's own tools, then those of `task.tools`.
+
+    Raises `ConfigError` for one that is not a function, and for a key of `task.tool_params` that none of them takes.
+    """
+    functions = [("the task's tools", function) for function in own_tools(task)] + load_named_tools(config)
+    tools: dict[str, Tool] = {}
+    known: list[str] = []
+    for given, function in functions:
+        original = _unwrap_partial(function)
+        if not (inspect.isfunction(original) or inspect.ismethod(original)):
+            raise ConfigError(f"{given}: {shortened(repr(function))} is not a function: wrap it in one")
+        if function.__name__ in tools:
+            raise ConfigError(f"{given}: two tools have the name {function.__name__}: rename one")
+        names = _list_keywords(function)
+        params = {name: deepcopy(value) for name, value in config.tool_params.items() if name in names}
+        tools[function.__name__] = Tool(function, params)
+        known += names
+    for key in config.tool_params:
+        if tools and key not in known:
+            raise ConfigError(f"unknown key 'task.tool_params.{key}' for {', '.join(tools)}{nearest(key, known)}")
+    return list(tools.values())
+
+
+def load_named_tools(config: TaskConfig) -> list[tuple[str, Callable[..., Any]]]:
+    """Each function of `task.tools`, after the setting that names it."""
+    if not config.tools:
+        return []
+    functions = []
+    for name in names_in(config.tools):
+        loaded = load_custom("task.tools", name, "function: write file.py:function, e.g. tools.py:calculator")
+        listed = loaded if isinstance(loaded, list | tuple) else [loaded]
+        functions += [(f"task.tools={name}", _name_partial(function)) for function in listed]
+    return functions
+
+
+def own_tools(task: object) -> Sequence[Callable[..., Any]]:
+    """The functions in the task's attribute `tools`. A task may use that name for something else."""
+    tools = getattr(task, "tools", None)
+    if isinstance(tools, list | tuple) and any(map(callable, tools)):
+        return [_name_partial(function) for function in tools]
+    return ()
+
+
+def _list_keywords(function: Callable[..., Any]) -> list[str]:
+    """The parameters that `task.tool_params` can set."""
+    kinds = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
+    parameters = inspect.signature(function).parameters
+    return [name for name, parameter in parameters.items() if parameter.kind in kinds and name != EPISODE]
+
+
+def _unwrap_partial(function: Callable[..., Any]) -> Callable[..., Any]:
+    return function.func if isinstance(function, partial) else function
+
+
+def _name_partial(function: Callable[..., Any]) -> Callable[..., Any]:
+    """Copies a `partial`, with the name, docstring and attributes of its function unless it has its own."""
+    if not isinstance(function, partial):
+        return function
+    inner = _name_partial(function.func)
+    bound = inner if isinstance(inner, partial) else partial(inner)
+    named = partial(bound.func, *bound.args, *function.args, **(bound.keywords | function.keywords))
+    vars(named).update(getattr(inner, "__dict__", {}), __name__=getattr(inner, "__name__", ""), __doc__=inner.__doc__)
+    vars(named).update(vars(function))
+    for name in ("__wrapped__", "__signature__"):  # these would show the bound parameters again
+        vars(named).pop(name, None)
+    return named
+
+
+def find_episode_method(task: object, name: str) -> Callable[..., Any] | None:
+    """The task's method with this name, if it takes an episode. A task may use the name for something else."""
+    method = getattr(task, name, None)
+    return method if callable(method) and takes(method, EPISODE) else None
+
+
+def reply_of(task: object) -> Callable[..., Any] | None:
+    return find_episode_method(task, "reply")
+
+
+def has_turns(task: object, config: TaskConfig) -> bool:
+    """Whether an episode can continue after the model's first message."""
+    if isinstance(task, RemoteTurns) and task.has_turns:
+        return True
+    return bool(config.tools or own_tools(task) or reply_of(task))
+
+
+def schemas_of(task: object, config: TaskConfig) -> Sequence[Schema]:
+    """The descriptions of all tools. Raises `ConfigError` for a tool without one."""
+    if isinstance(task, RemoteTurns) and task.has_turns:
+        if config.tools:
+            raise ConfigError(f"task.tools cannot add to an environment with several turns: leave out {config.tools}")
+        return task.tool_schemas
+    return [tool.schema for tool in tools_of(task, config)]

@@ -1,0 +1,217 @@
+"""Hashes a custom task: its module, and the modules next to it that it imports.
+
+"Next to it" is the folder from which Python imports the module. For an installed module, it is only its package. Other
+imports do not count: the trainer has its own version, and other packages belong to the machine, like torch.
+`trainer.custom_code.dependencies` adds other local modules, and files that parameters name.
+"""
+
+from __future__ import annotations
+
+import ast
+import hashlib
+import json
+import re
+import sys
+import sysconfig
+from collections.abc import Iterable, Iterator, Sequence
+from functools import cache
+from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.installation import install_command
+from minrl.core.moved import OWN, PACKAGES, own_module
+from minrl.trainer.config import TaskConfig, TrialConfig
+from minrl.trainer.config.schema import custom_functions
+from minrl.trainer.custom_code.loading import (
+    custom_file,
+    import_name,
+    import_root,
+    is_file_name,
+    module_file,
+    task_functions,
+)
+from minrl.trainer.custom_code.source_hashes import modules_hash, parsed
+from minrl.trainer.custom_code.task_loading import close, foreign_modules, load_task, module_of, one_name, task_class
+from minrl.trainer.custom_code.tools import load_named_tools, own_tools
+
+INSTALLED = ("purelib", "platlib", "stdlib", "platstdlib")  # names of `sysconfig` paths
+_TOOLS = re.compile(rb"\btools\b")
+
+
+@cache
+def task_source_hash(name: str) -> str | None:
+    """16 hex digits over the sources of the task that ``task.name`` names; None for a built-in task.
+
+    Also None for a module without source files. Imports the module. Raises `ConfigError` for an unknown name, and for a
+    source that is not valid Python.
+    """
+    file = task_file(name)
+    return None if file is None else _sources_hash(module_of(name) or "", file, f"task.name={name}")
+
+
+def task_file(name: str) -> Path | None:
+    """The file of a custom task's module; None as in `task_source_hash`."""
+    task_class(name)
+    module = module_of(name) or ""
+    if is_file_name(module):
+        return custom_file(name)[1]
+    file = getattr(sys.modules.get(module), "__file__", None)
+    return None if own_module(module) or file is None or not Path(file).is_file() else Path(file)
+
+
+@cache
+def task_packages(name: str) -> dict[str, str]:
+    """The versions of the packages that a task's class lists in `PACKAGES`, because its problems come from them.
+
+    Raises `ConfigError` for an unknown task, and `MissingError` for a package that is not installed.
+    """
+    try:
+        return {package: version(package) for package in getattr(task_class(name), "PACKAGES", ())}
+    except PackageNotFoundError as error:
+        raise MissingError(
+            f"task {name} needs {error.name}, which is not installed: {install_command(error.name)}"
+        ) from error
+
+
+@cache
+def foreign_source_hash(module: str, file: Path) -> str:
+    """The same hash for any other module that a trial runs, without importing it."""
+    return _sources_hash(module, file, f"module {module}")
+
+
+def algorithm_code(config: TrialConfig) -> dict[str, str]:
+    """The hash of each module with a custom step, advantage, loss or optimizer, if it is not the trainer's.
+
+    Nothing is imported. Raises `ConfigError` for a missing module.
+    """
+    return _code(custom_functions(config).values())
+
+
+def task_function_code(task: TaskConfig) -> dict[str, str]:
+    """`algorithm_code` for the functions that grade responses, and for those of `task.tools`."""
+    return _code(name for _, name in task_functions(task))
+
+
+def tool_texts(task: TaskConfig) -> list[str]:
+    """The docstrings of custom tools. The model reads them, but the hashes of sources leave them out.
+
+    A task is created for this only if its sources mention tools.
+    """
+    file = task_file(task.name)
+    own: Sequence[Any] = ()
+    if file is not None and _mentions_tools(module_of(task.name) or "", file):
+        own = _own_tools(task_class(task.name), task.name, json.dumps(task.params))
+    return [str(function.__doc__) for function in (*own, *(tool for _, tool in load_named_tools(task)))]
+
+
+def _mentions_tools(module: str, file: Path) -> bool:
+    return any(_TOOLS.search(each.read_bytes()) for each in reached(import_name(module, file), file).values())
+
+
+@cache
+def _own_tools(kind: type, name: str, params: str) -> Sequence[Any]:
+    """kind: the task's class, which is another one after its file was reloaded."""
+    try:
+        task = load_task(TaskConfig(name, json.loads(params)))
+    except ConfigError:  # no trial can start, and the check of the task reports why
+        return ()
+    close(task)
+    return own_tools(task)
+
+
+def _code(names: Iterable[str]) -> dict[str, str]:
+    return {module: foreign_source_hash(module, file) for module, file in map(custom_file, filter(_is_custom, names))}
+
+
+def _is_custom(name: str) -> bool:
+    return is_file_name(module := name.partition(":")[0]) or not own_module(module)
+
+
+def custom_settings(config: TrialConfig) -> list[tuple[str, str]]:
+    """Each setting with the ``module:name`` of code outside the trainer. Imports nothing."""
+    task_name = one_name(config.task.name)
+    named = [*task_functions(config.task), *custom_functions(config).items()]
+    if ":" in task_name:
+        named.insert(0, ("task.name", task_name))
+    return [(setting, name) for setting, name in named if _is_custom(name)]
+
+
+def has_custom_code(config: TrialConfig) -> bool:
+    """Whether the trial runs code outside the trainer. Imports none of it."""
+    return config.program.command is None and bool(custom_settings(config) or foreign_modules(config.task))
+
+
+def custom_files(config: TrialConfig) -> dict[str, Path]:
+    """The file of each module outside the trainer that the settings name. Imports only a custom task's module."""
+    task = task_file(config.task.name)
+    named = dict(custom_file(name) for setting, name in custom_settings(config) if setting != "task.name")
+    return ({} if task is None else {module_of(config.task.name) or "": task}) | named | foreign_modules(config.task)
+
+
+def file_code(module: str, file: Path) -> str:
+    """The hash of one file, without what it imports."""
+    return modules_hash({module: file}, _with_docstrings({module: file}))
+
+
+def is_installed(root: Path) -> bool:
+    """Whether a folder has Python's own modules or installed packages."""
+    return root.resolve() in _installed_folders()
+
+
+@cache
+def _installed_folders() -> set[Path]:
+    return {Path(sysconfig.get_path(name)).resolve() for name in INSTALLED}
+
+
+def _sources_hash(module: str, file: Path, told: str) -> str:
+    try:
+        files = reached(import_name(module, file), file)
+        return modules_hash(files, _with_docstrings(files))
+    except (SyntaxError, ValueError, OSError) as error:
+        if isinstance(error, ConfigError):
+            raise
+        raise ConfigError(f"{told}: a source that it imports cannot be read: {error}") from error
+
+
+def reached(module: str, file: Path) -> dict[str, Path]:
+    """The files that the hash includes, by module name."""
+    root = import_root(module, file)
+    installed = is_installed(root)
+    own_package = module.partition(".")[0]
+    of_minrl = ("minrl", *PACKAGES) if root == OWN.parent.resolve() else ("minrl",)
+    files, waiting = dict[str, Path](), {module: file}
+    while waiting:
+        name, file = waiting.popitem()
+        files[name] = file
+        for each in imported_by(name, file):
+            package = each.partition(".")[0]
+            if each in files or package in of_minrl or (installed and package != own_package):
+                continue
+            found = module_file(each, root)
+            if found is not None:
+                waiting[each] = found
+    return files
+
+
+def imported_by(module: str, file: Path) -> Iterator[str]:
+    """The modules that a file may import, anywhere in it. For ``from a import b`` these are a and a.b."""
+    package = module if file.name == "__init__.py" else module.rpartition(".")[0]
+    for node in ast.walk(parsed(file)):
+        if isinstance(node, ast.Import):
+            yield from (each.name for each in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            parts = package.split(".")[: len(package.split(".")) - node.level + 1] if node.level else []
+            source = ".".join(filter(None, [*parts, node.module]))
+            yield from (name for name in (source, *(f"{source}.{each.name}" for each in node.names)) if name.strip("."))
+
+
+def _with_docstrings(files: dict[str, Path]) -> list[str]:
+    """Digests of the whole text of files that read docstrings, perhaps as prompts.
+
+    In other files, docstrings do not count.
+    """
+    signs = (b"__doc__", b"getdoc", b"Toolset")  # verifiers describes the tools of a Toolset by their docstrings
+    texts = [file.read_bytes() for file in files.values()]
+    return [hashlib.sha256(text).hexdigest() for text in texts if any(sign in text for sign in signs)]

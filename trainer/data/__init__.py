@@ -1,0 +1,1 @@
+"""Reads, cleans and checks datasets, and orders their problems."""

@@ -1,0 +1,198 @@
+"""The one check of a trial's data. Dry runs, sweeps, rehearsals and trials all call `check_data`.
+
+It imports torch only for a given model, whose tokenizer it needs.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.core.errors import ConfigError
+from minrl.core.former import hint
+from minrl.trainer.config import ModelConfig, TrialConfig, is_given
+from minrl.trainer.config.hub import cached_folder, files_without_weights
+from minrl.trainer.config.machine import model_folder
+from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.custom_code.task_protocols import CleaningTask, Task, TaskWithColumns
+from minrl.trainer.custom_code.tools import has_turns, tools_of
+from minrl.trainer.data.heldout_sample import evaluated_in_training, fixed_sample, split
+from minrl.trainer.data.overlap import refuse_overlap
+from minrl.trainer.models.prompt_lengths import Fitting, fit_prompts, positions_of, prompt_room
+from minrl.trainer.models.templated_prompts import TEMPLATE_MARK
+from minrl.trainer.rollout import Problem
+from minrl.trainer.sampling.multi_turn.check import check_prefixes, dialogue_of, notes_on_model, notes_on_task
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+log = logging.getLogger(__name__)
+
+TOY = "the toy base (model.max_positions)"
+
+
+@dataclass(frozen=True)
+class CheckedData:
+    """The problems that a trial trains on, those that any of its evaluations uses, and what the user should know.
+
+    prompts: None if their lengths could not be checked, because the model's tokenizer is not available.
+    """
+
+    training: Sequence[Problem]
+    evaluated: Sequence[Problem]
+    prompts: Fitting | None
+    notes: Sequence[str]
+
+
+def check_data(config: TrialConfig, task: Task, base: Path | None = None) -> CheckedData:
+    """Checks every problem that the trial will use. `base` is its base model, if that is already there.
+
+    Raises `ConfigError` for a set of the wrong split, for held-out problems that are trained on, for too few problems,
+    and for prompts that the model cannot take.
+    """
+    report = hint if base is None else log.info
+    try:
+        data = _check_problems(config, task, base)
+    except ConfigError:
+        with suppress(ValueError):  # an unused column is often the cause
+            for warning in check_columns(config, task, lambda line: None):
+                report(warning)
+        raise
+    return replace(data, notes=[*check_columns(config, task, report), *data.notes])
+
+
+def check_columns(config: TrialConfig, task: Task, report: Callable[[str], None] = hint) -> list[str]:
+    """Reports which columns of the task's datasets are used, and returns warnings about them."""
+    if not isinstance(task, TaskWithColumns):
+        return []
+    lines, warnings = task.describe_columns(config.task.reward is not None)
+    for line in lines:
+        report(line)
+    return warnings
+
+
+def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> CheckedData:
+    notes = _notes_on_sets(config)
+    try:
+        training, heldout = split(task, config.evaluation.tuning)
+    except ConfigError:
+        raise
+    except ValueError as error:
+        raise ConfigError(str(error)) from error
+    if not heldout:
+        raise ConfigError(f"task {config.task.name} has no held-out problems: evaluation needs at least one")
+    refuse_overlap(config.task.name, training, heldout)
+    if isinstance(task, CleaningTask):
+        notes += task.data_notes()
+    notes += notes_on_task(task, config.task)
+    if config.task.tool_params and not tools_of(task, config.task):
+        notes.append("task.tool_params has no effect, because neither the task nor task.tools lists a function")
+    evaluated = _evaluated(config, task, heldout)
+    files, prompts = base or model_files(config.model), None
+    if files is None and is_given(config.model):
+        notes.append("the lengths of the prompts are not checked yet, because the model's tokenizer is not available")
+    else:
+        prompts = _check_prompts(config, task, files, training, evaluated)
+        training = prompts.training
+        notes += prompts.notes
+    _refuse_too_few(config, task, len(training))
+    return CheckedData(training, evaluated, prompts, notes)
+
+
+def model_files(model: ModelConfig) -> Path | None:
+    """A folder with the configuration and tokenizer of a given model; None if they are not available."""
+    if model.path is None:
+        return None
+    return model_folder(model.path) or cached_folder(model.path) or files_without_weights(model.path)
+
+
+def _notes_on_sets(config: TrialConfig) -> list[str]:
+    if not data_parameters(config.task.name):
+        return []
+    from minrl.trainer.data.prepare.required_datasets import (  # only here, because it brings pyarrow
+        check_sources,
+        check_splits,
+    )
+
+    return check_splits(config.task) + check_sources(config.task)
+
+
+def _evaluated(config: TrialConfig, task: Task, heldout: Sequence[Problem]) -> list[Problem]:
+    """The problems of the evaluations during training, and the further ones of the final evaluation."""
+    settings = config.evaluation
+    during = evaluated_in_training(task, settings.problems, settings.tuning)
+    if settings.final_k is None:
+        return during
+    known = {(problem.id, problem.prompt) for problem in during}
+    final = fixed_sample(heldout, settings.final_problems)
+    return during + [problem for problem in final if (problem.id, problem.prompt) not in known]
+
+
+def _check_prompts(
+    config: TrialConfig, task: Task, files: Path | None, training: Sequence[Problem], evaluated: Sequence[Problem]
+) -> Fitting:
+    """files: None for a toy model that is not trained yet."""
+    problems = [*training, *evaluated]
+    if files is None:
+        check_prefixes(config, None, problems)
+        return fit_prompts(None, prompt_room(config.rollout, config.model.max_positions, TOY), training, evaluated)
+    # Imported only here, because they bring torch.
+    from minrl.trainer.models.build import load_shape, load_tokenizer
+    from minrl.trainer.models.eos_tokens import ends_of, read_generation
+
+    shape = load_shape(files)
+    tokenizer = load_tokenizer(files, config.model.chat_template_kwargs)
+    room = prompt_room(config.rollout, positions_of(shape), "the model" if is_given(config.model) else TOY)
+    check_prefixes(config, tokenizer, problems)
+    notes = []
+    if has_turns(task, config.task):
+        ends = ends_of(read_generation(files, shape), shape, tokenizer)
+        notes = notes_on_model(dialogue_of(task, config.task, tokenizer, ends), problems)
+    prompts = fit_prompts(tokenizer, room, training, evaluated)
+    _refuse_unknown_tokens(tokenizer, shape.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated])
+    return replace(prompts, notes=[*notes, *check_template_marks(tokenizer, problems), *prompts.notes])
+
+
+def check_template_marks(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[str]:
+    """A warning for a prompt with the chat template of another model, or with a template inside the model's own."""
+    template = str(tokenizer.chat_template or "")
+    known = template + "".join(token.content for token in tokenizer.added_tokens_decoder.values())
+    for problem in problems:
+        if (mark := TEMPLATE_MARK.search(problem.prompt)) is None:
+            continue
+        start = f"problem {problem.id} has {mark[0]}"
+        if template and problem.chat is not False:
+            return [f"{start}, and also gets the model's chat template: remove it, or set task.params.chat=false"]
+        if mark[0] not in known:
+            return [f"{start} from the chat template of another model: set task.params.question to the bare question"]
+    return []
+
+
+def _refuse_unknown_tokens(tokenizer: PreTrainedTokenizerBase, embeddings: int, problems: Sequence[Problem]) -> None:
+    """Raises `ConfigError` for a prompt with a token that was added to the tokenizer, but not to the model."""
+    unknown = [token.content for number, token in tokenizer.added_tokens_decoder.items() if number >= embeddings]
+    if not unknown:
+        return
+    pattern = re.compile("|".join(map(re.escape, unknown)))
+    for problem in problems:
+        for message in problem.messages:
+            if found := pattern.search(message["content"]):
+                raise ConfigError(
+                    f"problem {problem.id} has the token {found[0]!r}, for which the model has no embedding: remove "
+                    "it from the data, or resize the model's embeddings"
+                )
+
+
+def _refuse_too_few(config: TrialConfig, task: Task, problems: int) -> None:
+    per_step = config.rollout.prompts_per_step
+    if problems >= per_step:
+        return
+    message = f"{problems} training problems are fewer than rollout.prompts_per_step={per_step}: lower it"
+    if isinstance(task, CleaningTask):
+        message += ". Copies of a question count once: raise rollout.n instead, or keep them with task=data"
+    raise ConfigError(message)

@@ -1,0 +1,138 @@
+"""Cleans a data file that is given directly, as `minrl data prepare` would.
+
+Testing the answers of a large file takes a while, and every trial needs the result. So it is kept in the user's cache.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+from minrl.core.files import cache_folder, write_json
+from minrl.core.values import plural
+from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
+from minrl.trainer.data.cleaning.counts import DOUBTFUL, LOSSES, OTHER_GRADING, UNTESTED, Ledger, shown
+from minrl.trainer.data.cleaning.filters import cleaned, describe_kept_repeats, frequent_words, without_repeats
+from minrl.trainer.data.cleaning.matching import group_repeats, whole_text
+from minrl.trainer.data.cleaning.reference_checker import Judge, versions
+from minrl.trainer.data.files import DataFile, first_copies
+from minrl.trainer.data.prepared import PreparedProblem
+from minrl.trainer.rewards.answers.pool import CheckerPool
+
+# References that are tested with the slow, general parser. Another number would change the ids of existing trials.
+MOST_SLOW = 100
+RULES = 3  # part of the cache's key: raise it when the notes change. Other rows need a new `task.clean_version`
+
+
+@dataclass(frozen=True)
+class CleanedFile:
+    """The problems that remain, and what happened to the others, in a line for each reason."""
+
+    problems: list[PreparedProblem]
+    notes: list[str]
+
+
+def clean_file(
+    file: DataFile, expects: str, is_benchmark: bool, processes: int, version: int = EXACT_CLEANING
+) -> CleanedFile:
+    """The usable problems of the file.
+
+    A benchmark must stay complete. It keeps repeats and unreadable answers, and a bad row raises `ConfigError`.
+    """
+    if is_benchmark:
+        file.uncleaned()
+    cache = None if file.is_exact else _cache_file(file, expects, is_benchmark, version)
+    if cache is not None:
+        with suppress(OSError, ValueError, KeyError, TypeError):  # not there yet, or damaged
+            stored = json.loads(cache.read_text())
+            left_out = set(stored["left_out"])
+            return CleanedFile([each for each in file.problems if each.id not in left_out], list(stored["notes"]))
+    result = _clean(file, expects, is_benchmark, processes, version)
+    if cache is not None:
+        left_out = {each.id for each in file.problems} - {each.id for each in result.problems}
+        with suppress(OSError):  # without a cache, it only takes longer
+            write_json(cache, {"left_out": sorted(left_out), "notes": result.notes})
+    return result
+
+
+def read_uncleaned(file: DataFile, is_benchmark: bool, keeps_repeats: bool) -> CleanedFile:
+    """The problems of a file whose answers are not tested. Raises `ConfigError` for a bad row.
+
+    With `keeps_repeats`, a benchmark keeps all rows, and a training set each answer to a question. A reward function
+    may read them as tests. Otherwise only the first row of each question is used.
+    """
+    kept = file.uncleaned()
+    if keeps_repeats and is_benchmark:
+        return CleanedFile(file.problems, describe_kept_repeats(file.problems))
+    distinct: dict[object, PreparedProblem] = {}
+    for problem in file.problems:
+        distinct.setdefault((whole_text(problem), problem.answer), problem)
+    if keeps_repeats:
+        kept = list(distinct.values())
+    if len(kept) == len(file.problems):
+        return CleanedFile(kept, [])
+    note = f"left out, repeated question: {plural(len(file.problems) - len(kept), 'row')}"
+    if len(distinct) > len(kept):
+        note += f", {len(distinct) - len(kept):,} with another answer"
+    return CleanedFile(kept, [f"{note}. With a reward function, task=data keeps all rows"])
+
+
+def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int, version: int) -> CleanedFile:
+    ledger = Ledger()
+    bad_rows = [] if is_benchmark and version != LOOSE_CLEANING else file.bad_rows
+    for row in bad_rows:
+        ledger.name(row.why, row.id, row.answer)
+    bad = {row.id for row in bad_rows}
+    usable = [problem for problem in file.problems if problem.id not in bad]
+    if file.is_exact:
+        kept = usable if is_benchmark else without_repeats(usable, None, ledger, version)
+    else:
+        with CheckerPool(processes) as pool:
+            kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), ledger, is_benchmark, version)
+    notes = []
+    for why, rows in ledger.told()["rows"].items():
+        reason = {"doubtful": DOUBTFUL, "untested": UNTESTED}.get(why) or f"left out, {LOSSES[why]}"
+        example = shown({**rows[0], "place": rows[0]["id"].replace("-", " ")})
+        notes.append(f"{reason}: {plural(getattr(ledger.counts, why), 'row')}, such as the answer {example}")
+    needs_other_grading = ledger.has_many_unreadable(len(file.problems))
+    if needs_other_grading:
+        notes.append(OTHER_GRADING)
+    elif ledger.counts.untested:
+        notes.append("to leave out all unreadable answers, prepare the file with `minrl data prepare own`")
+    if any(row.why == "unparsable_gold" for row in bad_rows):
+        notes.append("nearly all answers are numbers. To keep the others, add task.params.expects=expression")
+    if ledger.counts.duplicates:
+        notes.append(f"left out, repeated question: {plural(ledger.counts.duplicates, 'row')}")
+    if note := frequent_words(kept):
+        notes.append(note)
+    if is_benchmark:
+        notes += describe_kept_repeats(kept)
+    distinct = len(first_copies(usable))
+    if version == LOOSE_CLEANING and len(group_repeats(usable, version)) < distinct:
+        notes.append(
+            "task.clean_version=1 takes questions that differ in spacing or case for repeats, as minrl 0.5 did. "
+            "For new trials that keep them, set task.clean_version=2"
+        )
+    elif ledger.counts.contradictory:
+        notes.append(
+            "if other columns tell the repeated questions apart, add them with task.params.question or "
+            "task.params.choices"
+        )
+    if 0 < len(kept) < distinct and not needs_other_grading:
+        notes.append("to turn cleaning off, set task.clean=false")
+    return CleanedFile(kept, notes)
+
+
+def _cache_file(file: DataFile, expects: str, is_benchmark: bool, version: int) -> Path | None:
+    """Its name is a hash of the rows as they were read, because settings can read one file in several ways."""
+    folder = cache_folder()
+    if folder is None:
+        return None
+    bad_rows = [(row.why, row.id, row.answer) for row in file.bad_rows]
+    key = hashlib.sha256(json.dumps([RULES, version, expects, is_benchmark, versions(), bad_rows]).encode())
+    for problem in file.problems:
+        key.update(json.dumps([problem.id, whole_text(problem), problem.answer, problem.tolerance]).encode())
+    return folder / "cleaned" / f"{key.hexdigest()[:32]}.json"

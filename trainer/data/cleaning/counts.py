@@ -1,0 +1,116 @@
+"""Counts what happened to the rows of a source. Each row counts once, under the first reason that applies."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.data.column_detection import DECIMAL_COMMA, damage
+
+MOST_LOST = 0.1  # share of a source's rows; a set that loses more is another set, or is read wrongly
+MOST_NAMED = 100  # rows per reason in the manifest; these are enough to see what a set is like
+MOST_SHOWN = 80  # characters of an answer in a message
+
+# Reasons for losing rows by accident, as the table shows them. Overlap, duplicates and length are removed on purpose.
+LOSSES = {
+    "no_question": "without a question",
+    "no_answer": "without an answer",
+    "no_match": "no match of the answer pattern",
+    "unparsable_gold": "answer not readable",
+    "contradictory": "repeated with another answer",
+}
+DOUBTFUL = "kept, answer not readable"
+UNTESTED = "slow answer, taken without a test"
+OTHER_GRADING = (
+    "for multiple choice, set task.params.choices. To compare texts, set task.params.checker=exact. For other "
+    "answers, use task=data with a reward function (task.reward)"
+)
+
+
+@dataclass
+class Counts:
+    """Numbers of rows in the source.
+
+    `read` is the sum of `kept` and the rows left out; `overlap` counts per held-out set. `doubtful` rows are part of
+    `kept`: only a response with exactly the text of their reference can be correct. The references of `untested` rows
+    were not tested in other notations (`Judge.readable`).
+    """
+
+    read: int = 0
+    no_question: int = 0
+    no_answer: int = 0
+    no_match: int = 0
+    overlap: dict[str, int] = field(default_factory=dict)
+    too_long: int = 0
+    unparsable_gold: int = 0
+    contradictory: int = 0
+    duplicates: int = 0
+    kept: int = 0
+    doubtful: int = 0
+    untested: int = 0
+
+
+class Ledger:
+    """The counts, and the first rows for each reason, with their ids and the content of their answer columns."""
+
+    def __init__(self) -> None:
+        self.counts = Counts()
+        self.has_decimal_commas = False  # among references that are not readable numbers
+        self._named: dict[str, list[dict[str, str]]] = {}
+
+    def name(self, why: str, id: str, answer: str, place: str = "") -> None:
+        """Counts a row under `why`, a field of `Counts`, and keeps the row with its place in the source."""
+        setattr(self.counts, why, getattr(self.counts, why) + 1)
+        self.has_decimal_commas |= why == "unparsable_gold" and DECIMAL_COMMA in damage(answer)
+        named = self._named.setdefault(why, [])
+        if len(named) < MOST_NAMED:
+            named.append({"id": id, "answer": answer[:1000], **({"place": place} if place else {})})
+
+    def told(self) -> dict[str, Any]:
+        """The counts and rows for the manifest."""
+        return {"counts": asdict(self.counts), "rows": self._named}
+
+    def has_many_unreadable(self, rows: int) -> bool:
+        """Whether the answer checker is the wrong way to grade a dataset with this number of rows."""
+        return self.counts.unparsable_gold + self.counts.doubtful > MOST_LOST * rows
+
+    def refuse_if_lost(self, most: float, where: str) -> None:
+        """Raises `ConfigError` if no row is kept, or if more than the share `most` of the rows is lost."""
+        counts = self.counts
+        lost = {why: getattr(counts, why) for why in LOSSES}
+        largest = max(lost, key=lambda why: lost[why])
+        if not counts.kept:
+            why = ", ".join(f"{reason}: {number}" for reason, number in reasons(counts).items() if number)
+            told = f"{counts.read} read ({why or 'it is empty'}){self._example(largest)}"
+            raise ConfigError(f"{where} has no problem to keep, of {told}")
+        if (share := sum(lost.values()) / counts.read) > most:
+            raise ConfigError(
+                f"{where} would lose {sum(lost.values()):,} of {counts.read:,} rows, more than {most:.0%}, first "
+                f"of all {lost[largest]:,} {LOSSES[largest]}{self._example(largest)}. "
+                f"Is it another set? To leave them out anyway: --allow-loss {min(1.0, share + 0.01):.2f}"
+            )
+
+    def _example(self, why: str) -> str:
+        """A phrase with the first row whose answer column is not empty."""
+        row = next((row for row in self._named.get(why, []) if row["answer"].strip()), None)
+        return "" if row is None else f", such as the answer {shown(row)}"
+
+
+def shown(row: Mapping[str, str]) -> str:
+    """A row for a message: the end of its answer column, its place, and what may have damaged it."""
+    answer = " ".join(row["answer"].split())
+    text = repr(answer if len(answer) <= MOST_SHOWN else "..." + answer[-MOST_SHOWN:])
+    place, cause = row.get("place"), damage(answer)
+    return f"{text}{f' in {place}' if place else ''}{f' ({cause})' if cause else ''}"
+
+
+def reasons(counts: Counts) -> dict[str, int]:
+    """The number of rows left out, by reason."""
+    return {
+        **{text: getattr(counts, why) for why, text in LOSSES.items()},
+        "repeated question": counts.duplicates,
+        **{f"question of {name}": number for name, number in counts.overlap.items()},
+        "too long": counts.too_long,
+    }

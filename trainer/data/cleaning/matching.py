@@ -1,0 +1,108 @@
+"""Decides whether two rows are the same problem.
+
+A space, a capital letter or a superscript can be the point of a question. So rows are the same problem only if the
+model gets exactly the same text. Rows that only look alike are reported.
+
+`task.clean_version=1` ignores spacing and case. The data and ids of stored trials depend on it, so it must not change.
+"""
+
+from __future__ import annotations
+
+import re
+import unicodedata
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property, lru_cache
+
+from minrl.core.values import plural
+from minrl.trainer.config.schema import EXACT_CLEANING, LOOSE_CLEANING
+from minrl.trainer.data.prepared import PreparedProblem, leak_keys
+from minrl.trainer.rewards.answers.canonical import canonical
+
+_MARKUP = re.compile(r"\\(?:(?:left|right|displaystyle|quad|qquad)(?![a-zA-Z])|[,;:! ()\[\]])|[\s$]")
+_DIGITS = re.compile(r"\d+")
+_spell = lru_cache(maxsize=8192)(canonical)
+
+
+def normalized(text: str) -> str:
+    """The text in lower case, without spaces, dollar signs, and commands for spacing and size."""
+    return _MARKUP.sub("", unicodedata.normalize("NFKC", text)).casefold()
+
+
+def whole_text(problem: PreparedProblem) -> str:
+    """The question after all earlier messages, as one text."""
+    system = [] if problem.system is None else [("system", problem.system)]
+    return "".join(f"{role}\0{content}\0" for role, content in (*system, *problem.turns)) + problem.prompt
+
+
+def group_repeats(problems: Iterable[PreparedProblem], version: int) -> list[list[PreparedProblem]]:
+    """The copies of each question, in the order of the first copies."""
+    groups: dict[str, list[PreparedProblem]] = {}
+    for problem in problems:
+        text = whole_text(problem)
+        groups.setdefault(normalized(text) if version == LOOSE_CLEANING else text, []).append(problem)
+    return list(groups.values())
+
+
+class QuestionIndex:
+    """The problems of some sets, by the sets' names, to look up other problems. `version` is `task.clean_version`."""
+
+    def __init__(self, sets: Mapping[str, Sequence[PreparedProblem]], version: int) -> None:
+        self._is_loose = version == LOOSE_CLEANING
+        self._problems = [(name, problem) for name, problems in sets.items() for problem in problems]
+        spelling = normalized if self._is_loose else str
+        self._copies = {key: name for name, problem in self._problems for key in leak_keys(problem, spelling)}
+        self._without_system = {
+            leak_keys(problem)[1]: name for name, problem in self._problems if problem.system is None
+        }
+
+    def find_copy(self, problem: PreparedProblem) -> str | None:
+        """The name of a set that has this problem.
+
+        A system message is no part of a problem if the question has the same answer without any.
+        """
+        if not self._problems:
+            return None
+        with_system, with_answer = leak_keys(problem, normalized if self._is_loose else str)
+        by_answer = self._copies if self._is_loose or problem.system is None else self._without_system
+        return self._copies.get(with_system, by_answer.get(with_answer))
+
+    def find_lookalike(self, problem: PreparedProblem) -> str | None:
+        """The name of a set that has it with the same numbers and answer, in any spacing, case or system message."""
+        if not self._problems or tuple(_DIGITS.findall(problem.prompt)) not in self._numbers:  # quick, for most rows
+            return None
+        answers = self._answers_by_outline.get(_outline(problem), {})
+        if problem.answer in answers:
+            return answers[problem.answer]
+        return next((name for answer, name in answers.items() if _spell(answer) == _spell(problem.answer)), None)
+
+    @cached_property
+    def _numbers(self) -> set[tuple[str, ...]]:
+        return {tuple(_DIGITS.findall(problem.prompt)) for _, problem in self._problems}
+
+    @cached_property
+    def _answers_by_outline(self) -> dict[object, dict[str, str]]:
+        answers: dict[object, dict[str, str]] = {}
+        for name, problem in self._problems:
+            answers.setdefault(_outline(problem), {})[problem.answer] = name
+        return answers
+
+
+def describe_lookalikes(
+    problems: Sequence[PreparedProblem], sets: Mapping[str, Sequence[PreparedProblem]]
+) -> list[str]:
+    """A warning for each held-out set whose questions the training `problems` seem to have."""
+    index = QuestionIndex(sets, EXACT_CLEANING)
+    ids: dict[str, list[str]] = {}
+    for problem in problems:
+        if (name := index.find_lookalike(problem)) is not None:
+            ids.setdefault(name, []).append(problem.id)
+    return [
+        f"kept, like a question of {name} except for spacing, case or system message: {plural(len(rows), 'row')}, "
+        f"such as {rows[0]}. If they are the same problems, remove them to prevent a leak"
+        for name, rows in ids.items()
+    ]
+
+
+def _outline(problem: PreparedProblem) -> object:
+    messages = (*problem.turns, ("user", problem.prompt))
+    return tuple((role, normalized(text), *_DIGITS.findall(text)) for role, text in messages)

@@ -1,0 +1,166 @@
+"""Asks the answer checker whether a reference can be used, and whether two references mean the same."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from importlib.metadata import PackageNotFoundError, version
+from typing import TypeVar
+
+from minrl.trainer.data.prepared import PreparedProblem
+from minrl.trainer.rewards.answers import Expects, Reference
+from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
+from minrl.trainer.rewards.answers.pool import CheckerPool
+from minrl.trainer.rollout import Verdict
+
+# Includes the parser's runtime: another version reads references differently, and verdicts change.
+PACKAGES = ("math-verify", "latex2sympy2_extended", "sympy", "antlr4-python3-runtime")
+MOST_SHAPES = 2000  # that are tested, at about 25 ms each
+QUICK_BATCH, SLOW_BATCH = 1024, 256  # references between two reports of progress
+
+OnProgress = Callable[[str], None]
+Shape = tuple[str, str]  # a reference's text without its numbers, and its tolerance
+Test = Callable[[Sequence[Reference]], dict[Reference, bool]]  # leaves out references that it cannot decide
+Item = TypeVar("Item")
+
+_NUMBER = re.compile(r"(?<!\d)[1-9]\d{0,4}(?!\d)")
+_INTEGER = re.compile(r"0|-?[1-9][0-9]{0,14}")
+
+
+class Judge:
+    """Checks references with the processes of `pool`, for a data set whose questions ask for `expects`.
+
+    The checker reads every reference, and is tested on those of the `most_shapes` most frequent shapes; None for all.
+    References have the same shape if they differ only in their numbers. The order of the rows does not matter.
+
+    `most_slow` chooses the rule for data files, on which trial ids depend: all shapes are tested, but only the first
+    `most_slow` references that need the general parser.
+
+    Both limits are numbers and not times, so that every machine keeps the same rows.
+    """
+
+    def __init__(
+        self,
+        pool: CheckerPool,
+        expects: str,
+        most_slow: int | None = None,
+        on_progress: OnProgress = lambda text: None,
+        most_shapes: int | None = MOST_SHAPES,
+    ) -> None:
+        self._pool, self._expects = pool, Expects(expects)
+        self._most_slow = most_slow
+        self._most_shapes = most_shapes
+        self._on_progress = on_progress
+
+    def same(self, pairs: Sequence[tuple[PreparedProblem, PreparedProblem]]) -> list[bool]:
+        """For each pair, whether the second reference would be a correct answer to the first problem."""
+        verdicts: list[Verdict] = []
+        for batch in self._batches(pairs, QUICK_BATCH, "repeated questions compared"):
+            verdicts += self._pool.check([(self._reference(one), other.answer) for one, other in batch])
+        return [verdict is Verdict.correct for verdict in verdicts]
+
+    def readable(self, problems: Sequence[PreparedProblem]) -> list[bool | None]:
+        """For each problem, whether the checker accepts other forms of its reference, and rejects similar answers.
+
+        None for a reference that was not tested, because of `most_shapes` or `most_slow`.
+        """
+        references = [self._reference(problem) for problem in problems]
+        known: dict[Reference, bool] = {}
+        unknown = []
+        for reference in dict.fromkeys(references):
+            if len(reference.text) > MAX_ANSWER_CHARACTERS:
+                known[reference] = False
+            elif _INTEGER.fullmatch(reference.text):
+                known[reference] = True
+            else:
+                unknown.append(reference)
+        if self._most_slow is not None:
+            known |= _test_by_shape(unknown, self._test_quickly)
+            slow = [reference for reference in unknown if reference not in known]
+            known |= self._test_slowly(slow[: self._most_slow])
+        else:
+            unknown.sort(key=lambda reference: (reference.text, reference.tolerance))
+            for batch in self._batches(unknown, QUICK_BATCH, "different answers read"):
+                known |= {reference: False for reference, is_read in self._read(batch).items() if not is_read}
+            shapes = self._choose_shapes([reference for reference in references if reference not in known])
+            chosen = [reference for reference in unknown if reference not in known and _shape(reference) in shapes]
+            known |= _test_by_shape(chosen, self._test)
+        return [known.get(reference) for reference in references]
+
+    def _choose_shapes(self, references: Sequence[Reference]) -> set[Shape]:
+        rows = Counter(map(_shape, references))
+        return set(sorted(rows, key=lambda shape: (-rows[shape], shape))[: self._most_shapes])
+
+    def _test(self, references: Sequence[Reference]) -> dict[Reference, bool]:
+        results = self._test_quickly(references)
+        return results | self._test_slowly([reference for reference in references if reference not in results])
+
+    def _read(self, references: Sequence[Reference]) -> dict[Reference, bool]:
+        """Whether the checker can read each reference. This is the first and the cheapest part of a test."""
+        verdicts = self._pool.check([(reference, None) for reference in references])
+        return {reference: verdict is Verdict.correct for reference, verdict in zip(references, verdicts, strict=True)}
+
+    def _test_quickly(self, references: Sequence[Reference]) -> dict[Reference, bool]:
+        results = {}
+        for batch in self._batches(references, QUICK_BATCH, "kinds of answers tested"):
+            for reference, verdict in zip(batch, self._pool.try_quickly(batch), strict=True):
+                if verdict is not Verdict.timed_out:
+                    results[reference] = verdict is Verdict.correct
+        return results
+
+    def _test_slowly(self, references: Sequence[Reference]) -> dict[Reference, bool]:
+        """Asks for one answer at a time, so that each has the time limit that it would have in training."""
+        results: dict[Reference, bool] = {}
+        for batch in self._batches(references, SLOW_BATCH, "slow answers tested"):
+            results |= dict.fromkeys(batch, False)
+            read = [reference for reference, is_read in self._read(batch).items() if is_read]
+            written = zip(read, self._pool.write_tests(read), strict=True)
+            passing = {reference: tests for reference, tests in written if tests is not None}
+            # A reference stops at its first failure, so that it reaches the time limit only once.
+            while asked := [(reference, *tests.pop(0)) for reference, tests in passing.items() if tests]:
+                verdicts = self._pool.check([(reference, text) for reference, text, _ in asked])
+                for (reference, _, is_right), verdict in zip(asked, verdicts, strict=True):
+                    if (verdict is Verdict.correct) != is_right:
+                        del passing[reference]
+            results |= dict.fromkeys(passing, True)
+        return results
+
+    def _batches(self, items: Sequence[Item], size: int, what: str) -> Iterator[Sequence[Item]]:
+        for start in range(0, len(items), size):
+            self._on_progress(f"{start:,} of {len(items):,} {what}")
+            yield items[start : start + size]
+
+    def _reference(self, problem: PreparedProblem) -> Reference:
+        return Reference(problem.answer, self._expects, problem.tolerance)
+
+
+def _shape(reference: Reference) -> Shape:
+    return _NUMBER.sub("1", reference.text), reference.tolerance
+
+
+def _test_by_shape(references: Sequence[Reference], test: Test) -> dict[Reference, bool]:
+    """Tests the first reference of each shape. If it passes, so do the others."""
+    by_shape: dict[Shape, list[Reference]] = {}
+    for reference in references:
+        by_shape.setdefault(_shape(reference), []).append(reference)
+    results = test([alike[0] for alike in by_shape.values()])
+    doubtful = []
+    for first, *others in by_shape.values():
+        if results.get(first):
+            results |= dict.fromkeys(others, True)
+        elif first in results:
+            doubtful += others
+    return results | test(doubtful)
+
+
+def versions() -> dict[str, str]:
+    """The versions of the packages that affect how answers are read and compared."""
+    return {package: _version(package) for package in PACKAGES}
+
+
+def _version(package: str) -> str:
+    try:
+        return version(package)
+    except PackageNotFoundError:
+        return "not installed"

@@ -1,0 +1,344 @@
+r"""Finds the question and the reference answer in a table if the user names no columns.
+
+verl, DAPO and most data sets for RL have the question in ``prompt``, as a list of messages, and the reference answer in
+``reward_model.ground_truth``.
+"""
+
+from __future__ import annotations
+
+import ast
+import json
+import logging
+import math
+import re
+import warnings
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from functools import cache
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from minrl.core.errors import ConfigError
+from minrl.core.former import hint
+from minrl.core.tables import name_key
+from minrl.core.values import plural
+from minrl.trainer.data.cell_text import answer_text, text_of
+from minrl.trainer.models.templated_prompts import is_finished_prompt
+from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
+from minrl.trainer.rewards.answers.dates import is_date
+from minrl.trainer.rewards.answers.reader import read_reference
+from minrl.trainer.rewards.answers.readings import Clock, Quantity
+from minrl.trainer.rollout import Turn
+
+log = logging.getLogger(__name__)
+
+WORKED_OUT = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
+DECIMAL_COMMA = "a decimal comma"
+_TOTALS = ("total", "totals", "grand total", "sum", "average", "mean", "summe", "gesamt")
+MOSTLY = 0.9  # smallest share of numbers among the references for which the data set counts as asking for numbers
+GROUND_TRUTH = "reward_model.ground_truth"
+CONVERSATIONS = ("messages", "conversations")
+# The first group with a column in the table counts. Two columns of the same group are ambiguous.
+QUESTIONS = (
+    ("question", "problem"),
+    ("prompt", "query"),
+    ("instruction", "input", "text", "body"),
+    CONVERSATIONS,
+)
+ANSWERS = (
+    ("answer", "final_answer", "ground_truth", GROUND_TRUTH, "expected_answer", "reference_answer", "correct_answer"),
+    ("target", "gold", "label", "result"),
+    ("solution", "output", "response", "completion"),
+)
+ANSWER_KEYS = ("answerKey", "answer_key", "answer_index")  # of multiple-choice questions
+SYSTEMS = (("system", "system_prompt", "system_message"),)
+SHOWN, LONGEST = 2, 30  # for messages: number of first rows, and characters of a cell
+
+_ROLES = {
+    **dict.fromkeys(("system", "developer"), "system"),
+    **dict.fromkeys(("user", "human"), "user"),
+    **dict.fromkeys(("assistant", "gpt", "model", "bot"), "assistant"),
+    **dict.fromkeys(("tool", "observation"), "tool"),
+}
+_MEMBER = r"""'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*"|-?\d+(?:\.\d*)?"""
+_NUMPY_ARRAY = re.compile(rf"\s*\[\s*(?:{_MEMBER})(?:\s+(?:{_MEMBER}))+\s*\]\s*")
+_IN_BRACKETS = re.compile(r"\(\s*\$?\s*[\d.,]+\s*\)")
+_BETWEEN_THOUSANDS = r"[.'\u2019\s]"  # where the comma marks decimals: 1.001,5 or 1 001,5
+_WITH_DECIMAL_COMMA = re.compile(
+    rf"(?P<whole>[-+]?(?:\d+|\d{{1,3}}(?:{_BETWEEN_THOUSANDS}\d{{3}})+)),(?P<decimals>\d+)(?:\s?[%€])?"
+)
+# Requests for a form of answer that data sets put around a question. They are removed, because minrl adds its own
+# `instruction`, and the two would contradict each other. From the scripts that create the data sets of verl and DAPO,
+# and from Qwen's model cards.
+_FRAMES = (
+    re.compile(
+        r"Solve the following math problem step by step\. The last line of your response should be of the form "
+        r"Answer: \$answer \(without quotes\) where \$answer is the answer to the problem\.\s*(.*?\S)\s*"
+        r"(?:Remember to put your answer on its own line after \"Answer:\"\.)?",
+        re.DOTALL | re.IGNORECASE,
+    ),
+    re.compile(
+        r"(.*?\S)\s*Let's think step by step and output the final answer (?:after \"####\"|within \\boxed\{\})\.",
+        re.DOTALL,
+    ),
+    re.compile(r"(.*?\S)\s*Please reason step by step,? and put your final answer within \\boxed\{\}\.", re.DOTALL),
+)  # fmt: skip
+
+
+class Chat(NamedTuple):
+    """What a row asks, with the fields of a `Problem`. `question` is the user's last message; None if it is empty."""
+
+    system: str | None
+    turns: tuple[Turn, ...]
+    question: str | None
+
+
+def read_chat(value: object, system: object = None, *, solved: bool = False) -> Chat:
+    """The system message, the earlier turns and the question in a cell, which has a text or a list of messages.
+
+    - `system`: the row's cell in a column of system messages (`SYSTEMS`)
+    - `solved`: whether a last message of the assistant is the solution (`has_solutions`). It is then left out, with a
+      warning.
+
+    Raises TypeError for what cannot be a prompt: images, tool calls, two different system messages, no question.
+    """
+    given = text_of(system)
+    messages = messages_in(value)
+    if messages is None:
+        return Chat(given, (), _read_question(value))
+    turns = [_turn(message) for message in messages]
+    if turns[0].role == "system":
+        own = turns.pop(0).content
+        if given is not None and given != own.strip():
+            raise TypeError("two different system messages, in the messages and in a column, instead of one")
+        given = own
+    if solved and turns and turns[-1].role == "assistant":
+        turns.pop()
+        _report_solutions()
+    if turns and turns[-1].role == "assistant":
+        raise TypeError("a last message of the assistant, which minrl cannot continue, instead of the user's question")
+    if not turns or turns[-1].role != "user":
+        raise TypeError("messages that do not end with the user's question")
+    return Chat(given, tuple(turns[:-1]), _read_question(turns[-1].content))
+
+
+def _read_question(value: object) -> str | None:
+    """The text in a cell. A finished prompt keeps its white space, because the model continues it."""
+    if isinstance(value, str) and is_finished_prompt(value):
+        return value.encode(errors="replace").decode()
+    return text_of(value)
+
+
+def has_solutions(column: str) -> bool:
+    """Whether a column has whole conversations, as data sets for SFT do, and not only prompts."""
+    return bool(choose([column], [CONVERSATIONS]))
+
+
+def without_frame(question: str | None) -> str | None:
+    """The question without a request for a form of answer around it."""
+    frame = next((found for pattern in _FRAMES if question and (found := pattern.fullmatch(question))), None)
+    return frame[1] if frame else question
+
+
+def system_column(columns: Sequence[str]) -> str | None:
+    """The column of system messages, if there is one. Raises `ConfigError` if there are several."""
+    found = choose(columns, SYSTEMS)
+    if len(found) > 1:
+        raise ConfigError(f"both {' and '.join(found[:2])} may hold the system message: rename or remove one column")
+    return found[0] if found else None
+
+
+@cache
+def _report_solutions() -> None:
+    log.warning("the data has conversations that end with the assistant's solution: it is left out of the prompts")
+
+
+def reference_text(value: object, unpack_lists: bool = True) -> str | None:
+    """The reference answer in a cell. In a solution like GSM8K's, it is the text after the last ``####``.
+
+    If the cell has fields, it is the one with a usual name for answers. With `unpack_lists`, the text ``['2', '3']``
+    is read as a list, and becomes ``2, 3``.
+    """
+    if isinstance(value, Mapping):
+        names = choose(list(value), ANSWERS)
+        if len(names) != 1:
+            raise TypeError(f"the fields {', '.join(value)} instead of one answer")
+        return reference_text(value[names[0]], unpack_lists)
+    if isinstance(value, str) and WORKED_OUT in value:
+        value = value.rpartition(WORKED_OUT)[2]
+    if unpack_lists and isinstance(value, str) and re.match(r"\s*\[[\"']", value):
+        value = _parsed(value)
+    return answer_text(_number(value))
+
+
+def is_unpacked(value: object) -> bool:
+    """Whether `reference_text` reads a text in this cell as a list."""
+    try:
+        return "[" in str(value) and reference_text(value) != reference_text(value, unpack_lists=False)
+    except TypeError:  # the row is reported as unusable
+        return False
+
+
+def describe_unpacked(answers: Mapping[str, object]) -> str:
+    """Reports the answers that were read as lists. `answers` has their cells by place."""
+    place, cell = next(iter(answers.items()))
+    return (
+        f"the answer is read as a list in {plural(len(answers), 'row')}: in {place}, {str(cell)[:80]!r} becomes "
+        f"{(reference_text(cell) or '')[:80]!r}"
+    )
+
+
+def _number(value: object) -> object:
+    """The number in a text such as 27.0, as programs write columns of numbers. So all files give 27."""
+    if isinstance(value, str):
+        with suppress(ValueError):
+            number = float(value)
+            if math.isfinite(number) and repr(number) == value.strip():
+                return number
+    return value
+
+
+def names_a_number(text: str) -> bool:
+    """Whether a reference can answer a question for a number. (5) cannot, because accountants write -5 like this."""
+    if len(text) > MAX_ANSWER_CHARACTERS:
+        return False
+    return not _IN_BRACKETS.fullmatch(text) and any(
+        isinstance(getattr(each, "value", each), Quantity | Clock) for each in read_reference(text, True)
+    )
+
+
+def mostly_decimal_commas(references: Sequence[str]) -> bool:
+    """Whether the references are numbers, some of them with a decimal comma, which would be read as a list of two."""
+    others = [text for text in references if not names_a_number(text)]
+    unexplained = sum(DECIMAL_COMMA not in damage(text) for text in others)
+    return unexplained < len(others) and unexplained <= (1 - MOSTLY) * len(references)
+
+
+def damage(text: str) -> str:
+    """What a spreadsheet or a program may have done to a former number; empty if nothing is visible."""
+    if is_date(text):
+        return "a date: a spreadsheet makes one of 1-5 or 1/5"
+    if _IN_BRACKETS.fullmatch(text):
+        return "5 or, as accountants write it, -5: leave the brackets out".replace("5", text.strip("() "))
+    if found := _WITH_DECIMAL_COMMA.fullmatch(text):
+        whole = re.sub(_BETWEEN_THOUSANDS, "", found["whole"])
+        return f"{DECIMAL_COMMA}: write {whole}.{found['decimals']}"
+    return "a truth value" if text.lower() in ("true", "false") else ""
+
+
+def report_total(path: Path, question: str) -> None:
+    """Warns if the question of a table's last row is the label of a spreadsheet's sum."""
+    if question.strip(" :").casefold() in _TOTALS:
+        hint(f"the last row of {path} has the question {question!r}, and counts as a problem: remove it if it is a sum")
+
+
+def choose(columns: Sequence[str], groups: Sequence[Sequence[str]]) -> list[str]:
+    """The columns that may be meant: one if it is clear, several if not, none if no column has such a name."""
+    for group in groups:
+        keys = {name_key(name) for name in group}
+        if found := [column for column in columns if name_key(column) in keys]:
+            return found
+    return []
+
+
+def resolve(name: str, columns: Sequence[str]) -> str | None:
+    """The column with this name, or else the only one that differs just in case or spaces."""
+    if name in columns:
+        return name
+    found = [column for column in columns if name_key(column) == name_key(name)]
+    return found[0] if len(found) == 1 else None
+
+
+def with_nested(columns: Iterable[str], rows: Iterable[Mapping[str, Any]]) -> list[str]:
+    """The columns, each followed by the dotted names of fields in its cells, like ``reward_model.ground_truth``."""
+    rows, found = list(rows), list[str]()
+    for column in columns:
+        fields = dict.fromkeys(
+            key for row in rows if isinstance(cell := structure(row.get(column)), dict) for key in cell
+        )
+        found += [column, *with_nested([f"{column}.{key}" for key in fields], [_flat(column, row) for row in rows])]
+    return found
+
+
+def field(row: Mapping[str, Any], name: str) -> Any:
+    """The value of a column, or of a field in it by its dotted name; None if the row has none."""
+    if name in row or "." not in name:
+        return row.get(name)
+    column, _, rest = name.partition(".")
+    inside = structure(row.get(column))
+    return field(inside, rest) if isinstance(inside, dict) else None
+
+
+def first_rows(columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> str:
+    """The content of the first rows by column, for messages: ``question ('1+1?', '2+2?'), answer ('2', '4')``."""
+
+    def shown(value: object) -> str:
+        if value is None:
+            return "empty"
+        text = " ".join(str(value).split())
+        return repr(text if len(text) <= LONGEST else f"{text[:LONGEST]}...")
+
+    return ", ".join(f"{name} ({', '.join(shown(field(row, name)) for row in rows[:SHOWN])})" for name in columns)
+
+
+def unclear(what: str, found: Sequence[str], shown: str, where: str) -> ConfigError:
+    """The error if it is unclear which column has the `what`: the question or the answer."""
+    why = f"both {' and '.join(found[:2])} may hold" if found else "no column has a usual name for"
+    return ConfigError(f"{where}: {why} the {what}; add --{what}-column NAME. Its first rows: {shown}")
+
+
+def messages_in(value: object) -> list[Mapping[str, Any]] | None:
+    value = structure(value)
+    if not isinstance(value, list | tuple) or not value:
+        return None
+    is_chat = all(isinstance(each, Mapping) and ("role" in each or "from" in each) for each in value)
+    return list(value) if is_chat else None
+
+
+def _turn(message: Mapping[str, Any]) -> Turn:
+    """A message in the form of OpenAI (role, content) or of ShareGPT (from, value)."""
+    role = str(message.get("role") or message.get("from")).lower()
+    if role not in _ROLES:
+        raise TypeError(f"a message with the role {role!r} instead of system, user, assistant or tool")
+    if message.get("tool_calls") or message.get("function_call"):
+        raise TypeError("a message with tool calls instead of a text")
+    content = message.get("value") if message.get("content") is None else message["content"]
+    parts = content if isinstance(content, list | tuple) else [content]
+    return Turn(_ROLES[role], "".join(map(_part, parts)))
+
+
+def _part(part: object) -> str:
+    """A message's text, or one of its parts, such as ``{"type": "text", "text": "1+1?"}``. White space stays."""
+    if isinstance(part, Mapping):
+        if part.get("type") not in (None, "text", "input_text", "output_text") or "text" not in part:
+            raise TypeError(f"a message with a part of the type {part.get('type')!r} instead of a text")
+        part = part["text"]
+    return part.encode(errors="replace").decode() if isinstance(part, str) else text_of(part) or ""
+
+
+def structure(value: object) -> object:
+    """The value of a cell in which a CSV file has a list or an object as text, in JSON or as Python prints it."""
+    return _parsed(value) if isinstance(value, str) and re.match(r"""\s*(?:\[\s*)?\{\s*['"]""", value) else value
+
+
+def parse_collection(value: object) -> object:
+    """The list or dictionary in a text, in JSON or as Python or NumPy prints it. Other values stay as they are."""
+    if not isinstance(value, str) or not value.lstrip().startswith(("[", "{")):
+        return value
+    text = f"[{', '.join(re.findall(_MEMBER, value))}]" if _NUMPY_ARRAY.fullmatch(value) else value
+    with warnings.catch_warnings(action="ignore"):  # about backslashes of LaTeX
+        parsed = _parsed(text)
+    return parsed if isinstance(parsed, list | dict) else value
+
+
+def _parsed(text: str) -> object:
+    """The value of a text in JSON or as Python prints it; the text itself if it is neither."""
+    for read in (json.loads, ast.literal_eval):
+        with suppress(ValueError, TypeError, SyntaxError, RecursionError, MemoryError):
+            return read(text.strip())
+    return text
+
+
+def _flat(column: str, row: Mapping[str, Any]) -> dict[str, Any]:
+    cell = structure(row.get(column))
+    return {f"{column}.{key}": value for key, value in cell.items()} if isinstance(cell, dict) else {}

@@ -1,0 +1,328 @@
+"""Reports which columns of a dataset are used, and warns about unused ones that seem to belong to the question."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from minrl.core.terminal import escape_all
+from minrl.trainer.data.cell_text import is_empty
+from minrl.trainer.data.column_detection import MOSTLY, field, messages_in, parse_collection, reference_text
+from minrl.trainer.data.columns import RowContent, RowReader, describe_missing_header
+from minrl.trainer.data.multiple_choice import ANSWER_FORMATS, LETTERS, Choices, find_answer_formats, read_choices
+from minrl.trainer.data.prepared import read_manifest
+from minrl.trainer.data.templates import format_variable, is_template
+from minrl.trainer.models.templated_prompts import is_finished_prompt
+
+MIN_WORDS = 5  # of a passage
+SOLUTION_END = 40  # last characters of a worked solution, which state the reference
+_CHOICE_NAMES = re.compile(r"choice|option|ending|candidate|distractor|incorrect|wrong", re.IGNORECASE)
+_PASSAGE_NAMES = re.compile(
+    r"(?:^|[\W_])(?:passage|context|ctx|body|story|article|paragraph|premise|hypothesis|table|input|instruction|"
+    r"sentence|image)s?\d?$",
+    re.IGNORECASE,
+)
+_OTHER_NAMES = re.compile(  # of solutions and metadata
+    r"solution|rationale|explanation|reasoning|answer|response|completion|generation|ground_truth|"
+    r"(?:^|[\W_])(?:cot|exp|output|target|label|equation|formula|id|url|source|license|title|topic|subject|category|"
+    r"type|tag|skill|domain|score|reward)s?(?:$|[\W_])",
+    re.IGNORECASE,
+)
+_KEYWORD_NAMES = re.compile(r"(?:^|[\W_])(?:keywords|tags|labels|topics|categories|concepts)$", re.IGNORECASE)
+_TOOL_COLUMNS = re.compile(
+    r"(?:extra_info\.)?(?:tools|tool_schemas|tool_selection|tools_kwargs|interaction_kwargs|agent_name)", re.IGNORECASE
+)
+_WORD = re.compile(r"[\u3040-\u9fff]|[^\s\u3040-\u9fff]+")  # Chinese and Japanese have no spaces
+
+
+class ColumnReport(NamedTuple):
+    """A line with the used and unused columns of a dataset, and warnings."""
+
+    source: str
+    summary: str
+    warnings: Sequence[str] = ()
+
+    def describe(self) -> str:
+        return escape_all(f"columns of {self.source}: {self.summary}")
+
+
+def read_report(folder: Path) -> ColumnReport | None:
+    """The report of `minrl data prepare` on the source of a prepared set. Earlier releases wrote none."""
+    manifest = read_manifest(folder) or {}
+    if "column_summary" not in manifest:
+        return None
+    warnings = [f"{folder} was prepared with a warning: {text}" for text in manifest.get("column_warnings", ())]
+    return ColumnReport(str(folder), manifest["column_summary"], warnings)
+
+
+def summarize_columns(columns: Sequence[str], roles: Mapping[str, Sequence[str]], rest: str = "unused") -> str:
+    """``question: Body, Question; answer: Answer; unused: ID``."""
+    unused = _find_unused(columns, roles)
+    outermost = [name for name in unused if not any(name.startswith(f"{other}.") for other in unused)]
+    parts = {**roles, rest: outermost or ["none"]}
+    return "; ".join(f"{role}: {', '.join(names)}" for role, names in parts.items() if names)
+
+
+def report_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]], rest: str = "unused") -> ColumnReport:
+    """The report on a dataset. `other_roles` are further columns that the caller uses. `rest` labels all others."""
+    roles = {"question": reader.question.columns, "choices": reader.choices.columns, "answer": reader.answer.columns}
+    roles |= other_roles
+    summary = summarize_columns(reader.columns, roles, rest)
+    if reader.settings.choices is not None and not reader.choices.columns:
+        summary += f". Every row has the choices {reader.settings.choices}"
+    if reader.answer_format is not None:
+        summary += f". Each answer is read as {ANSWER_FORMATS[reader.answer_format]}"
+    if not reader.settings.has_header:
+        summary += ". The file is read without a header"
+    if reader.shuffles:
+        summary += ". The choices are shuffled, because the correct one always has the same position"
+    for column in reader.question.columns:
+        if empty := sum(is_empty(field(row, column)) for _, row in reader.sample):
+            summary += f". {column} is empty in {empty:,} of the first {len(reader.sample):,} rows"
+    # A template for the answer can read the choices without showing them.
+    shown = roles | {"answer": ()} if len(reader.answer.columns) > 1 else roles
+    tools = _find_tool_columns(reader, _find_unused(reader.columns, shown))
+    warnings = _warn_about_unused(reader, _find_unused(reader.columns, shown | {"tools": tools}))
+    warnings += _warn_about_cut_lists(reader)
+    if tools:
+        warnings.append(
+            f"{reader.source}: the tool settings in {', '.join(map(repr, tools))} are unused, so the model gets no "
+            "tools or replies from them. Give all rows the same tools with task.tools=FILE.py:FUNCTION"
+        )
+    rows = [row for _, row in reader.sample]
+    if message := describe_missing_header(reader.settings, reader.source, reader.columns, rows):
+        warnings.insert(0, message)
+    return ColumnReport(reader.source, summary, warnings)
+
+
+def _find_tool_columns(reader: RowReader, unused: Sequence[str]) -> list[str]:
+    """The columns with which TRL or verl would give a row its tools or its environment."""
+    return [
+        name
+        for name in filter(_TOOL_COLUMNS.fullmatch, unused)
+        if any(_names_tools(parse_collection(field(row, name))) for _, row in reader.sample)
+    ]
+
+
+def _names_tools(cell: object) -> bool:
+    return not is_empty(cell) and cell not in ([], {}, "single_turn_agent")
+
+
+def _warn_about_cut_lists(reader: RowReader) -> list[str]:
+    """Finds a template that shows a fixed number of choices, although some rows have more."""
+    if not is_template(reader.settings.question):
+        return []
+    warnings = []
+    for column in filter(reader.has_collections, reader.question.columns):
+        is_complete = {
+            place: _shows_list(field(row, column), _squeeze(str(reader.read(place, row).question)))
+            for place, row in reader.sample
+            if isinstance(cell := parse_collection(field(row, column)), list) and not messages_in(cell)
+        }
+        cut = [place for place, complete in is_complete.items() if not complete]
+        if 0 < len(cut) < len(is_complete):
+            warnings.append(
+                f"{reader.source}, {cut[0]}: the template shows only a part of the list {column!r}. "
+                "The filters `lettered` and `join` show all of it"
+            )
+    return warnings
+
+
+def _shows_list(cell: object, prompt: str) -> bool:
+    """Whether the prompt has each member, or the whole list in a notation that escapes some characters."""
+    members = parse_collection(cell)
+    return any(_is_shown([form], [prompt]) for form in (members, str(cell), json.dumps(members, default=str)))
+
+
+def _find_unused(columns: Sequence[str], roles: Mapping[str, Sequence[str]]) -> list[str]:
+    used = [f"{name}." for names in roles.values() for name in names]
+    return [
+        column
+        for column in columns
+        if not any(name.startswith(f"{column}.") or f"{column}.".startswith(name) for name in used)
+    ]
+
+
+def _warn_about_unused(reader: RowReader, unused: Sequence[str]) -> list[str]:
+    if not unused:
+        return []
+    settings = reader.settings
+    contents = [reader.read(*row) for row in reader.sample]
+    if all(any(map(is_finished_prompt, _flatten(parse_collection(content.question)))) for content in contents):
+        return []  # its author has already chosen what the model sees
+    cells = {name: [parse_collection(field(row, name)) for _, row in reader.sample] for name in unused}
+    prompts = [_squeeze("".join(_flatten(parse_collection(content.question)))) for content in contents]
+    hidden = {name: values for name, values in cells.items() if not _is_shown(values, prompts)}
+    candidates = {name: values for name, values in hidden.items() if _may_have_choices(name, values, reader)}
+    choices = _find_choice_columns(candidates, contents)
+    if not choices and settings.choices is None:
+        choices = _find_unlabelled_choices(cells, contents, prompts)
+    passages = [
+        name
+        for name in _find_unused(list(hidden), {"choices": choices})
+        if not any(other.startswith(f"{name}.") for other in unused) and _is_passage(name, hidden[name], contents)
+    ]
+    remedies = []
+    if passages:
+        remedies.append(settings.format("question", _suggest_template(reader, passages)))
+    if len(choices) > 1:
+        is_complete = _fit_references(list(zip(*(cells[name] for name in choices), strict=True)), contents)
+        has_only_wrong = not is_complete and re.search("(?i)distract|incorrect|wrong", choices[0])
+        listed = [*choices, *(reader.answer.columns if has_only_wrong else ())]
+        remedies.append(settings.format("choices", "{{[" + ", ".join(map(format_variable, listed)) + "]}}"))
+    elif choices:
+        remedies.append(settings.format("choices", choices[0]))
+    if not remedies:
+        return []
+    names = ", ".join(map(repr, [*passages, *choices]))
+    return [
+        f"{reader.source}: the model does not see {names}, which may be part of the question. "
+        f"For the whole question, add {' '.join(remedies)}"
+    ]
+
+
+def _suggest_template(reader: RowReader, passages: Sequence[str]) -> str:
+    question = str(reader.settings.question)
+    if not is_template(question):
+        last_message = "[-1].content" if messages_in(field(reader.sample[0][1], question)) else ""
+        question = "{{" + format_variable(question) + last_message + "}}"
+    return "\n".join([*("{{" + format_variable(name) + "}}" for name in passages), question]).replace("\n", r"\n")
+
+
+def _flatten(cell: object) -> list[str]:
+    """The texts and numbers in a cell."""
+    if isinstance(cell, Mapping | list | tuple):
+        return [text for member in (cell.values() if isinstance(cell, Mapping) else cell) for text in _flatten(member)]
+    return [] if is_empty(cell) else [str(cell[:100] if isinstance(cell, bytes) else cell)]
+
+
+def _squeeze(text: str) -> str:
+    return re.sub(r"\W", "", text).casefold()
+
+
+def _holds_for(share: float, results: Iterable[object]) -> bool:
+    outcomes = list(map(bool, results))
+    return sum(outcomes) >= share * len(outcomes)
+
+
+def _is_shown(cells: Sequence[object], prompts: Sequence[str]) -> bool:
+    """Whether the prompts already have the content of a column, or the column is empty."""
+    rows = [(texts, prompt) for cell, prompt in zip(cells, prompts, strict=True) if (texts := _flatten(cell))]
+    return _holds_for(MOSTLY, (all(_squeeze(text) in prompt for text in texts) for texts, prompt in rows))
+
+
+def _may_have_choices(name: str, cells: Sequence[object], reader: RowReader) -> bool:
+    """False for keywords, and if the settings give the choices. Fixed choices such as [A,B,C,D] are only labels."""
+    if reader.choices.columns:
+        return False
+    if _CHOICE_NAMES.search(name) or not any(isinstance(cell, list) for cell in cells):
+        return True
+    has_texts = any(len(_squeeze(text)) > 1 for text in _flatten(reader.settings.choices))
+    return not has_texts and not _KEYWORD_NAMES.search(name)
+
+
+def _find_unlabelled_choices(
+    cells: Mapping[str, Sequence[object]], contents: Sequence[RowContent], prompts: Sequence[str]
+) -> list[str]:
+    """Choices that the questions mention, but without the letters or numbers that the references use."""
+    names = _find_choice_columns(cells, contents)
+    if not names or (len(names) == 1 and not _CHOICE_NAMES.search(names[0])):
+        return []
+    values = cells[names[0]] if len(names) == 1 else list(zip(*(cells[name] for name in names), strict=True))
+    unlabelled = []
+    for cell, content, prompt in zip(values, contents, prompts, strict=True):
+        with suppress(TypeError):
+            if not _shows_labels(choices := read_choices(cell), prompt):
+                unlabelled.append((content.answer, choices))
+    formats = find_answer_formats(unlabelled) if len(unlabelled) > len(contents) / 2 else []
+    return names if formats and "text" not in formats else []
+
+
+def _shows_labels(choices: Choices, prompt: str) -> bool:
+    numbers = list(map(str, range(len(LETTERS) + 1)))
+    return any(
+        all(_squeeze(label + text) in prompt for label, text in zip(labels, choices.texts, strict=False))
+        for labels in (choices.labels or LETTERS, numbers, numbers[1:])
+    )
+
+
+def _find_choice_columns(cells: Mapping[str, Sequence[object]], contents: Sequence[RowContent]) -> list[str]:
+    """One column with all choices, or a series of columns such as sol1 and sol2."""
+    series: dict[str, list[str]] = {}
+    for name, values in cells.items():
+        has_lists = any(isinstance(value, list) for value in values)
+        if (has_lists and _CHOICE_NAMES.search(name)) or _fit_references(values, contents):
+            return [name]
+        series.setdefault(name[:-1], []).append(name)
+    for stem, names in series.items():
+        names.sort()
+        endings = "".join(name[-1:] for name in names).lower()
+        if len(names) > 1 and any(order.startswith(endings) for order in ("abcdefghij", "0123456789", "123456789")):
+            rows = list(zip(*(cells[name] for name in names), strict=True))
+            if _CHOICE_NAMES.search(stem) or (not _PASSAGE_NAMES.search(stem) and _fit_references(rows, contents)):
+                return names
+    return []
+
+
+def _fit_references(cells: Sequence[object], contents: Sequence[RowContent]) -> bool:
+    """Whether the cells are choices: they have labels, or each reference names one of them."""
+    rows = []
+    for cell, content in zip(cells, contents, strict=True):
+        with suppress(TypeError):
+            rows.append((content.answer, read_choices(cell)))
+    if not rows or len(rows) < MOSTLY * sum(not is_empty(cell) for cell in cells):
+        return False
+    return all(choices.labels for _, choices in rows) or bool(find_answer_formats(rows))
+
+
+def _is_passage(name: str, cells: Sequence[object], contents: Sequence[RowContent]) -> bool:
+    """Whether a column has varied prose or lists, and no worked solutions."""
+    if _PASSAGE_NAMES.search(name.removesuffix(".bytes")):
+        return True
+    if _OTHER_NAMES.search(name) or any(map(messages_in, cells)):
+        return False
+    texts = [" ".join(_flatten(cell)) for cell in cells]
+    rows = [(text, content) for text, content in zip(texts, contents, strict=True) if text]
+    if len({text for text, _ in rows}) < max(2, len(rows) / 50):
+        return False
+    questions = {str(content.question) for content in contents}
+    is_ambiguous = len({(str(content.question), str(content.answer)) for content in contents}) > 1.1 * len(questions)
+    if any(isinstance(cell, list) and len(cell) > 1 for cell in cells):
+        return is_ambiguous or not _has_keywords(name, cells)
+    if _holds_for(0.7, (_ends_with_reference(text, content.answer) for text, content in rows)):
+        return False
+    least = 2 if is_ambiguous else MIN_WORDS
+    return _holds_for(0.5, (len(_WORD.findall(text)) >= least for text, _ in rows))
+
+
+def _has_keywords(name: str, cells: Sequence[object]) -> bool:
+    """Whether a column of lists is named like keywords, or has a varying number of short terms."""
+    if _KEYWORD_NAMES.search(name):
+        return True
+    lists = [cell for cell in cells if isinstance(cell, list)]
+    lengths = Counter(map(len, lists))
+    return max(lengths.values()) < len(lists) / 2 and _holds_for(
+        MOSTLY, (_is_term(member) for members in lists for member in members)
+    )
+
+
+def _is_term(member: object) -> bool:
+    if not isinstance(member, str) or member.endswith("."):
+        return False
+    return member[:2].isalpha() and len(_WORD.findall(member)) < MIN_WORDS
+
+
+def _ends_with_reference(text: str, answer: object) -> bool:
+    try:
+        reference = reference_text(answer)
+    except TypeError:
+        return False
+    if reference is None:
+        return False
+    end = text[-min(SOLUTION_END, len(text) // 4) - len(reference) :]
+    return "\\boxed" in text or bool(re.search(rf"(?<!\w){re.escape(reference)}(?!\w)", end))

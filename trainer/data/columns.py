@@ -1,0 +1,364 @@
+"""Builds the question and the reference of a row from its columns, for data files and for `minrl data prepare`."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass, field, replace
+from itertools import islice
+from typing import Any, NamedTuple
+
+from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.core.files import local_path
+from minrl.trainer.data import column_detection
+from minrl.trainer.data.cell_text import is_empty
+from minrl.trainer.data.headers import lacks_header, starts_with_name
+from minrl.trainer.data.multiple_choice import (
+    ANSWER_FORMATS,
+    LETTERS,
+    Choices,
+    append_choices,
+    find_answer_formats,
+    find_choice,
+    read_choices,
+    shows_choices,
+    shuffle_order,
+)
+from minrl.trainer.data.templates import RowTemplate, is_template, uses_positions
+from minrl.trainer.models.templated_prompts import is_finished_prompt
+
+KEYS = ("question", "answer", "choices", "answer_format")
+TRAIN = "train"  # the training set's name in `task.params.columns`
+OPTIONS = "--"  # the prefix of the settings in `minrl data prepare`
+SAMPLE_ROWS = 1000  # first rows, by which the columns are judged
+MIN_ROWS = 10  # from which a pattern in all rows is no accident
+CHOICE_ANSWERS = (
+    column_detection.ANSWERS[0],
+    (*column_detection.ANSWER_KEYS, "correct"),
+    *column_detection.ANSWERS[1:],
+)
+
+Row = Mapping[str, Any]
+
+
+@dataclass(frozen=True)
+class ColumnSettings:
+    """The column or template for each part of a problem. `prefix` comes before a key in messages."""
+
+    question: str | None = None
+    answer: str | int | None = None
+    choices: str | Sequence[Any] | None = None
+    answer_format: str | None = None
+    prefix: str = field(default="task.params.", compare=False)
+
+    def __post_init__(self) -> None:
+        for key, kinds in (("question", str | int), ("answer", str | int), ("choices", str | list)):
+            if not isinstance(value := getattr(self, key), kinds | None):
+                raise ConfigError(f"{self.format(key, value)} must be a column, or a template such as '{{{{text}}}}'")
+        if self.answer_format is not None:
+            setting = self.format("answer_format", self.answer_format)
+            if self.answer_format not in list(ANSWER_FORMATS):
+                raise ConfigError(f"{setting} is unknown: write {', '.join(ANSWER_FORMATS)}")
+            if self.choices is None:
+                raise ConfigError(f"{setting} needs choices: add {self.format('choices', 'COLUMN')}")
+
+    @property
+    def given(self) -> dict[str, Any]:
+        """The settings that have a value."""
+        return {key: value for key, value in asdict(self).items() if key in KEYS and value is not None}
+
+    @property
+    def has_header(self) -> bool:
+        """False if a template names columns by position. Every row of a CSV file is then a problem."""
+        return not any(uses_positions(str(value)) for value in self.given.values())
+
+    def name(self, key: str) -> str:
+        return self.prefix + (key.replace("_", "-") if self.prefix == OPTIONS else key)
+
+    def format(self, key: str, value: object) -> str:
+        """A setting as the user can paste it into a shell."""
+        if self.prefix == OPTIONS:
+            return f"{self.name(key)} {shlex.quote(str(value))}"
+        return shlex.quote(f"{self.name(key)}={value}")
+
+    def with_question_file(self, path: object) -> ColumnSettings:
+        """The settings with the template in this file, without its last line break. None changes nothing."""
+        if path is None:
+            return self
+        setting = self.format("question_file", path)
+        if self.question is not None:
+            raise ConfigError(f"both {self.name('question')} and {setting} are set: leave one out")
+        try:
+            text = local_path(str(path), self.name("question_file")).read_text(encoding="utf-8-sig")
+        except FileNotFoundError:
+            raise MissingError(f"{setting} not found") from None
+        except (OSError, UnicodeDecodeError):
+            raise ConfigError(f"{setting} must be a readable text file in UTF-8") from None
+        if not is_template(text):
+            raise ConfigError(f"{setting} uses no column: write a column as {{{{name}}}}")
+        return replace(self, question=text.removesuffix("\n"))
+
+
+USUAL_COLUMNS = ColumnSettings()
+
+
+def parse_options(
+    question: str | None, answer: str | None, choices: str | None, answer_format: str | None
+) -> ColumnSettings:
+    """The settings in the options of `minrl data prepare`. As in Hydra, members of a list need no quotes."""
+    listed: Any = choices
+    if choices is not None and choices.startswith("[") and choices.endswith("]"):
+        listed = column_detection.parse_collection(choices)
+        if not isinstance(listed, list):
+            listed = [member.strip(" '\"") for member in choices[1:-1].split(",")]
+    position = int(answer) if answer is not None and answer.isdecimal() and len(answer) == 1 else answer
+    return ColumnSettings(question, position, listed, answer_format, OPTIONS)
+
+
+def assign_settings(shared: ColumnSettings, by_set: object, held_out: Iterable[str]) -> dict[str, ColumnSettings]:
+    """The settings of the training set and of each held-out set. `by_set` is `task.params.columns`."""
+    settings = dict.fromkeys([TRAIN, *held_out], shared)
+    if not isinstance(by_set, Mapping | None):
+        raise ConfigError(f"task.params.columns={by_set} must name a set: write task.params.columns.SET.question=...")
+    for name, values in (by_set or {}).items():
+        where = f"task.params.columns.{name}"
+        if name not in settings:
+            raise ConfigError(f"{where} names an unknown set: the sets are {', '.join(settings)}")
+        if not isinstance(values, Mapping) or not set(values) <= set(KEYS):
+            raise ConfigError(f"{where}={values} can only have the keys {', '.join(KEYS)}")
+        settings[name] = ColumnSettings(**values, prefix=f"{where}.")
+    return settings
+
+
+class RowContent(NamedTuple):
+    """A row's question and reference, as if it had one cell for each. `fault` says why it has no usable reference."""
+
+    question: Any
+    answer: Any
+    fault: str = ""
+
+
+class RowPart(NamedTuple):
+    """The columns that a part of a problem uses, and a function of a row and its place that returns the part."""
+
+    columns: Sequence[str]
+    read: Callable[[Row, str], Any]
+
+
+class _ListCell(list[Any]):
+    """A list that the file has as text. Templates print that text."""
+
+    text = ""
+
+    def __str__(self) -> str:
+        return self.text
+
+
+class RowReader:
+    """Reads the rows of one dataset. `read_rows` returns them with their places, such as "row 3".
+
+    `settings` must name the question. Raises `ConfigError` if they do not fit the rows.
+    """
+
+    def __init__(
+        self,
+        source: str,
+        columns: Sequence[str],
+        read_rows: Callable[[], Iterable[tuple[str, Row]]],
+        settings: ColumnSettings,
+    ) -> None:
+        self.source, self.columns, self.settings = source, columns, settings
+        self.sample = list(islice(read_rows(), SAMPLE_ROWS))
+        self.question = self._compile("question", settings.question)
+        self.answer = self._compile("answer", settings.answer)
+        self.choices = self._compile("choices", settings.choices)
+        self.answer_format = settings.answer_format
+        self.shuffles = False
+        if self.sample and not settings.has_header:
+            self._reject_header()
+        if self.sample and not self.question.columns and not self.choices.columns:
+            self.read(*self.sample[0])  # reports an unknown column
+            raise ConfigError(f"{settings.name('question')} uses no column of {source}: it has {', '.join(columns)}")
+        if self.sample and settings.choices is not None and settings.answer is not None:
+            self._inspect_references(read_rows())
+
+    def read(self, place: str, row: Row) -> RowContent:
+        place = f"{self.source}, {place}"
+        question, answer = self.question.read(row, place), self.answer.read(row, place)
+        if self.settings.choices is None or is_empty(question):
+            return RowContent(question, answer)
+        if not isinstance(question, str | int | float) or column_detection.messages_in(question):
+            raise ConfigError(f"{place}: a question with choices must be a text: set {self.settings.name('question')}")
+        try:
+            choices = read_choices(self.choices.read(row, place))
+        except TypeError as error:
+            return RowContent(question, None, f"{place} has {error}")
+        question, order = str(question), list(range(len(choices.texts)))
+        if not shows_choices(question, choices):
+            if is_finished_prompt(question):
+                raise ConfigError(f"{place} has a finished chat prompt: place its choices with the filter `lettered`")
+            order = shuffle_order(question, choices.texts) if self.shuffles else order
+            question = append_choices(question, [choices.texts[index] for index in order])
+        if self.answer_format is None or is_empty(answer):
+            return RowContent(question, None)
+        position = find_choice(answer, choices, self.answer_format)
+        if position is None:
+            expected = f"{ANSWER_FORMATS[self.answer_format]} ({len(order)} choices)"
+            return RowContent(question, answer=None, fault=f"{place} has {answer!r} instead of {expected}")
+        return RowContent(question, LETTERS[order.index(position)])
+
+    def has_list_answers(self) -> bool:
+        """Whether all answers are lists. Otherwise a text that looks like one may be meant literally."""
+        answers = (self.answer.read(row, f"{self.source}, {place}") for place, row in self.sample)
+        return all(
+            is_empty(cell) or isinstance(column_detection.parse_collection(cell), list | dict) for cell in answers
+        )
+
+    def _reject_header(self) -> None:
+        """Raises `ConfigError` if the columns have names, although a template uses positions."""
+        for column in self.question.columns:
+            cells = [row.get(column) for _, row in self.sample]
+            if not column.isdecimal() or starts_with_name(cells):
+                name = cells[0] if column.isdecimal() else column
+                raise ConfigError(
+                    f"{self.source} has column names such as {name!r}: use them in the templates. Positions such as "
+                    "row[0] are for CSV files without a header"
+                )
+
+    def _inspect_references(self, rows: Iterable[tuple[str, Row]]) -> None:
+        """Finds the format of the references, and whether they all name the same position."""
+        settings, fault = self.settings, f"{self.source} has no answers in {self.settings.answer}"
+        references: list[tuple[object, Choices]] = []
+        is_shown = False
+        for place, row in rows:
+            where = f"{self.source}, {place}"
+            try:
+                choices = read_choices(self.choices.read(row, where))
+            except TypeError as error:
+                fault = f"{where} has {error}"
+                continue
+            if not references:
+                is_shown = shows_choices(str(self.question.read(row, where)), choices)
+            if not is_empty(answer := self.answer.read(row, where)):
+                references.append((answer, choices))
+        if not references:
+            raise ConfigError(f"{fault}: check {settings.name('choices')} and {settings.name('answer')}")
+        is_position = not self.answer.columns and str(settings.answer).isdecimal()
+        self.answer_format = self.answer_format or ("index0" if is_position else self._detect_format(references))
+        positions = {find_choice(*reference, self.answer_format) for reference in references} - {None}
+        self.shuffles = not is_shown and len(positions) == 1 and (is_position or len(references) >= MIN_ROWS)
+
+    def _detect_format(self, references: Sequence[tuple[object, Choices]]) -> str:
+        formats = find_answer_formats(references)
+        if len(formats) == 1:
+            return formats[0]
+        if formats:
+            meanings = " or ".join(ANSWER_FORMATS[name] for name in formats)
+            remedy = " or ".join(self.settings.format("answer_format", name) for name in formats)
+            raise ConfigError(f"{self.source}: an answer such as {references[0][0]!r} can be {meanings}: add {remedy}")
+        unread = [row for row in references if not find_answer_formats([row])] or references
+        raise ConfigError(
+            f"{self.source}: answers such as {str(unread[0][0])[:40]!r} must all be the letter, the text or the index "
+            f"of one choice: set {self.settings.name('answer')} to another column or a template"
+        )
+
+    def _compile(self, key: str, value: Any) -> RowPart:
+        if value is None:
+            return RowPart((), lambda row, place: None)
+        if isinstance(value, list):
+            if not any(str(member) in self.columns or is_template(member) for member in value):
+                return RowPart((), lambda row, place: value)
+            parts = [self._compile(key, member) for member in value]
+            used = [column for part in parts for column in part.columns]
+            return RowPart(used, lambda row, place: [part.read(row, place) for part in parts])
+        text = str(value)
+        if key == "choices" and text.endswith(".text") and text.removesuffix("text") + "label" in self.columns:
+            text = text.removesuffix(".text")  # the references name these labels
+        if text in self.columns:
+            return RowPart([text], lambda row, place: column_detection.field(row, text))
+        if is_template(text):
+            return self._compile_template(key, text)
+        if key == "answer" and text.isdecimal() and self.settings.choices is not None:
+            return RowPart((), lambda row, place: text)
+        hint = nearest(text, self.columns) + f". It has {', '.join(self.columns)}"
+        if not self.settings.has_header:
+            hint = ". Name all columns by position, as in {{row[0]}}, or none"
+        elif "{" in text:
+            hint = ". In a template, write a column as {{name}}"
+        elif key == "question" and text.endswith((".jinja", ".j2", ".txt")):
+            hint = f". For a template in a file, write {self.settings.format('question_file', text)}"
+        raise ConfigError(f"{self.settings.format(key, text)}: {self.source} has no such column{hint}")
+
+    def _compile_template(self, key: str, text: str) -> RowPart:
+        template = RowTemplate(text, self.settings.name(key), self.columns)
+        used = template.used_columns
+        needed = {name for column in used for name in (column, column.partition(".")[0])}
+        roots = [column for column in self.columns if column in needed]
+        collections = {column for column in roots if self.has_collections(column)}
+
+        def render(row: Row, place: str) -> str | None:
+            if used and all(is_empty(column_detection.field(row, column)) for column in used):
+                return None
+            cells = {column: column_detection.field(row, column) for column in roots}
+            return template.render(cells | {column: _parse_cell(cells[column]) for column in collections}, place)
+
+        return RowPart(used, render)
+
+    def has_collections(self, column: str) -> bool:
+        """Whether all cells are lists or dictionaries. A single text that looks like one stays a text."""
+        cells = [cell for _, row in self.sample if not is_empty(cell := row.get(column))]
+        return bool(cells) and all(isinstance(column_detection.parse_collection(cell), list | dict) for cell in cells)
+
+
+def _parse_cell(cell: object) -> object:
+    value = column_detection.parse_collection(cell)
+    if isinstance(cell, str) and isinstance(value, list):
+        value = _ListCell(value)
+        value.text = cell
+    return value
+
+
+def find_answer_columns(columns: Sequence[str], rows: Sequence[Row], settings: ColumnSettings) -> list[str]:
+    """The columns with a usual name for the reference. With choices, more names count, and empty columns do not."""
+    if settings.choices is None:
+        return column_detection.choose(columns, (*column_detection.ANSWERS, column_detection.ANSWER_KEYS))
+    filled = [column for column in columns if not all(is_empty(column_detection.field(row, column)) for row in rows)]
+    return column_detection.choose(filled, CHOICE_ANSWERS)
+
+
+def describe_missing_header(
+    settings: ColumnSettings, source: str, columns: Sequence[str], rows: Sequence[Row]
+) -> str | None:
+    """A message if the row that was read as the header seems to be a problem."""
+    if not settings.has_header or not lacks_header(source, columns, rows):
+        return None
+    question = settings.format("question", "{{row[0]}}")
+    answer = settings.format("answer", "{{row[" + str(len(columns) - 1) + "]}}")
+    return (
+        f"{source} seems to have no header, so its first row ({columns[0][:40]!r}, ...) is read as column names. "
+        f"Add a header, or name the columns of a CSV file by position, as in {question} {answer}"
+    )
+
+
+def complete_settings(
+    settings: ColumnSettings, source: str, columns: Sequence[str], rows: Sequence[Row]
+) -> ColumnSettings:
+    """The settings with the usual columns where they name none. Raises `ConfigError` if these are unclear."""
+    candidates = {
+        "question": column_detection.choose(columns, column_detection.QUESTIONS),
+        "answer": find_answer_columns([name for name in columns if name != settings.question], rows, settings),
+    }
+    values = settings.given
+    for key, names in candidates.items():
+        if key in values:
+            continue
+        if len(names) != 1:
+            if message := describe_missing_header(settings, source, columns, rows):
+                raise ConfigError(message)
+            why = f"both {' and '.join(names[:2])} may hold" if names else "no column has a usual name for"
+            raise ConfigError(
+                f"{source}: {why} the {key}: add {settings.format(key, 'COLUMN')}, or a template over the columns. "
+                f"Its first rows: {column_detection.first_rows(columns, rows)}"
+            )
+        values[key] = names[0]
+    return replace(settings, **values)

@@ -1,0 +1,85 @@
+"""Prepares a set, and shows its progress and its result."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from rich.console import Console
+
+from minrl.core.terminal import escape_all
+from minrl.core.text_table import TextTable
+from minrl.trainer.data.cleaning.counts import DOUBTFUL, Counts, reasons, shown
+from minrl.trainer.data.cleaning.filters import is_placeholder
+from minrl.trainer.data.cleaning.reference_checker import OnProgress
+from minrl.trainer.data.prepare.prepare import Request, prepare
+from minrl.trainer.data.prepare.published_datasets import DATA_SETS
+
+LINE_EVERY_S = 10.0  # between two lines in a log
+SHOW_EVERY = 100  # rows between two reports of progress
+MOST_NAMED = 5  # unreadable answers to print; the manifest has more
+
+
+def prepare_and_show(request: Request, console: Console) -> dict[str, Any]:
+    """`prepare`, with output for a terminal or a log."""
+    with _progress(console) as report:
+
+        def on_row(counts: Counts) -> None:
+            if counts.read % SHOW_EVERY == 0:
+                report(f"{counts.read:,} rows read, {counts.no_answer:,} without an answer")
+
+        manifest = prepare(request, on_row, report)
+    _show(console, manifest, request.out)
+    return manifest
+
+
+def describe_split(manifest: Mapping[str, Any]) -> str:
+    split = manifest.get("split")
+    return "the files name no split" if split is None else f"split {split}"
+
+
+def _show(console: Console, manifest: Mapping[str, Any], out: Path) -> None:
+    counts = Counts(**manifest["counts"])
+    rows = {"read": counts.read, **reasons(counts), "kept": counts.kept}
+    if counts.doubtful:
+        rows[DOUBTFUL] = counts.doubtful
+    if counts.untested:
+        rows["readable, other notations not tested"] = counts.untested
+    lines = [(reason, f"{number:,}") for reason, number in rows.items()]
+    console.print(f"{manifest['set']} from {manifest['source']}: {describe_split(manifest)}", soft_wrap=True)
+    console.out(escape_all(f"columns: {manifest['column_summary']}"), highlight=False)
+    console.print(TextTable(["", ""], lines, "lr", framed=True))
+    unreadable = dict.fromkeys(map(shown, manifest["rows"].get("unparsable_gold", [])))
+    for text in list(unreadable)[:MOST_NAMED]:
+        print(f"left out, answer not readable: {text}")
+    placeholders = {row["answer"] for row in manifest["rows"].get("no_answer", []) if is_placeholder(row["answer"])}
+    if placeholders:
+        print(f"left out, because these words stand for a missing answer: {', '.join(map(repr, sorted(placeholders)))}")
+    if counts.untested:
+        print("--test-all also tests other notations of rare answers, which takes several times as long")
+    described = DATA_SETS.get(manifest["set"])
+    if described is not None and described.sizes and counts.read not in described.sizes:
+        sizes = " or ".join(f"{size:,}" for size in described.sizes)
+        print(f"{manifest['set']} is published with {sizes} rows, this source has {counts.read:,}: is it incomplete?")
+    print(out)
+
+
+@contextmanager
+def _progress(console: Console) -> Iterator[OnProgress]:
+    """A function that reports progress. On a terminal it updates a line, and in a log it sometimes prints one."""
+    if console.is_terminal:
+        with console.status("reading") as status:
+            yield status.update
+        return
+    printed_at = time.monotonic()
+
+    def print_sometimes(text: str) -> None:
+        nonlocal printed_at
+        if time.monotonic() - printed_at >= LINE_EVERY_S:
+            printed_at = time.monotonic()
+            print(text, flush=True)
+
+    yield print_sometimes

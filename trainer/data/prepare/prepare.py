@@ -1,0 +1,308 @@
+"""Prepares a published data set: reads, filters and writes it. Nothing is written before everything has been read."""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.core.former import hint
+from minrl.core.values import plural
+from minrl.trainer.config.hub import is_cached, is_hub_name, why_not_on_hub
+from minrl.trainer.config.schema import EXACT_CLEANING
+from minrl.trainer.data.cleaning.counts import MOST_LOST, Counts, Ledger
+from minrl.trainer.data.cleaning.filters import (
+    cleaned,
+    describe_kept_repeats,
+    frequent_words,
+    not_too_long,
+    without_overlap,
+)
+from minrl.trainer.data.cleaning.matching import describe_lookalikes, whole_text
+from minrl.trainer.data.cleaning.reference_checker import MOST_SHAPES, Judge, OnProgress, versions
+from minrl.trainer.data.column_detection import describe_unpacked, is_unpacked, mostly_decimal_commas, report_total
+from minrl.trainer.data.columns import ColumnSettings
+from minrl.trainer.data.files import is_raw, read_data_file
+from minrl.trainer.data.prepare.published_datasets import DATA_SETS, NOT_OWN, OWN, DataSet, OwnColumns, data_set
+from minrl.trainer.data.prepare.rows import Reading, Unusable, choose_columns, problem_of
+from minrl.trainer.data.prepare.source_columns import SourceColumns, apply_settings, reject_missing_header
+from minrl.trainer.data.prepare.sources import Row, Source, open_source
+from minrl.trainer.data.prepared import (
+    INSTRUCTION,
+    MANIFEST,
+    NUMBER,
+    PROBLEMS,
+    PreparedProblem,
+    read_manifest,
+    read_prepared,
+    sha256_of,
+    write_prepared,
+)
+from minrl.trainer.data.reference_checks import check_references
+from minrl.trainer.models.prompts import encode_prompt
+from minrl.trainer.models.templated_prompts import is_finished_prompt
+from minrl.trainer.rewards.answers.pool import CheckerPool, require_math_verify
+from minrl.trainer.rollout import Problem
+
+log = logging.getLogger(__name__)
+
+OnRow = Callable[[Counts], None]  # called after every row
+
+
+@dataclass(frozen=True)
+class Request:
+    """What to prepare. `exclude` are prepared folders or data files. A limit on tokens needs a tokenizer.
+
+    `allow_loss` is the share of rows that may be lost for reasons other than duplicates, length and `exclude`.
+    `test_all` also tests rare references. With `split_if_any`, files that name no split are taken as they are.
+    `keep_all` keeps repeats and answers that cannot be read, as a benchmark always does.
+    """
+
+    name: str
+    source: str
+    out: Path
+    split: str | None = None
+    exclude: Sequence[Path] = ()
+    tokenizer: str | None = None
+    max_prompt_tokens: int | None = None
+    processes: int = 2
+    allow_loss: float = MOST_LOST
+    own: OwnColumns = NOT_OWN
+    test_all: bool = False
+    split_if_any: bool = False
+    keep_all: bool = False
+    clean_version: int = EXACT_CLEANING
+
+
+def prepare(
+    request: Request, on_row: OnRow = lambda counts: None, on_progress: OnProgress = lambda text: None
+) -> dict[str, Any]:
+    """Writes the prepared set to `request.out`, and returns its manifest. Raises `ConfigError` for unreadable input."""
+    described = data_set(request.name, request.own)
+    if (request.tokenizer is None) != (request.max_prompt_tokens is None):
+        raise ConfigError("--tokenizer and --max-prompt-tokens go together: tokens are counted with a tokenizer")
+    _refuse_other_folder(request.out)
+    require_math_verify()
+    evaluation = {folder.name: _held_out(folder, request.own.settings) for folder in request.exclude}
+    if len(evaluation) < len(request.exclude):
+        raise ConfigError("two folders of --exclude have the same name, under which the manifest would count them")
+    source = open_source(
+        request.source, described, request.split, request.split_if_any, request.own.settings.has_header
+    )
+    name, columns = find_columns(request.name, described, source, request.own)
+    if name != request.name:
+        described = DATA_SETS[name]
+        hint(f"{source.name} is read as {name}, the version of {request.name} in {described.hub}")
+        request = replace(request, name=name)
+    report = columns.report(request.own if described.is_own else None)
+    for warning in report.warnings:  # now, because they can explain an error below
+        log.warning("warning: %s", warning)
+    ledger = Ledger()
+    with CheckerPool(request.processes) as pool:
+        most_shapes = None if request.test_all else MOST_SHAPES
+        judge = Judge(pool, described.expects, on_progress=on_progress, most_shapes=most_shapes)
+        problems = _problems(request, described, columns, ledger, on_row)
+        problems = without_overlap(problems, evaluation, ledger, request.clean_version, not described.is_own)
+        if request.tokenizer is not None and request.max_prompt_tokens is not None:
+            problems = not_too_long(problems, _token_counter(request.tokenizer), request.max_prompt_tokens, ledger)
+        if described.is_sorted:
+            problems = iter(sorted(problems, key=lambda row: (_hash_question(row), row.answer, row.source)))
+        kept = cleaned(problems, judge, ledger, described.keep_all or request.keep_all, request.clean_version)
+    if described.is_sorted or len({problem.id for problem in kept}) < len(kept):
+        kept = list(_with_hashed_ids(kept))
+    for warning in describe_kept_repeats(kept) + describe_lookalikes(kept, evaluation if described.is_own else {}):
+        hint(f"{source.name}: {warning}")
+    if kept and described.is_own:
+        report_total(Path(source.name), kept[-1].prompt)
+        if described.expects != NUMBER and mostly_decimal_commas([each.answer for each in kept]):
+            hint(f"answers in {source.name} such as 1,5 are read as lists: if these are decimal commas, write 1.5")
+    if described.sizes and ledger.counts.read > max(described.sizes):
+        raise ConfigError(
+            f"{request.name} is published with {max(described.sizes):,} rows at most, {source.name} has "
+            f"{ledger.counts.read:,}: is it another set? One that has no name here is prepared as {OWN}"
+        )
+    if note := frequent_words(kept):
+        hint(f"in {source.name}, {note}")
+    source = _with_known_split(source, described, request, ledger.counts.read)
+    if described.is_own and ledger.has_many_unreadable(ledger.counts.read):
+        hint(
+            f"many answers of {source.name} are not readable: for multiple choice, add --choices. For other texts, "
+            "train on the file itself, with task.params.checker=exact or a reward function (task.reward)"
+        )
+    ledger.refuse_if_lost(request.allow_loss, source.name)
+    manifest = {**_origin(request, described, source, columns.reading), **ledger.told(), **_composition(kept)}
+    manifest |= {
+        "column_settings": request.own.settings.given,
+        "column_summary": report.summary,
+        "column_warnings": list(report.warnings),
+    }
+    for warning in check_references(kept, source.name):
+        log.warning("warning: %s", warning)
+    try:
+        write_prepared(request.out, kept, manifest)
+    except OSError as error:
+        raise ConfigError(f"--out {request.out} cannot be written: {error.strerror or error}") from error
+    return read_manifest(request.out) or {}
+
+
+def find_columns(name: str, described: DataSet, source: Source, own: OwnColumns) -> tuple[str, SourceColumns]:
+    """`recognize_set`, unless the user has given settings for the columns."""
+    if own.settings.given:
+        return name, apply_settings(source, own)
+    try:
+        name, reading = recognize_set(name, described, source)
+    except ConfigError:
+        if described.is_own:
+            reject_missing_header(source, own)
+        raise
+    return name, SourceColumns(source, reading)
+
+
+def recognize_set(name: str, described: DataSet, source: Source) -> tuple[str, Reading]:
+    """Which version of the set `name` the source has, and its columns. Raises `ConfigError` if it has none."""
+    other = described.other_version
+    if other is not None and source.name == DATA_SETS[other].hub:
+        return recognize_set(other, DATA_SETS[other], source)
+    try:
+        return name, choose_columns(name, described, source.columns, source.name, source.shown)
+    except ConfigError:
+        if other is not None:
+            with suppress(ConfigError):  # the error should describe the set that the user has named
+                return recognize_set(other, DATA_SETS[other], source)
+        raise
+
+
+def _held_out(path: Path, settings: ColumnSettings) -> list[PreparedProblem]:
+    """The problems to exclude. A file is read with the source's settings if they fit it."""
+    if settings.given and is_raw(path, settings):
+        try:
+            return read_data_file(path, settings=settings).problems
+        except ConfigError as error:
+            hint(f"the held-out file {path} is read by the usual column names ({error})")
+    return read_data_file(path).problems if is_raw(path) else read_prepared(path)
+
+
+def _with_known_split(source: Source, described: DataSet, request: Request, rows: int) -> Source:
+    """The source with the split that its size shows, if its files name none. Raises `ConfigError` for a wrong one."""
+    split = source.split or described.split_with(rows)
+    if source.split is None and split is not None and request.split not in (None, split):
+        raise ConfigError(
+            f"{source.name} has {rows:,} rows, like the {split} split of {request.name}: give its {request.split} split"
+        )
+    return replace(source, split=split)
+
+
+def _problems(
+    request: Request, described: DataSet, columns: SourceColumns, ledger: Ledger, on_row: OnRow
+) -> Iterator[PreparedProblem]:
+    """The rows as problems. Values of a wrong type raise `ConfigError` in a benchmark, or if too many rows have one."""
+    source, reading = columns.source, columns.reading
+    first_error, malformed = "", 0
+    unpack_lists = columns.reader is None or columns.reader.has_list_answers()
+    reports_lists = unpack_lists and described.is_own and described.pattern is None
+    unpacked = {}
+    for number, (place, row) in enumerate(columns.read_rows()):
+        ledger.counts.read += 1
+        on_row(ledger.counts)
+        try:
+            problem = problem_of(row, reading, described, request.name, number, unpack_lists)
+        except TypeError as error:
+            if not first_error:
+                first_error = f"{source.name}, {place}: {error} in one of {', '.join(reading.columns)}"
+            malformed += 1
+            problem = _describe_malformed(row, reading, f"{request.name}-{number}")
+        if reports_lists and is_unpacked(answer := row.get(str(reading.answer))):
+            unpacked[place] = answer
+        if isinstance(problem, Unusable):
+            ledger.name(problem.why, problem.id, problem.answer, place)
+        else:
+            yield problem
+    if unpacked:
+        hint(f"{source.name}: {describe_unpacked(unpacked)}")
+    allowed = 0 if described.keep_all or request.keep_all else request.allow_loss * ledger.counts.read
+    if malformed > allowed:
+        remedy = ". For lists and nested columns, use --choices, or a template in --question"
+        raise ConfigError(first_error + (remedy if described.is_own else ": is it another set?"))
+    if malformed:
+        hint(f"left out {plural(malformed, 'row')} with a value of a wrong type, such as {first_error}")
+
+
+def _describe_malformed(row: Row, reading: Reading, id: str) -> Unusable:
+    has_question = all(isinstance(row[column], str) for column in reading.question)
+    answer = ascii(row.get(reading.answer or reading.solution or ""))
+    return Unusable("unparsable_gold" if has_question else "no_question", id, answer)
+
+
+def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
+    """Counts a question's tokens as the task `math` asks it by default: with its instruction, in the chat template."""
+    if not local_path(name, "--tokenizer").is_dir() and not is_cached(name, "tokenizer_config.json"):
+        reason = why_not_on_hub("models", name) if is_hub_name(name) else "this cannot be the name of one"
+        if reason is not None:
+            raise ConfigError(f"--tokenizer {name} is neither a folder nor a model of the hub ({reason})")
+    # Imported here because it brings torch, which a data set without a length limit does not need.
+    from minrl.trainer.models.build import load_tokenizer
+
+    try:
+        tokenizer = load_tokenizer(name)
+    except (OSError, ValueError) as error:
+        raise ConfigError(f"--tokenizer {name}: {str(error).strip().splitlines()[0]}") from error
+
+    def count_tokens(row: PreparedProblem) -> int:
+        problem = Problem(row.id, row.prompt + INSTRUCTION, "", "", "", row.system, turns=row.turns)
+        if len(problem.messages) == 1 and is_finished_prompt(row.prompt):
+            problem = replace(problem, prompt=row.prompt, chat=False)
+        return len(encode_prompt(tokenizer, problem))
+
+    return count_tokens
+
+
+def _with_hashed_ids(problems: Sequence[PreparedProblem]) -> Iterator[PreparedProblem]:
+    """Names each problem by its question. The repeats in a benchmark also get a number."""
+    copies = Counter[str]()
+    for problem in problems:
+        id = _hash_question(problem)
+        copies[id] += 1
+        yield replace(problem, id=id if copies[id] == 1 else f"{id}-{copies[id]}")
+
+
+def _hash_question(problem: PreparedProblem) -> str:
+    return hashlib.sha256(whole_text(problem).encode()).hexdigest()[:16]
+
+
+def _origin(request: Request, described: DataSet, source: Source, reading: Reading) -> dict[str, Any]:
+    return {
+        "set": request.name,
+        "source": source.name,
+        "source_sha256": source.hash_files(),
+        "split": source.split,
+        "columns": asdict(reading),
+        "answer_pattern": described.pattern,
+        "expects": described.expects,
+        "tokenizer": request.tokenizer,
+        "max_prompt_tokens": request.max_prompt_tokens,
+        "excluded": {folder.name: sha256_of(folder) for folder in request.exclude},
+        "judge": versions(),
+        "clean_version": request.clean_version,
+    }
+
+
+def _composition(problems: Sequence[PreparedProblem]) -> dict[str, Mapping[str, int]]:
+    return {
+        "sources": dict(Counter(problem.source for problem in problems).most_common()),
+        "difficulties": dict(Counter(problem.difficulty for problem in problems).most_common()),
+    }
+
+
+def _refuse_other_folder(out: Path) -> None:
+    """Raises `ConfigError` if `out` holds anything but an earlier preparation, which is replaced."""
+    if out.exists() and not out.is_dir():
+        raise ConfigError(f"--out {out} is a file: give a folder")
+    if out.is_dir() and {file.name for file in out.iterdir()} - {PROBLEMS, MANIFEST}:
+        raise ConfigError(f"--out {out} holds other files: give a folder that is new, empty, or an earlier preparation")

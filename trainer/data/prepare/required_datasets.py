@@ -1,0 +1,218 @@
+"""The prepared sets that a task needs: their folders, sources, splits and exclusions.
+
+A task states them in `task.data`, by the name of each folder. A folder that is named like a published set needs no
+statement.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError, MissingError, nearest
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.schema import EXACT_CLEANING
+from minrl.trainer.custom_code.task_loading import data_parameters, data_paths, one_name
+from minrl.trainer.data import columns
+from minrl.trainer.data.cleaning.counts import MOST_LOST
+from minrl.trainer.data.prepare.published_datasets import DATA_SETS, NO_OPTIONS, OWN
+from minrl.trainer.data.prepared import read_manifest
+
+KEYS: Mapping[str, tuple[type | tuple[type, ...], str]] = {  # key: its type, and how to describe that
+    "set": (str, "the name of a published set, or own"),
+    "source": (str, "a path or a name on the Hub"),
+    "split": (str, "a name such as test"),
+    "exclude": (list, "a list of sets, such as [math500]"),
+    "allow_loss": ((int, float), "a share between 0 and 1"),
+}
+
+
+@dataclass(frozen=True)
+class NeededSet:
+    """A set to prepare in `folder`. `kind` is the name of a published set, or own."""
+
+    folder: Path
+    kind: str
+    source: str
+    split: str
+    allow_loss: float
+    exclude: tuple[Path, ...] = ()
+    is_training: bool = False
+    settings: columns.ColumnSettings = NO_OPTIONS
+    clean_version: int = EXACT_CLEANING
+
+    @property
+    def has_usual_source(self) -> bool:
+        """Whether the source is where the set is published. A local copy can then stand in for it."""
+        return self.kind in DATA_SETS and self.source == DATA_SETS[self.kind].hub
+
+    @property
+    def command(self) -> str:
+        """The command that prepares only this set."""
+        words = ["minrl", "data", "prepare", self.kind, "--source", self.source, "--split", self.split]
+        words += ["--out", str(self.folder)]
+        for folder in self.exclude:
+            words += ["--exclude", str(folder)]
+        if self.allow_loss != MOST_LOST:
+            words += ["--allow-loss", f"{self.allow_loss:g}"]
+        for key, value in self.settings.given.items():
+            words += [NO_OPTIONS.name(key), json.dumps(value) if isinstance(value, list) else str(value)]
+        return shlex.join(words)
+
+
+def needed_sets(task: TaskConfig) -> list[NeededSet]:
+    """The task's sets whose source is known, in the order in which to prepare them.
+
+    The training set excludes all held-out sets, and those that its statement names. Raises `ConfigError` for an invalid
+    statement.
+    """
+    for name, stated in task.data.items():
+        _check_statement(name, stated)
+    held_out = list(_paths(task, "eval").values())
+    training = []
+    for folder in _paths(task, "train").values():
+        found = _needed(task, folder, "train")
+        if found is None:
+            continue
+        for name in task.data.get(folder.name, {}).get("exclude", ()):
+            if name not in _paths(task, "eval") and name not in [each.name for each in held_out]:
+                held_out.append(folder.with_name(name))
+        training.append(replace(found, exclude=tuple(held_out), is_training=True))
+    sets = [found for folder in held_out if (found := _needed(task, folder, "test"))] + training
+    return [replace(needed, clean_version=task.clean_version) for needed in sets] if task.clean else sets
+
+
+def published_heldout(task: TaskConfig) -> int | None:
+    """The number of held-out problems by the published sizes of their sets; None if one is unknown."""
+    total = 0
+    for folder in _paths(task, "eval").values():
+        needed = _needed(task, folder, "test")
+        if needed is None or needed.kind == OWN or not DATA_SETS[needed.kind].sizes:
+            return None
+        described = DATA_SETS[needed.kind]
+        total += described.splits.get(needed.split) or described.sizes[0]
+    return total or None
+
+
+def refuse_missing(task: TaskConfig) -> None:
+    """Raises `MissingError`, with all commands in order, if sets that the task reads are not prepared yet."""
+    missing = [each for each in needed_sets(task) if not each.folder.exists()]
+    read = {*_paths(task, "train").values(), *_paths(task, "eval").values()}
+    if any(each.folder in read for each in missing):
+        folders = ", ".join(str(each.folder) for each in missing)
+        commands = " && ".join(each.command for each in missing)
+        raise MissingError(f"there is no {folders}: run `minrl data prepare` with the sweep file, or `{commands}`")
+
+
+def check_splits(task: TaskConfig) -> list[str]:
+    """Raises `ConfigError` for a prepared set of another split than the task states.
+
+    Without a statement, returns a note for a training split that is held out, or a test split that is trained on.
+    """
+    notes = []
+    for parameter, unusual, use in (("eval", "train", "held out"), ("train", "test", "trained on")):
+        for name, folder in _paths(task, parameter).items():
+            split = split_of(folder)
+            if split is None:
+                continue
+            key = folder.name if folder.name in task.data else name
+            stated = task.data.get(key, {}).get("split")
+            if stated is not None and stated != split:
+                raise ConfigError(
+                    f"{folder} has the {split} split, but the task needs the {stated} split: prepare it again with "
+                    f"--split {stated}, or set task.data.{key}.split={split} if you mean it"
+                )
+            if stated is None and split == unusual:
+                notes.append(f"{folder} has the {split} split of its data set, and is {use}")
+    return notes
+
+
+def check_sources(task: TaskConfig) -> list[str]:
+    """Returns a note for each prepared folder that has another published set or source than the task states."""
+    notes = []
+    for needed in needed_sets(task):
+        manifest = read_manifest(needed.folder) or {}
+        source = manifest.get("source")
+        if source is None or Path(source).resolve() == Path(needed.source).expanduser().resolve():
+            continue
+        if other_set(needed) or not needed.has_usual_source:
+            notes.append(
+                f"{needed.folder} has {manifest.get('set')} from {source}, but the task names {needed.kind} from "
+                f"{needed.source}: prepare it again, or set task.data.{needed.folder.name}.source={source}"
+            )
+    return notes
+
+
+def other_set(needed: NeededSet) -> str | None:
+    """The published set in the folder, if it is not the published set that is needed."""
+    kind: str = (read_manifest(needed.folder) or {}).get("set", OWN)
+    return None if kind == needed.kind or OWN in (kind, needed.kind) else kind
+
+
+def split_of(folder: Path) -> str | None:
+    """The split of a prepared set. None if it is unknown, or if the set is published with only one."""
+    manifest = read_manifest(folder) or {}
+    split: str | None = manifest.get("split")
+    described = DATA_SETS.get(manifest.get("set", OWN))
+    if described is None:
+        return split
+    if not described.splits:
+        return None
+    return split or described.split_with(manifest.get("counts", {}).get("read", 0))
+
+
+def _paths(task: TaskConfig, parameter: str) -> dict[str, Path]:
+    return data_paths(task, parameter) if parameter in data_parameters(task.name) else {}
+
+
+def _needed(task: TaskConfig, folder: Path, usual_split: str) -> NeededSet | None:
+    stated = task.data.get(folder.name, {})
+    kind = stated.get("set", folder.name)
+    allow_loss = stated.get("allow_loss", MOST_LOST)
+    if folder.is_file():
+        return None
+    if kind in DATA_SETS:
+        described = DATA_SETS[kind]
+        split = usual_split if described.splits else described.split
+        return NeededSet(folder, kind, stated.get("source", described.hub), stated.get("split", split), allow_loss)
+    if "source" in stated:
+        split = stated.get("split", usual_split)
+        return NeededSet(folder, OWN, stated["source"], split, allow_loss, settings=_find_settings(task, folder))
+    return None
+
+
+def _find_settings(task: TaskConfig, folder: Path) -> columns.ColumnSettings:
+    """The task's settings for the columns of a source. Those of other tasks than math refer to the prepared set."""
+    if one_name(task.name) != "math":
+        return NO_OPTIONS
+    given: dict[str, Any] = {key: task.params.get(key) for key in columns.KEYS}
+    shared = columns.ColumnSettings(**given).with_question_file(task.params.get("question_file"))
+    held_out = _paths(task, "eval")
+    name = next((name for name, path in held_out.items() if path == folder), columns.TRAIN)
+    return columns.assign_settings(shared, task.params.get("columns"), held_out)[name]
+
+
+def _check_statement(name: str, stated: Any) -> None:
+    where = f"task.data.{name}"
+    if not isinstance(stated, Mapping):
+        raise ConfigError(f"{where} must have keys, as in {where}.source={stated}")
+    for key, value in stated.items():
+        if key not in KEYS:
+            raise ConfigError(f"unknown key '{where}.{key}'{nearest(key, list(KEYS))}; known: {', '.join(KEYS)}")
+        kind, meaning = KEYS[key]
+        if not isinstance(value, kind) or not _is_allowed(key, value):
+            raise ConfigError(f"{where}.{key}={value} must be {meaning}")
+
+
+def _is_allowed(key: str, value: Any) -> bool:
+    if key == "set":
+        return value == OWN or value in DATA_SETS
+    if key == "exclude":
+        return all(isinstance(each, str) and each and Path(each).name == each for each in value)
+    if key == "allow_loss":
+        return bool(0 <= value <= 1)
+    return True

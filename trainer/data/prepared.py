@@ -1,0 +1,234 @@
+"""Reads and writes prepared data sets: folders with problems.parquet and manifest.json.
+
+The manifest records where the problems come from, what they ask for, what was left out and why, and which versions
+checked the answers. It also has the SHA-256 of the Parquet file, which represents the data set in ids.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import math
+import sys
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.files import atomic_path, write_json
+from minrl.trainer.rollout import Turn
+
+INSTRUCTION = "\nLet's think step by step and output the final answer within \\boxed{}."  # as in the paper
+PROBLEMS, MANIFEST = "problems.parquet", "manifest.json"
+COLUMNS = ("id", "prompt", "answer", "source", "difficulty")
+TOLERANCE = "tolerance"  # a column that custom and older files may lack
+SCHEMA = pa.schema([(name, pa.string()) for name in (*COLUMNS, TOLERANCE)])
+# Columns that exist only if a row has a value, so that other data sets keep their hashes. Turns are messages in JSON.
+SYSTEM, TURNS = "system", "turns"
+KNOWN = (*SCHEMA.names, SYSTEM, TURNS)
+NUMBER, EXPRESSION = "number", "expression"  # the kinds of answers that a data set asks for
+BATCH = 8192  # rows that are read at a time
+AGAIN = "make it with `minrl data prepare`"
+UNREADABLE = (pa.ArrowException, OSError, UnicodeDecodeError)  # raised for a damaged Parquet file
+
+
+@dataclass(frozen=True, slots=True)
+class PreparedProblem:
+    """One row. `prompt` is the published question; instructions and chat templates are added before sampling.
+
+    `tolerance` is how far a numerical answer may be from the reference, like ``1e-1``. Empty if the data set has none.
+    `system` and `turns` are the messages before the question.
+    """
+
+    id: str
+    prompt: str
+    answer: str
+    source: str
+    difficulty: str
+    tolerance: str = ""
+    system: str | None = None
+    turns: tuple[Turn, ...] = ()
+
+
+def write_prepared(folder: Path, problems: Sequence[PreparedProblem], manifest: Mapping[str, Any]) -> None:
+    """Writes both files atomically. Adds the number of problems and the hash to `manifest`.
+
+    Both files record what the questions ask for. It changes verdicts, so data sets that differ in it must have
+    different hashes.
+    """
+    columns = {name: [getattr(problem, name) for problem in problems] for name in SCHEMA.names}
+    if any(problem.system is not None for problem in problems):
+        columns[SYSTEM] = [problem.system for problem in problems]
+    if any(problem.turns for problem in problems):
+        columns[TURNS] = [json.dumps([turn._asdict() for turn in problem.turns]) for problem in problems]
+    schema = pa.schema([(name, pa.string()) for name in columns], {"expects": manifest.get("expects", EXPRESSION)})
+    with atomic_path(folder / PROBLEMS) as temporary:
+        pq.write_table(pa.table(columns, schema=schema), temporary, compression="zstd")
+        sha256 = _sha256(temporary)
+    write_json(folder / MANIFEST, {**manifest, "problems": len(problems), "sha256": sha256})
+
+
+def check_prepared(path: Path) -> Path:
+    """The Parquet file of a prepared folder, or `path` itself if it is such a file. Reads no rows.
+
+    Raises `MissingError` if there is none, and `ConfigError` for one with other columns or without rows.
+    """
+    if not path.exists():
+        raise MissingError(f"there is no {path}: {AGAIN}")
+    file = path / PROBLEMS if path.is_dir() else path
+    if not file.is_file():
+        raise ConfigError(f"{path} holds no {PROBLEMS}: {AGAIN}")
+    try:
+        described = pq.ParquetFile(file)
+    except UNREADABLE as error:
+        raise ConfigError(f"{file} is no Parquet file ({first_line(error)}): {AGAIN}") from error
+    lacking = [name for name in COLUMNS if name not in described.schema_arrow.names]
+    if lacking:
+        raise ConfigError(f"{file} has no column {', '.join(lacking)}; it needs {', '.join(COLUMNS)}: {AGAIN}")
+    there = [name for name in KNOWN if name in described.schema_arrow.names]
+    odd = [name for name in there if not _is_text(described.schema_arrow.field(name).type)]
+    if odd:
+        raise ConfigError(
+            f"{file}: column {odd[0]} holds {described.schema_arrow.field(odd[0]).type}, not text: {AGAIN}"
+        )
+    if described.metadata.num_rows == 0:
+        raise ConfigError(f"{file} has no rows: {AGAIN}")
+    return file
+
+
+def read_prepared(path: Path) -> list[PreparedProblem]:
+    """All problems, in order. Raises `ConfigError` like `check_prepared`, and for incomplete rows."""
+    file = check_prepared(path)
+    manifest = read_manifest(path)
+    if manifest is not None and manifest.get("sha256") != _sha256(file):
+        raise ConfigError(f"{file} is not the file that its {MANIFEST} describes: {AGAIN} once more")
+    problems: list[PreparedProblem] = []
+    try:
+        there = [name for name in KNOWN if name in pq.read_schema(file).names]
+        for batch in pq.ParquetFile(file).iter_batches(batch_size=BATCH, columns=there):
+            for row in batch.to_pylist():
+                problems.append(_problem(row, file, len(problems)))
+    except UNREADABLE as error:
+        raise ConfigError(f"{file} is damaged ({first_line(error)}): {AGAIN}") from error
+    return problems
+
+
+def _problem(row: Mapping[str, Any], file: Path, number: int) -> PreparedProblem:
+    if not (row["id"] and row["prompt"] and row["answer"]):
+        raise ConfigError(f"{file}, row {number}: id, prompt and answer must not be empty")
+    tolerance = row.get(TOLERANCE) or ""
+    if tolerance and not is_tolerance(tolerance):
+        raise ConfigError(f"{file}, row {number}: {tolerance!r} is no tolerance: 1e-1 is one, 2% too, empty is none")
+    return PreparedProblem(
+        id=row["id"],
+        prompt=row["prompt"],
+        answer=row["answer"],
+        source=sys.intern(row["source"] or "unknown"),  # a million rows share a few of these texts
+        difficulty=sys.intern(row["difficulty"] or "unknown"),
+        tolerance=tolerance,
+        system=row.get(SYSTEM),
+        turns=_turns(row[TURNS], f"{file}, row {number}") if row.get(TURNS) else (),
+    )
+
+
+def _turns(text: str, where: str) -> tuple[Turn, ...]:
+    try:
+        return tuple(Turn(str(message["role"]), str(message["content"])) for message in json.loads(text))
+    except (ValueError, TypeError, KeyError):
+        raise ConfigError(f"{where}: {TURNS} must be a JSON list of messages with role and content: {AGAIN}") from None
+
+
+def leak_keys(problem: PreparedProblem, spelling: Callable[[str], str] = str) -> tuple[object, object]:
+    """Two keys. If a training problem shares one with a held-out problem, it gives that problem away.
+
+    It has the same conversation then, and the same system message or the same answer.
+    """
+    asked = (*((role, spelling(content)) for role, content in problem.turns), spelling(problem.prompt))
+    return (asked, SYSTEM, problem.system), (asked, "answer", problem.answer)
+
+
+def sha256_of(path: Path) -> str | None:
+    """The hash of a data file or of a prepared set; None if there is neither."""
+    if path.is_file():
+        return _sha256(path)
+    return (read_manifest(path) or {}).get("sha256")
+
+
+def was_excluded(held_out: Path, training: Path) -> bool:
+    """Whether the set `training` was prepared without the questions that the set `held_out` has now."""
+    sha256 = sha256_of(held_out)
+    excluded = (read_manifest(training) or {}).get("excluded")
+    return sha256 is not None and isinstance(excluded, dict) and sha256 in excluded.values()
+
+
+def read_expects(path: Path) -> str:
+    """What the questions of a prepared set ask for: NUMBER, or EXPRESSION, which is also the default.
+
+    Raises `ConfigError` for any other value, and if the manifest differs from the Parquet file.
+    """
+    file = check_prepared(path)
+    metadata = pq.read_schema(file).metadata or {}
+    manifest = read_manifest(path) or {}
+    in_file = metadata.get(b"expects", b"").decode(errors="replace") or None
+    told = check_expects(manifest.get("expects") or in_file or EXPRESSION, f"{path / MANIFEST}: expects")
+    if in_file not in (None, told):
+        raise ConfigError(f"{path / MANIFEST} says that {told} is expected, {file.name} says {in_file}: {AGAIN} again")
+    return told
+
+
+def check_expects(word: object, where: str) -> str:
+    if word not in (NUMBER, EXPRESSION):
+        raise ConfigError(f"{where} {word!r} is unknown: write {NUMBER} or {EXPRESSION}")
+    return str(word)
+
+
+def judged_by(path: Path) -> dict[str, str]:
+    """The versions of the packages that checked the references of a prepared set, as far as its manifest has them."""
+    manifest = read_manifest(path) or {}
+    judge = manifest.get("judge")
+    if isinstance(judge, dict):
+        return {str(package): str(version) for package, version in judge.items()}
+    return {"math-verify": str(manifest["math_verify"])} if "math_verify" in manifest else {}
+
+
+def is_tolerance(text: str) -> bool:
+    """Whether the text is a positive number as in Python, or a percentage of the reference."""
+    try:
+        return 0 < float(text.removesuffix("%")) < math.inf
+    except ValueError:
+        return False
+
+
+def first_line(error: Exception) -> str:
+    return (str(error).strip() or type(error).__name__).splitlines()[0]
+
+
+def read_manifest(path: Path) -> dict[str, Any] | None:
+    """The manifest of a prepared folder; None for a file or a folder without one.
+
+    Raises `ConfigError` for a broken one.
+    """
+    file = path / MANIFEST
+    if not file.is_file():
+        return None
+    try:
+        content = json.loads(file.read_text())
+    except ValueError as error:
+        raise ConfigError(f"{file} is not JSON: {AGAIN} once more") from error
+    if not isinstance(content, dict):
+        raise ConfigError(f"{file} is not the manifest of a data set: {AGAIN} once more")
+    return content
+
+
+def _is_text(kind: pa.DataType) -> bool:
+    kinds = (pa.types.is_string, pa.types.is_large_string, pa.types.is_string_view, pa.types.is_null)
+    return any(is_kind(kind) for is_kind in kinds)
+
+
+def _sha256(file: Path) -> str:
+    with open(file, "rb") as content:
+        return hashlib.file_digest(content, "sha256").hexdigest()

@@ -1,0 +1,192 @@
+"""Runs several processes as one: rank 0 runs the trial, and the other ranks repeat its steps on command.
+
+Rank 0 broadcasts the name of a method (``shard.update``) and its arguments. Every rank calls this method on its own
+object, and sends the result to rank 0. Errors that leave all ranks at the same point are sent as results too.
+
+If another rank fails, it prints the error and exits. With gloo, rank 0 notices at once, because the connection closes.
+NCCL may wait until its timeout instead. So a thread of rank 0 watches the processes, and ends that wait.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from operator import attrgetter
+from typing import Any
+
+from minrl.core.errors import ConfigError, DivergedError, RankDiedError
+from minrl.trainer.engines.distributed.launch import Launcher, Seat
+from minrl.trainer.engines.distributed.process_group import JOIN_TIMEOUT, World
+
+log = logging.getLogger(__name__)
+
+WATCH_EVERY_S = 1.0
+END_PATIENCE_S = 10.0
+END_NOTICE_S = 2.0
+IN_STEP = (DivergedError, ConfigError)  # raised before a collective or after all of them, never in between
+
+
+@dataclass(frozen=True)
+class _Command:
+    method: str
+    arguments: tuple[Any, ...]
+
+
+class Controller:
+    """Rank 0's side: calls methods on all ranks at once. Call `close` at the end."""
+
+    def __init__(self, seat: Seat, launcher: Launcher, build: Callable[[World], Any]) -> None:
+        """Starts the other ranks. `seat` is rank 0's, and `build` creates its object while they create theirs."""
+        self._launcher = launcher
+        self._in_step = True
+        self._dead_rank: int | None = None
+        self._launcher_lock = threading.Lock()
+        self._closing = threading.Event()
+        self._watcher = threading.Thread(target=self._watch_ranks, name="rank watcher", daemon=True)
+        self.world = World(replace(seat, host=launcher.host))
+        seats = [replace(seat, rank=r, host=launcher.host, port=self.world.port) for r in range(1, seat.ranks)]
+        try:
+            launcher.start(seats)
+            self._wait_for_ranks()
+            self.world.__enter__()
+        except BaseException:
+            launcher.end(0.0)
+            raise
+        self._watcher.start()
+        try:
+            with self._stepping():
+                self.served = build(self.world)
+                self.world.beside_others()
+        except BaseException:
+            self.close()
+            raise
+
+    def call(self, method: str, *arguments: Any) -> list[Any]:
+        """The results of all ranks, in rank order. Raises the first error of the types in `IN_STEP`."""
+        with self._stepping():
+            command = _Command(method, arguments)
+            self.world.broadcast(command)
+            answers = self.world.collect(_answer(self.served, command))
+        for answer in answers:
+            if isinstance(answer, IN_STEP):
+                raise answer
+        return answers
+
+    def stream(self, method: str, *arguments: Any) -> Iterator[Any]:
+        """Yields the items of rank 0's iterator, while the other ranks advance theirs. Finish it before the next call.
+
+        If the caller stops early, the remaining items are computed and dropped, so that the other ranks can finish.
+        """
+        with self._stepping():
+            self.world.broadcast(_Command(method, arguments))
+            items = attrgetter(method)(self.served)(*arguments)
+            try:
+                for item in items:  # noqa: UP028  # `yield from` would close `items` if the caller stops early
+                    yield item
+            finally:
+                _exhaust(items)
+                self.world.collect(None)
+
+    def close(self) -> None:
+        """Ends the other ranks and leaves the group. Ranks in the middle of a command are killed."""
+        self._closing.set()
+        self._watcher.join(END_PATIENCE_S)
+        if self._find_dead_rank() is not None:
+            self._in_step = False
+        if self._in_step:
+            try:
+                self.world.broadcast(None)
+            except RuntimeError:  # one rank is gone already, and the others end when the connection closes
+                self._in_step = False
+        if self._in_step:  # all ranks leave at once, because NCCL waits for each of them
+            self.world.__exit__(None, None, None)
+            self._launcher.end(END_PATIENCE_S)
+        else:
+            self._launcher.end(0.0)
+            self.world.abandon()
+
+    @contextmanager
+    def _stepping(self) -> Iterator[None]:
+        """Guards a command. After an error in it, the ranks are at different points and can only be closed."""
+        if not self._in_step:
+            raise RankDiedError("the ranks are out of step after an earlier error")
+        self._in_step = False
+        try:
+            with self.naming_the_dead():
+                yield
+        except GeneratorExit:  # the caller left a stream early, but it was still read to its end
+            self._in_step = True
+            raise
+        self._in_step = True
+
+    @contextmanager
+    def naming_the_dead(self) -> Iterator[None]:
+        """Raises `RankDiedError` in place of torch's error about a closed connection."""
+        try:
+            yield
+        except RuntimeError as error:
+            lost = self._lost() if self.world.ranks > 1 else None
+            if lost is not None:
+                raise lost from error
+            raise
+
+    def _wait_for_ranks(self) -> None:
+        deadline = time.monotonic() + JOIN_TIMEOUT.total_seconds()
+        while self.world.seated() < self.world.ranks - 1:
+            if dead := self._launcher.dead():
+                raise RankDiedError(f"rank {dead[0]} of {self.world.ranks} died at its start: see what it printed")
+            if time.monotonic() > deadline:
+                raise RankDiedError(f"not all of {self.world.ranks} ranks came within {JOIN_TIMEOUT}")
+            time.sleep(0.05)
+
+    def _lost(self) -> RankDiedError | None:
+        """An error that names a dead rank, or None. Waits a moment, because a process takes time to end."""
+        deadline = time.monotonic() + END_NOTICE_S
+        while (rank := self._find_dead_rank()) is None and time.monotonic() < deadline:
+            time.sleep(0.05)
+        return None if rank is None else RankDiedError(f"rank {rank} of {self.world.ranks} died: see what it printed")
+
+    def _find_dead_rank(self) -> int | None:
+        """The rank that was first seen dead. Later deaths follow from it."""
+        with self._launcher_lock:
+            if self._dead_rank is None:
+                self._dead_rank = next(iter(self._launcher.dead()), None)
+            return self._dead_rank
+
+    def _watch_ranks(self) -> None:
+        """After a rank's death, makes rank 0's wait fail: it may wait for NCCL, or for a rank that waits for NCCL."""
+        while self._find_dead_rank() is None:
+            if self._closing.wait(WATCH_EVERY_S):
+                return
+        if self._closing.wait(END_NOTICE_S):  # rank 0 has noticed by itself
+            return
+        log.error("rank %s of %s died, so the other ranks are stopped", self._dead_rank, self.world.ranks)
+        with self._launcher_lock:
+            self._launcher.end(0.0)
+        self.world.abort_collectives()
+
+
+def follow_commands(served: Any, world: World) -> None:
+    """The main loop of the other ranks: runs rank 0's commands until it sends None."""
+    while (command := world.broadcast()) is not None:
+        answer = _answer(served, command)
+        if isinstance(answer, Iterator):
+            _exhaust(answer)
+            answer = None
+        world.collect(answer)
+
+
+def _answer(served: Any, command: _Command) -> Any:
+    try:
+        return attrgetter(command.method)(served)(*command.arguments)
+    except IN_STEP as error:
+        return error
+
+
+def _exhaust(items: Iterator[Any]) -> None:
+    for _ in items:
+        pass

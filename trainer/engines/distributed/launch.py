@@ -1,0 +1,123 @@
+"""Starts and ends the processes that share a trial's work with rank 0, by default on this machine.
+
+A scheduler that gives a trial several machines passes its own `Launcher`.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Protocol
+
+import torch
+
+from minrl.core.errors import ConfigError
+from minrl.core.signals import REQUESTS
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.device import on_gpu
+
+
+@dataclass(frozen=True)
+class Seat:
+    """Everything that a process needs to join. Rank 0 waits for it at `host` and `port`.
+
+    `prompt_tokens` is the approximate length of the longest prompts, which only rank 0 has read.
+    """
+
+    config: TrialConfig
+    base: Path
+    rank: int
+    ranks: int
+    prompt_tokens: int
+    host: str = "127.0.0.1"
+    port: int = 0
+
+
+class Launcher(Protocol):
+    """Starts processes that call `trainer.trial.rank_worker.follow` with their seat, and ends them.
+
+    `host` is the address where they reach rank 0's process. They must end when that process ends.
+    """
+
+    host: str
+
+    def start(self, seats: Sequence[Seat]) -> None: ...
+
+    def dead(self) -> list[int]:
+        """The ranks whose processes have ended."""
+
+    def end(self, patience_s: float) -> None:
+        """Returns when all have ended. Processes that are still running after `patience_s` seconds are killed."""
+
+
+class LocalLauncher:
+    """Processes on this machine. With CUDA, rank r uses the r-th device that this process sees."""
+
+    host = "127.0.0.1"
+    module = "minrl.trainer.trial.rank_worker"  # what each process runs
+
+    def __init__(self) -> None:
+        self._processes: dict[int, subprocess.Popen[bytes]] = {}
+
+    def start(self, seats: Sequence[Seat]) -> None:
+        devices = _visible_devices() if seats and on_gpu(seats[0].config) else None
+        if devices is not None and len(seats) >= len(devices):
+            raise ConfigError(
+                f"engine.ranks={len(seats) + 1}, but there are {len(devices)} CUDA devices: set it to that"
+            )
+        for seat in seats:
+            environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}  # imports the same code
+            if devices is not None:
+                environment["CUDA_VISIBLE_DEVICES"] = devices[seat.rank]
+            command = [sys.executable, "-P", "-m", self.module, str(os.getpid())]
+            process = subprocess.Popen(command, stdin=subprocess.PIPE, env=environment)
+            assert process.stdin is not None
+            process.stdin.write(pickle.dumps(seat))
+            process.stdin.close()
+            self._processes[seat.rank] = process
+
+    def dead(self) -> list[int]:
+        return [rank for rank, process in self._processes.items() if process.poll() is not None]
+
+    def end(self, patience_s: float) -> None:
+        deadline = time.monotonic() + patience_s
+        for process in self._processes.values():
+            try:
+                process.wait(max(0.0, deadline - time.monotonic()))
+            except subprocess.TimeoutExpired:
+                process.kill()
+                process.wait()
+        self._processes.clear()
+
+
+def read_seat() -> Seat:
+    """Reads this process's seat from its input. From then on the process ends when rank 0 ends.
+
+    It ignores signals: a terminal's Ctrl-C also reaches rank 0, which then ends it properly.
+    """
+    for number in REQUESTS:
+        signal.signal(number, signal.SIG_IGN)
+    threading.Thread(target=die_with, args=(int(sys.argv[1]),), daemon=True).start()
+    seat = pickle.load(sys.stdin.buffer)
+    assert isinstance(seat, Seat)
+    return seat
+
+
+def die_with(parent: int) -> None:
+    """Polls, because a process that computes does not notice a closed pipe or connection."""
+    while os.getppid() == parent:
+        time.sleep(0.5)
+    os._exit(1)
+
+
+def _visible_devices() -> list[str]:
+    named = os.environ.get("CUDA_VISIBLE_DEVICES")
+    return named.split(",") if named else [str(index) for index in range(torch.cuda.device_count())]

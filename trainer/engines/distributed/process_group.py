@@ -1,0 +1,199 @@
+"""The process group of a trial's ranks, separate from any other group of the process."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import sys
+from contextlib import ExitStack
+from dataclasses import dataclass
+from datetime import timedelta
+from types import TracebackType
+from typing import Any, Self
+
+import torch
+import torch.distributed as dist
+from torch.distributed import distributed_c10d
+
+from minrl.trainer.config.device import on_gpu
+from minrl.trainer.engines.distributed.launch import Seat
+from minrl.trainer.engines.distributed.messages import packed
+
+COLLECTIVE_TIMEOUT = timedelta(minutes=10)
+WAIT_FOR_A_COMMAND = timedelta(days=30)  # other ranks wait while rank 0 samples, evaluates, or waits for a base model
+JOIN_TIMEOUT = timedelta(minutes=10)
+
+c10d: Any = distributed_c10d  # its tables are not declared
+_SEATED = "seated"
+_BY_GROUP = ("pg_map", "pg_names", "pg_group_ranks", "pg_backend_config", "pg_to_tag")
+_TABLES = (*_BY_GROUP, "tags_to_pg")
+
+
+class World:
+    """A process group with gloo for CPU tensors, and NCCL for those on CUDA devices (not run on one yet).
+
+    Within the `with` block it is the default group, whatever other groups the process has.
+    """
+
+    def __init__(self, seat: Seat) -> None:
+        """On rank 0, listens on a free port and sets `port` to it. Entering the `with` block waits for the others."""
+        self.rank, self.ranks = seat.rank, seat.ranks
+        self._on_gpu = on_gpu(seat.config)
+        self._store: Any = dist.TCPStore(  # type: ignore[attr-defined]
+            seat.host, seat.port, seat.ranks, is_master=seat.rank == 0, timeout=JOIN_TIMEOUT, wait_for_workers=False
+        )
+        self.port: int = self._store.port
+        self._others: _Groups
+        self._local_rank: str | None
+        self._commands: dist.ProcessGroup
+        self._background: dist.ProcessGroup
+        self._groups: list[Any] = []
+
+    def seated(self) -> int:
+        """The number of other ranks that have joined."""
+        return int(self._store.add(_SEATED, 0))
+
+    def __enter__(self) -> Self:
+        if self.rank > 0:
+            self._store.add(_SEATED, 1)
+        # DeepSpeed needs this variable. This process has been given one device, so it is number 0.
+        self._local_rank = os.environ.get("LOCAL_RANK")
+        os.environ["LOCAL_RANK"] = "0"
+        self._others = _Groups.take()
+        backend = "cpu:gloo,cuda:nccl" if self._on_gpu else "gloo"
+        dist.init_process_group(
+            backend, store=self._store, rank=self.rank, world_size=self.ranks, timeout=COLLECTIVE_TIMEOUT
+        )
+        # Commands have their own group, so that other ranks can wait for a long time, and results never mix with
+        # tensors.
+        self._commands = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
+        self._background = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
+        return self
+
+    def beside_others(self) -> None:
+        """Makes the earlier groups usable again, next to this one. Call it when all groups of this world exist."""
+        self._groups = list(c10d._world.pg_names)
+        self._others.lend()
+
+    def abort_collectives(self) -> None:
+        """Ends the NCCL collectives that another thread waits for (not run on a GPU yet).
+
+        Unlike `abandon`, it leaves torch's tables alone, because that thread still uses them.
+        """
+        if not self._on_gpu:
+            return
+        groups = self._groups or list(c10d._world.pg_names)
+        backend = groups[0]._get_backend(torch.device("cuda"))
+        with ExitStack() as together:
+            if hasattr(backend, "_group_start"):  # NCCL's aborts can wait for each other unless they are grouped
+                backend._group_start()
+                together.callback(backend._group_end)
+            for group in reversed(groups):
+                group.abort()
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
+        self._others.take_again()
+        _destroy_groups()
+        self._others.give_back()
+        if self._local_rank is None:
+            del os.environ["LOCAL_RANK"]
+        else:
+            os.environ["LOCAL_RANK"] = self._local_rank
+
+    def abandon(self) -> None:
+        """Leaves a group whose other ranks are gone. NCCL's normal end would wait for them (not run on a GPU yet)."""
+        if self._on_gpu:
+            c10d._abort_process_group()
+        self.__exit__(None, None, None)
+
+    def broadcast(self, message: Any = None) -> Any:
+        """Returns rank 0's message on every rank."""
+        box = [packed(message) if self.rank == 0 and self.ranks > 1 else None]
+        dist.broadcast_object_list(box, src=0, group=self._commands, device=torch.device("cpu"))
+        return message if self.rank == 0 else pickle.loads(box[0] or b"")
+
+    def collect(self, answer: Any) -> list[Any]:
+        """Every rank's answer in rank order on rank 0; an empty list on the others."""
+        answers: list[Any] | None = [None] * self.ranks if self.rank == 0 else None
+        dist.gather_object(packed(answer) if self.rank else None, answers, dst=0, group=self._commands)
+        return [answer, *map(pickle.loads, answers[1:])] if answers else []
+
+    def gather(self, answer: Any) -> list[Any]:
+        """Every rank's answer in rank order, on every rank."""
+        answers: list[Any] = [None] * self.ranks
+        dist.all_gather_object(answers, packed(answer), group=self._commands)
+        return list(map(pickle.loads, answers))
+
+    def broadcast_in_background(self, message: Any, source: int) -> Any:
+        """Returns the message of rank `source` on every rank, for a thread that runs while the trial continues.
+
+        It calls the group's own methods. The functions of torch.distributed look groups up in global tables, which are
+        replaced while vLLM runs in the main thread (`trainer.sampling.vllm_isolation`).
+        """
+        data = torch.frombuffer(bytearray(pickle.dumps(message)), dtype=torch.uint8)
+        size = torch.tensor([len(data)])
+        self._background.broadcast(size, source).wait()
+        if self.rank != source:
+            data = torch.empty(int(size), dtype=torch.uint8)
+        self._background.broadcast(data, source).wait()
+        return pickle.loads(data.numpy().tobytes())
+
+
+def _destroy_groups() -> None:
+    """Destroys all groups.
+
+    DeepSpeed does this if it is loaded, because it caches groups, which the next trial must not use.
+    """
+    loaded: Any = sys.modules.get("deepspeed.comm.comm")
+    if dist.is_initialized():
+        (dist if loaded is None or loaded.cdb is None else loaded).destroy_process_group()
+    if loaded is not None:
+        loaded.cdb = None
+
+
+@dataclass
+class _Groups:
+    """torch's tables of process groups, removed from torch for some time.
+
+    An inference engine in rank 0's process creates a default group of one rank. torch allows one default group per
+    process, and names groups by counting them. With another world's groups in its tables, rank 0 would wait for the
+    other ranks under a name that they do not know, and ending one world would end both. No public function separates
+    two worlds.
+    """
+
+    default: dist.ProcessGroup | None
+    tables: dict[str, dict[Any, Any]]
+    count: int
+
+    @classmethod
+    def take(cls) -> Self:
+        """Removes the tables, so that torch seems to have no group."""
+        world = c10d._world
+        taken = cls(world.default_pg, {name: dict(getattr(world, name)) for name in _TABLES}, world.group_count)
+        c10d._update_default_pg(None)
+        for name in taken.tables["pg_names"].values():
+            c10d._unregister_process_group(name)
+        for name in _TABLES:
+            getattr(world, name).clear()
+        world.group_count = 0
+        return taken
+
+    def lend(self) -> None:
+        """Lets torch find these groups too. No new groups may be created until `take_again`."""
+        for name in _BY_GROUP:
+            getattr(c10d._world, name).update(self.tables[name])
+
+    def take_again(self) -> None:
+        for name in _BY_GROUP:
+            for group in self.tables[name]:
+                getattr(c10d._world, name).pop(group, None)
+
+    def give_back(self) -> None:
+        """Restores the tables. Call it when all other groups are gone."""
+        world = c10d._world
+        for name, content in self.tables.items():
+            getattr(world, name).update(content)
+        for group, name in self.tables["pg_names"].items():
+            c10d._register_process_group(name, group)
+        world.group_count = self.count
+        c10d._update_default_pg(self.default)

@@ -1,0 +1,134 @@
+"""Models that a step function can score with, next to the engine's: those of `model.others`, and a moved reference.
+
+They are complete copies on the trial's device. `trainer.engines.deepspeed_frozen` divides the work among several ranks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
+from pathlib import Path
+
+import torch
+from torch import Tensor
+from transformers import PreTrainedConfig, PreTrainedModel, PreTrainedTokenizerBase
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Attention, Dtype
+from minrl.trainer.config.model import OWN_MODELS
+from minrl.trainer.engines.forward_backward import Passes, num_tokens
+from minrl.trainer.models.adapter_weights import merge_adapters
+from minrl.trainer.models.attention import attend_by, compute_dtype
+from minrl.trainer.models.build import load_policy, load_tokenizer
+from minrl.trainer.models.fused_kernels import MODEL_TYPES, fuse
+from minrl.trainer.models.lora import copy_weights, load_policy_copy
+from minrl.trainer.models.lora_files import saved_adapter_rank, unmerge_saved
+from minrl.trainer.models.prompt_lengths import positions_of
+from minrl.trainer.rollout import Rollout
+
+
+def load_frozen(path: Path, config: TrialConfig, device: torch.device, is_base: bool = False) -> PreTrainedModel:
+    """A saved policy with LoRA keeps its adapter, unless it `is_base`: the engine loads only its merged weights."""
+    dtype = compute_dtype(config.engine, device)
+    rank = 0 if is_base else saved_adapter_rank(path, dtype)
+    with torch.random.fork_rng(devices=[]):  # a resumed trial loads at another moment
+        model = load_policy_copy(path, dtype, rank)
+    if rank:
+        copy_weights(model, unmerge_saved(path, dtype))
+    attend_by(model, config.engine, device)
+    if config.engine.fused and model.config.model_type in MODEL_TYPES:
+        fuse(model)
+    frozen: PreTrainedModel = model.to(device).eval().requires_grad_(False)
+    return frozen
+
+
+def check_positions(name: str, shape: PreTrainedConfig, rollouts: Sequence[Rollout]) -> None:
+    """Raises `ConfigError` if a text is too long for the model with this name and shape."""
+    positions = positions_of(shape)
+    longest = max(map(num_tokens, rollouts), default=0)
+    if positions is not None and longest > positions:
+        raise ConfigError(f"the model {name} has {positions} positions, too few for a text of {longest} tokens")
+
+
+class FrozenModels:
+    """others: the folder or hub name of each model. Raises `ConfigError` for one with other tokens than the policy."""
+
+    def __init__(self, config: TrialConfig, base: Path, others: Mapping[str, Path], device: torch.device) -> None:
+        self._config = config
+        self._base = base
+        self._device = device
+        self._reference_engine = config.engine
+        if config.model.lora_rank and compute_dtype(config.engine, device) is not torch.float32:
+            # A moved reference has merged weights, and autocast would round the adapter's small change away.
+            self._reference_engine = replace(config.engine, dtype=Dtype.float32, attention=Attention.sdpa)
+        for name, path in others.items():
+            if not self.tokenizer.get_vocab().items() <= load_tokenizer(path).get_vocab().items():
+                raise ConfigError(
+                    f"model.others.{name}={config.model.others[name]} has another tokenizer than the policy, so it "
+                    "cannot score the policy's tokens: use a model of the same family"
+                )
+        self._models: dict[str, PreTrainedModel] = {}
+        for name, path in others.items():
+            self._add(name, path)
+
+    @cached_property
+    def tokenizer(self) -> PreTrainedTokenizerBase:
+        return load_tokenizer(self._base, self._config.model.chat_template_kwargs)
+
+    def _add(self, name: str, path: Path) -> None:
+        self._models[name] = load_frozen(path, self._config, self._device)
+
+    # --- scoring ------------------------------------------------------------------------------------------------------
+
+    def score(self, name: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
+        """Log-probabilities and entropies under this model. Raises `ConfigError` for an unknown name."""
+        name = "base" if name == "reference" and not self.has_reference else name
+        if name == "base" and name not in self._models:
+            self._models[name] = load_frozen(self._base, self._config, self._device, is_base=True)
+        if name not in self._models:
+            known = [*OWN_MODELS, *self._config.model.others]
+            raise ConfigError(
+                f"unknown model {name!r}{nearest(str(name), known)}: add model.others.{name}=PATH, or use one of "
+                f"{', '.join(known)}"
+            )
+        check_positions(name, self._models[name].config, rollouts)
+        engine = self._reference_engine if name == "reference" else self._config.engine
+        rollout = self._config.rollout
+        passes = Passes(engine, rollout.max_response_length, self._device, temperature=rollout.temperature)
+        return passes.score_alone(self._models[name], rollouts)
+
+    # --- the reference ------------------------------------------------------------------------------------------------
+
+    @property
+    def has_reference(self) -> bool:
+        """Whether the reference is no longer the base model."""
+        return "reference" in self._models
+
+    def _reference(self) -> dict[str, Tensor]:
+        """Its parameters, tied ones once. They are float32, because bfloat16 would lose small shares of the policy."""
+        if not self.has_reference:
+            with torch.random.fork_rng(devices=[]):
+                model = load_policy(self._base, torch.float32)
+            attend_by(model, self._reference_engine, self._device)
+            self._models["reference"] = model.to(self._device).eval().requires_grad_(False)
+        return dict(self._models["reference"].named_parameters())
+
+    def reset_reference(self, weights: Iterable[tuple[str, Tensor]], mix: float) -> None:
+        """Moves the reference towards the policy's `weights`; all the way with a `mix` of 1."""
+        parameters = self._reference()
+        for name, weight in merge_adapters(weights):
+            if name in parameters:
+                parameters[name].lerp_(weight.to(parameters[name]), mix)
+
+    def state(self) -> dict[str, Tensor]:
+        """Copies of the reference's weights in the host's memory; empty if it is the base model."""
+        return {name: it.to("cpu", copy=True) for name, it in self._reference().items()} if self.has_reference else {}
+
+    def load_state(self, weights: Mapping[str, Tensor]) -> None:
+        if not weights:
+            self._models.pop("reference", None)
+            return
+        for name, parameter in self._reference().items():
+            parameter.copy_(weights[name])

@@ -1,0 +1,280 @@
+"""Shows an evaluation on a terminal of 80 columns: its settings, progress, tables, and warnings."""
+
+from __future__ import annotations
+
+import textwrap
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any, TypeVar
+
+import torch
+from rich.console import Console
+from rich.console import Group as Shown
+from rich.progress import BarColumn, Progress, TextColumn, TimeElapsedColumn
+from rich.text import Text
+
+from minrl.core.durations import clock
+from minrl.core.text_table import TextTable
+from minrl.trainer.config.device import on_gpu
+from minrl.trainer.config.sampling import PLAIN, evaluation_sampling
+from minrl.trainer.evaluation.evaluated_model import Subject
+from minrl.trainer.evaluation.metrics import ALL, Measures
+from minrl.trainer.evaluation.run import By, EvaluationPlan, EvaluationResult
+from minrl.trainer.evaluation.sampling import OnProgress, SamplingProgress
+from minrl.trainer.models.prompts import added_text, frame_of
+
+LINE_EVERY_S = 10.0  # in a log
+DASH = "-"  # for undefined values
+WIDTH = 80  # columns of the narrowest terminal
+
+Row = TypeVar("Row")
+
+
+def describe(plan: EvaluationPlan) -> Iterator[str]:
+    """The settings of the evaluation, before anything is sampled."""
+    sets = ", ".join(sorted({problem.split_set for problem in plan.problems}))
+    number = len(plan.problems)
+    share = f"{number:,}" if number == plan.available else f"{number:,} of {plan.available:,}"
+    yield f"{plan.config.task.name} ({sets}): {share} problems x {plan.asked.k} samples, seed {plan.asked.seed}"
+    how = evaluation_sampling(plan.config)
+    if how != PLAIN:
+        yield "greedy decoding" if how.is_greedy else f"sampled at temperature {how.temperature:g}, top-p {how.top_p:g}"
+    longest = max(max(lengths) for lengths in plan.prompts)
+    yield f"responses of at most {plan.limit:,} tokens, {plan.length_from}; prompts of at most {longest:,}"
+    yield from _describe_rules(plan)
+    if torch.cuda.is_available() and not on_gpu(plan.config):
+        yield "sampled on the CPU, though there is a GPU: add resources.gpus=1 to use it"
+
+
+def _describe_rules(plan: EvaluationPlan) -> Iterator[str]:
+    """One line if the models have the same episode rules, and otherwise one for each."""
+    summaries, differing = plan.summarize_rules(), plan.find_differing_rules()
+    if not differing:
+        yield f"episodes: {_format_rules(summaries[0], differing)}"
+        return
+    for subject, rules in zip(plan.subjects, summaries, strict=True):
+        yield f"episodes of {subject.name}: {_format_rules(rules, differing)}"
+
+
+def _format_rules(rules: Mapping[str, Any], differing: Sequence[str]) -> str:
+    """``at most 6 turns; tools: search (top_k=3)``. Minor rules appear only if they are `differing`."""
+    turns = "single-turn" if rules["max_turns"] == 1 else f"at most {rules['max_turns']} turns"
+    tools = f"tools: {', '.join(rules['tools'])}" if rules["tools"] else "no tools"
+    params = ", ".join(f"{name}={value!r}" for name, value in rules["tool_params"].items())
+    parts = [turns, f"{tools} ({params})" if params else tools]
+    if rules["reply"]:
+        parts.append("the task replies")
+    if rules["stops"]:
+        parts.append(f"stops at {', '.join(map(repr, rules['stops']))}")
+    minor = ("task", "tools_from", "tool_errors", "tool_timeout_s", "max_response_length")
+    parts += [f"{key}={rules[key]}" for key in minor if key in differing and rules[key] is not None]
+    return "; ".join(parts)
+
+
+def warnings(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[str]:
+    """Warnings about results that may mislead, with what to write instead."""
+    yield from plan.trained_on
+    yield from _other_system_texts(plan)
+    yield from dict.fromkeys(line for rules in plan.rules for line in rules.warnings)
+    if differing := plan.find_differing_rules():
+        yield (
+            f"the models have different episode rules ({', '.join(differing)}): a difference may come from there. "
+            "Settings such as evaluation.max_turns and task.tools apply to both, and so does --single-turn"
+        )
+    for subject, rules, lengths, measures in zip(plan.subjects, plan.rules, plan.prompts, found.measures, strict=True):
+        limit = plan.limit_of(rules)
+        cut_off = measures[ALL][ALL].cut_off
+        if cut_off <= 0.5:
+            continue
+        room = None if subject.positions is None else subject.positions - max(lengths)
+        if room is not None and room <= limit:
+            advice = f"that is all that its {subject.positions:,} positions leave, so a model that can hold more"
+        else:
+            advice = f"write --max-response-length {min(4 * limit, room or 4 * limit)}"
+        yield f"{cut_off:.0%} of the responses of {subject.name} were cut off at {limit:,} tokens: {advice}"
+
+
+def _other_system_texts(plan: EvaluationPlan) -> Iterator[str]:
+    """A warning if the chat templates of two models add different instructions, which no problem shows."""
+    if "tools" in plan.find_differing_rules():  # templates describe the tools there, and that has its own warning
+        return
+    problem = plan.problems[0]
+    texts = {each.name: added_text(frame_of(each.tokenizer, problem)) for each in plan.subjects}
+    if problem.system is None and len(set(texts.values())) > 1:
+        told = "; ".join(f"{name}: {text!r}" if text else f"{name}: none" for name, text in texts.items())
+        yield (
+            f"the models' chat templates add different system texts ({told}): a difference may come from there. "
+            "To give both the same text, add task.params.system='...'"
+        )
+
+
+@contextmanager
+def shown_standing(console: Console, plan: EvaluationPlan) -> Iterator[Callable[[Subject], OnProgress]]:
+    """A function that returns the progress callback for a model. It shows a bar on a terminal, and lines in a log."""
+    if not console.is_terminal:
+        yield lambda subject: _teller(subject.name, console)
+        return
+    columns = (BarColumn(bar_width=20), TextColumn("{task.description}", markup=False), TimeElapsedColumn())
+    with Progress(*columns, console=console, transient=True) as progress:
+
+        def listener(subject: Subject) -> OnProgress:
+            bar = progress.add_task("loading the model", total=len(plan.problems))
+            since = time.monotonic()
+
+            def show(standing: SamplingProgress) -> None:
+                line = standing_line(standing, time.monotonic() - since)
+                progress.update(bar, completed=standing.done, description=line)
+
+            return show
+
+        yield listener
+
+
+def standing_line(standing: SamplingProgress, seconds: float) -> str:
+    """``120/500 problems  average 0.412  checking  0:35 left``: the progress, and an estimate of the remaining time."""
+    parts = [f"{standing.done:,}/{standing.total:,} problems"]
+    if standing.accuracy is not None:
+        parts.append(f"average {standing.accuracy:.3f}")
+    parts.append(standing.doing)
+    if 0 < standing.done < standing.total:
+        parts.append(f"{clock(seconds / standing.done * (standing.total - standing.done))} left")
+    return "  ".join(parts)
+
+
+def _teller(name: str, console: Console) -> OnProgress:
+    since = told = time.monotonic()
+
+    def tell(standing: SamplingProgress) -> None:
+        nonlocal told
+        now = time.monotonic()
+        if now - told >= LINE_EVERY_S:
+            told = now
+            console.out(f"{name}: {standing_line(standing, now - since)}")
+
+    return tell
+
+
+def print_measures(console: Console, plan: EvaluationPlan, found: EvaluationResult) -> None:
+    """Prints the tables of every model, and that of their difference if there are two."""
+    for subject, measures in zip(plan.subjects, found.measures, strict=True):
+        for table in measure_tables(subject.name, measures):
+            console.print(table)
+    if found.comparison is not None:
+        console.print(comparison_table(plan, found))
+
+
+def measure_tables(name: str, measures: By) -> Iterator[Shown]:
+    """Tables of accuracy and of the responses, and one of the pass@j curve if it does not fit into the first."""
+    rows = list(_named_rows(measures))
+    k, sizes = measures[ALL][ALL].k, list(measures[ALL][ALL].passed)
+    beside = [j for j in sizes if j > 1] if k <= 4 else [k]
+    yield _accuracy_table(name, rows, k, beside)
+    if len(beside) < len(sizes) - 1:
+        yield _table(
+            "share of problems with a correct one among j responses",
+            [f"pass@{j}" for j in sizes],
+            [(label, [_share(row.passed[j]) for j in sizes]) for label, row in rows],
+        )
+    yield _responses_table(rows, k)
+
+
+def _accuracy_table(name: str, rows: Sequence[tuple[str, Measures]], k: int, sizes: Sequence[int]) -> Shown:
+    voted = k > 2 and rows[0][1].majority is not None  # with two answers, the first one always wins
+    graded = rows[0][1].score is not None
+    score = ["score"] if graded else []
+    columns = ["problems", f"average@{k}", "95% interval", *score, *(f"pass@{j}" for j in sizes)]
+    lines = []
+    for label, row in rows:
+        cells = [f"{row.problems:,}", _share(row.average), _interval(row.interval)]
+        if graded:
+            cells.append(_share(row.score))
+        cells += [_share(row.passed[j]) for j in sizes]
+        if voted:
+            cells.append(_share(row.majority))
+        lines.append((label, cells))
+    if voted:
+        columns.append(f"majority@{k}")
+    return _table(name, columns, lines)
+
+
+def _responses_table(rows: Sequence[tuple[str, Measures]], k: int) -> Shown:
+    """The shares of problems solved never, sometimes and always; shares of responses; and their lengths in tokens."""
+    lines = []
+    thinks = any(row.unclosed_thinking is not None for _, row in rows)
+    for label, row in rows:
+        problems = [_percent(share) for share in (row.all_wrong, row.mixed, row.all_correct)] if k > 1 else []
+        responses = [_percent(share) for share in (row.cut_off, row.unparsable, row.timed_out)]
+        if thinks:
+            responses.append(_percent(row.unclosed_thinking or 0.0))
+        lengths = (row.lengths.mean, row.lengths.p50, row.lengths.p90, row.lengths.max)
+        lines.append((label, [*problems, *responses, *(f"{value:,.0f}" for value in lengths)]))
+    groups = ["all wrong", "mixed", "all right"] if k > 1 else []
+    title = "shares of problems and of responses; lengths in tokens" if k > 1 else "responses; lengths in tokens"
+    shares = ["cut off", "no answer", "timed out"]
+    if thinks:
+        shares.append("unclosed thinking")
+    return _table(title, [*groups, *shares, "mean", "p50", "p90", "max"], lines)
+
+
+def comparison_table(plan: EvaluationPlan, found: EvaluationResult) -> Shown:
+    """The first model minus the second, paired by problem."""
+    assert found.comparison is not None
+    first, second = (subject.name for subject in plan.subjects)
+    lines = []
+    for label, row in _named_rows(found.comparison):
+        p = _p_value(row.p)
+        counts = [f"{number:,}" for number in (row.better, row.equal, row.worse)]
+        lines.append((label, [f"{row.difference:+.3f}", _interval(row.interval, "+"), p, *counts]))
+    columns = [f"average@{plan.asked.k}", "95% interval", "p", "better", "equal", "worse"]
+    return _table(f"{first} minus {second}, paired by problem", columns, lines)
+
+
+def _named_rows(by: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]]:
+    """Rows for all problems, and for each set and each difficulty if there are several."""
+    yield ALL, by[ALL][ALL]
+    for kind, prefix in (("sets", "set "), ("difficulties", "")):
+        if len(by[kind]) > 1:
+            yield from ((f"{prefix}{name}", row) for name, row in by[kind].items())
+
+
+def _table(title: str, columns: Sequence[str], lines: Sequence[tuple[str, Sequence[str]]]) -> Shown:
+    """A table without a frame, which would need too much width. Numbers are never cut, and long names wrap."""
+    headings = [_folded(column, [cells[number] for _, cells in lines]) for number, column in enumerate(columns)]
+    head = ["", *(heading for heading, _ in headings)]
+    table = TextTable(head, [(label, *cells) for label, cells in lines], "lr").terminal()
+    table.columns[0].max_width = max(12, WIDTH - sum(width + 2 for _, width in headings))
+    for column in table.columns[1:]:
+        column.no_wrap = True
+    return Shown(Text(f"\n{title}", "italic"), table)
+
+
+def _folded(heading: str, cells: Sequence[str]) -> tuple[str, int]:
+    """A heading wrapped to the width of its longest word or cell, and that width."""
+    width = max(map(len, (*heading.split(), *cells)))
+    return "\n".join(textwrap.wrap(heading, width)), width
+
+
+def _share(value: float | None) -> str:
+    return DASH if value is None else f"{value:.3f}"
+
+
+def _p_value(p: float | None) -> str:
+    if p is None:
+        return DASH
+    if p < 0.001:
+        return "<0.001"
+    return f"{p:.3f}"
+
+
+def _percent(value: float) -> str:
+    """A share with two digits: 54%, 5.4%, 0.54%."""
+    if value == 0:
+        return "0"
+    if value < 0.995:
+        return f"{100 * value:.2g}%"
+    return "100%"
+
+
+def _interval(ends: tuple[float, float] | None, sign: str = "") -> str:
+    return DASH if ends is None else f"{ends[0]:{sign}.3f}..{ends[1]:{sign}.3f}"

@@ -1,0 +1,126 @@
+"""Held-out evaluation: average@k and pass@k, over all problems, by set and by difficulty."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, TypeVar
+
+from minrl.core import keys
+from minrl.core.seeds import derive
+from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.kl_reward import kl_penalties
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.sampling import evaluation_sampling, training_sampling
+from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.engines import Engine
+from minrl.trainer.models.token_texts import pieces
+from minrl.trainer.records.samples import SampleRow
+from minrl.trainer.rewards.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve, unclosed_thinking
+from minrl.trainer.rewards.grading import TrainerState, verify
+from minrl.trainer.rollout import Group, Problem, Scores
+from minrl.trainer.sampling import Sampler
+from minrl.trainer.sampling.multi_turn.metrics import episode_metrics
+from minrl.trainer.step.rollout_metrics import divergence, sample_rows
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+Item = TypeVar("Item")
+
+
+@dataclass(frozen=True, slots=True)
+class Evaluation:
+    """The verified groups of k responses, in the problems' order.
+
+    `scores` has one row per response of the `scored` groups.
+    """
+
+    groups: Sequence[Group]
+    scored: Sequence[Group]
+    scores: Scores
+    metrics: Mapping[str, float]
+
+
+def evaluate(
+    generator: Sampler,
+    engine: Engine,
+    task: Task,
+    problems: Sequence[Problem],
+    seed: int,
+    config: TrialConfig,
+    step: int = 0,
+) -> Evaluation:
+    """Samples `evaluation.k` responses to each problem, and measures the val/* metrics.
+
+    Entropy and KL are measured on only `evaluation.score_problems` problems. They need two forward passes, which cost
+    more than sampling for long responses, and a mean over tokens is precise with fewer problems. They are left out if
+    evaluations sample differently from training, because the responses are then not from the policy itself.
+    """
+    k = config.evaluation.k
+    groups = verify(task, generator.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps))
+    scored = to_score(groups, config)
+    count = len(scored)
+    scores = engine.score([rollout for group in scored for rollout in group.rollouts])
+    of_policy = evaluation_sampling(config) == training_sampling(config)
+    diverged = _divergences(scored, scores, k) if of_policy else {}
+    metrics = _accuracies(groups, k) | diverged
+    metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in episode_metrics(groups).items()}
+    if config.evaluation.mean_of_sets:
+        metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in mean_of_sets(groups, k).items()}
+    if count < min(len(groups), config.evaluation.record_problems):  # recorded samples need scores, too
+        others = [group for group in groups if not any(group is each for each in scored)]
+        scored += others[: config.evaluation.record_problems - count]
+        scores = engine.score([rollout for group in scored for rollout in group.rollouts])
+    return Evaluation(groups, scored, scores, metrics)
+
+
+def to_score(by_problem: Sequence[Item], config: TrialConfig) -> list[Item]:
+    """`evaluation.score_problems` of the problems or their groups, evenly spread."""
+    total = len(by_problem)
+    count = min(total, config.evaluation.score_problems or total)
+    return [by_problem[number * total // count] for number in range(count)]
+
+
+def recorded_samples(
+    step: int, result: Evaluation, config: TrialConfig, tokenizer: PreTrainedTokenizerBase
+) -> list[SampleRow]:
+    """The responses to the first problems, with the advantages that they would have in a training batch."""
+    groups = result.scored[: config.evaluation.record_problems]
+    count = sum(len(group.rollouts) for group in groups)
+    lost = [each.sum().item() for each in kl_penalties(result.scores, config.algorithm)[:count]]
+    credits = assign(groups, config.algorithm, derive(config.seed, "assign", step), lost)
+    return sample_rows(step, groups, credits, result.scores, partial(pieces, tokenizer))
+
+
+def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
+    metrics: dict[str, float] = {}
+    for name, rows in _by_set(groups).items():
+        members = [groups[row] for row in rows]
+        values = accuracy(members, k) | pass_curve(members, k) | mean_scores(members)
+        if (unclosed := unclosed_thinking(members)) is not None:
+            values[keys.UNCLOSED_THINKING] = unclosed
+        metrics |= {keys.val(name, key): value for key, value in values.items()}
+    by_difficulty: dict[str, list[Group]] = {}
+    for group in groups:
+        by_difficulty.setdefault(keys.level(group.problem.difficulty), []).append(group)
+    for name, members in by_difficulty.items():
+        metrics[keys.val(name, keys.average_at(k))] = accuracy(members, k)[keys.average_at(k)]
+    return metrics
+
+
+def _divergences(scored: Sequence[Group], scores: Scores, k: int) -> dict[str, float]:
+    metrics: dict[str, float] = {}
+    for name, rows in _by_set(scored).items():
+        diverged = divergence(scores, [row * k + i for row in rows for i in range(k)])
+        metrics |= {keys.val(name, "entropy"): diverged.entropy, keys.val(name, "kl_k3"): diverged.kl_k3}
+    return metrics
+
+
+def _by_set(groups: Sequence[Group]) -> dict[str, list[int]]:
+    """The rows of each held-out set, and of all together."""
+    sets: dict[str, list[int]] = {}
+    for row, group in enumerate(groups):
+        sets.setdefault(keys.own_set(group.problem.split_set), []).append(row)
+    return {keys.VAL_ALL: list(range(len(groups))), **sets}

@@ -1,0 +1,110 @@
+"""The model to evaluate: a folder, the policy of a trial, or a model of the Hugging Face Hub."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from transformers import AutoConfig, PreTrainedTokenizerBase
+
+from minrl.core.errors import ConfigError, damaged
+from minrl.core.files import local_path
+from minrl.trainer.config import ModelConfig, TrialConfig
+from minrl.trainer.config.machine import check_merged, check_model
+from minrl.trainer.config.pretrained import ON_THE_HUB, place_of
+from minrl.trainer.models.build import load_tokenizer
+from minrl.trainer.records.checksums import changed
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.trial_ids import base_hash
+
+
+@dataclass(frozen=True)
+class Subject:
+    """A model to evaluate.
+
+    `name` is what the user wrote, `place` what transformers loads, `trial` set for a trial's policy.
+    """
+
+    name: str
+    place: str
+    trial: TrialRecord | None
+    template_kwargs: Mapping[str, Any] = field(default_factory=dict, hash=False)
+
+    @cached_property
+    def identity(self) -> str:
+        """16 hex digits over the contents of a local model, or over the name of a hub model."""
+        return base_hash(TrialConfig(model=ModelConfig(path=self.place)))
+
+    @cached_property
+    def tokenizer(self) -> PreTrainedTokenizerBase:
+        return load_tokenizer(self.place, self.template_kwargs)
+
+    @cached_property
+    def positions(self) -> int | None:
+        """The most tokens of prompt and response together; None if the model's configuration sets no limit."""
+        try:
+            shape = AutoConfig.from_pretrained(self.place, trust_remote_code=False).get_text_config()
+        except (OSError, ValueError, KeyError) as error:
+            said = str(error).strip().splitlines() or [type(error).__name__]
+            raise ConfigError(f"no model at {self.place}: {said[0]}") from error
+        return getattr(shape, "max_position_embeddings", None)
+
+
+def find_subject(model: str, runs_dir: Path) -> Subject:
+    """Finds the model that the user named. A folder takes precedence over a short name.
+
+    `minrl model fetch` puts models with a short name in `runs_dir`. Raises `ConfigError` for an unknown model and for a
+    trial without a trained model, and `DamagedError` if the trained model is corrupted.
+    """
+    folder = local_path(model, "MODEL")
+    if model in ON_THE_HUB and not folder.exists():
+        fetched = place_of(model, runs_dir)
+        place = str(fetched) if fetched.exists() else ON_THE_HUB[model]
+        check_model(TrialConfig(model=ModelConfig(path=place)))
+        return Subject(model, place, None)
+    trial = TrialRecord(folder)
+    if trial.exists:
+        if trial.config().program.command is not None:
+            raise ConfigError(f"{model} has a custom trainer: give the folder of a model that it saved in output/")
+        if not (folder / "policy").is_dir():
+            raise ConfigError(f"{model} has no policy/ yet ({_standing(trial)}): it is written when the trial is done")
+        return saved_policy(model, trial, "policy")
+    if folder.is_dir() and not (folder / "config.json").is_file():
+        raise ConfigError(f"{model} holds neither config.json nor trial.json: give the folder of a model or of a trial")
+    check_model(TrialConfig(model=ModelConfig(path=model)))
+    return Subject(model, str(folder) if folder.is_dir() else model, None)
+
+
+def find_owner(model: Path) -> TrialRecord | None:
+    """The trial in this folder, or the one that has saved this model in policy/ or policies/."""
+    place = model.absolute()
+    folders = [model]
+    if place.name == "policy":
+        folders.append(place.parent)
+    if place.parent.name == "policies":
+        folders.append(place.parent.parent)
+    return next((trial for trial in map(TrialRecord, folders) if trial.exists), None)
+
+
+def saved_policy(name: str, trial: TrialRecord, folder: str) -> Subject:
+    """The policy in this `folder` of a trial. Raises `ConfigError` if it is only an adapter, missing or corrupted."""
+    policy = trial.path / folder
+    check_merged(policy)
+    harmed = changed(trial.path, below=f"{folder}/")
+    if harmed:
+        raise damaged(harmed[0], "it has changed since the trial wrote it")
+    return Subject(name, str(policy), trial)
+
+
+def refuse_same(one: Subject, other: Subject) -> None:
+    """Raises `ConfigError` if both are the same model: all differences would be sampling noise."""
+    if one.identity == other.identity:
+        raise ConfigError(f"--against: {one.name} and {other.name} are the same model ({one.identity}): give another")
+
+
+def _standing(trial: TrialRecord) -> str:
+    status = trial.status()
+    return "not begun" if status is None else f"{status.state} at step {status.step} of {status.steps}"

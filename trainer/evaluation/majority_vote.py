@@ -1,0 +1,33 @@
+"""majority@k: is the most frequent answer among k the right one?
+
+Answers count as equal if the task returns equal text for them. This is stricter than the answer checker, which may
+accept different texts as equal. So votes for the same answer, right or wrong, can be split, and the measure is a lower
+bound if notation varies.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+
+from minrl.trainer.custom_code.task_protocols import AnsweringTask
+from minrl.trainer.rollout import Group, Verdict
+
+
+def majority(task: AnsweringTask, groups: Sequence[Group]) -> float:
+    """The share of problems whose most frequent answer is right.
+
+    Responses without an answer do not vote. A problem without any vote is not solved. If several answers have the most
+    votes, the one that was sampled first counts.
+    """
+    return sum(_solved(task, group) for group in groups) / len(groups)
+
+
+def _solved(task: AnsweringTask, group: Group) -> bool:
+    answers = [task.answer(group.problem.thinking_tag + rollout.response) for rollout in group.rollouts]
+    votes = Counter(answer for answer in answers if answer is not None)
+    if not votes:
+        return False
+    most, _ = votes.most_common(1)[0]  # of several, the one that was sampled first
+    verdicts = [verdict for answer, verdict in zip(answers, group.verdicts, strict=True) if answer == most]
+    return Verdict.correct in verdicts

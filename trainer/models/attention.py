@@ -1,0 +1,120 @@
+"""Chooses a model's attention, and with it the layout of sequences in a pass: padded, packed, or as a prefix tree.
+
+- flash: flash-attn's variable-length kernel, on a CUDA device in bfloat16. Sequences are concatenated in one row [1, N]
+  without padding, and the kernel gets their boundaries. Not run on a GPU yet: packing is tested on a CPU, with an
+  attention that takes the same arguments. Only models that pass `policy.packing_check` get it.
+- sdpa: torch's own fused attention, on any device. Qwen2 and Llama models get a prefix tree, in which common beginnings
+  appear once, and attention copies its tokens to rows (`policy.rows`). For other models, sequences are sorted by length
+  and padded on the right to [B, L].
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import torch
+from transformers import PreTrainedConfig, PreTrainedModel
+from transformers.utils import is_flash_attn_2_available
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import EngineConfig
+from minrl.trainer.config.choices import Attention, Dtype
+from minrl.trainer.config.device import hide_broken_flash_attn
+from minrl.trainer.models.loading import padded_attention
+from minrl.trainer.models.packing_check import FLASH, find_packing_obstacle
+from minrl.trainer.models.tree_attention import ROWS
+
+log = logging.getLogger(__name__)
+
+SDPA = "sdpa"  # Hugging Face's name
+PADDED = (SDPA, "eager", ROWS)  # ROWS pads too if it gets no rows
+SHARING = ("llama", "qwen2")  # model types that use the given positions, and pass extra arguments on to attention
+
+
+def compute_dtype(config: EngineConfig, device: torch.device) -> torch.dtype:
+    """The dtype that `engine.dtype` means on this device."""
+    return resolved(config.dtype, device)
+
+
+def resolved(dtype: Dtype, device: torch.device) -> torch.dtype:
+    """Auto is bfloat16 on a GPU and float32 on a CPU."""
+    bf16 = dtype is Dtype.bfloat16 or (dtype is Dtype.auto and device.type == "cuda")
+    return torch.bfloat16 if bf16 else torch.float32
+
+
+def implementation(config: EngineConfig, device: torch.device) -> str:
+    """The attention to load a model with. Raises `ConfigError` if flash is required but cannot run."""
+    if config.attention is Attention.sdpa:
+        return SDPA
+    lacking = _lacking(config, device)
+    if config.attention is Attention.flash and lacking:
+        raise ConfigError(f"engine.attention=flash {lacking}: set engine.attention=auto, which then takes sdpa")
+    return SDPA if lacking else FLASH
+
+
+def takes_packed(model: PreTrainedModel) -> bool:
+    """Whether the model's attention supports packed sequences, which are concatenated in one row."""
+    return model.config._attn_implementation not in PADDED
+
+
+def attend_by(model: PreTrainedModel, config: EngineConfig, device: torch.device) -> None:
+    """Sets the attention of `model` to `implementation`, or to `policy.rows` if that is sdpa and the model supports it.
+
+    Models with sliding-window attention keep plain sdpa, because rows would ignore the window. Those that cannot
+    train on packed sequences get no flash-attn.
+    """
+    if implementation(config, device) == FLASH and check_flash_support(model, config):
+        model.set_attn_implementation(FLASH)
+    elif model.config.model_type in SHARING and not slides(model.config):
+        model.set_attn_implementation(ROWS)
+    else:
+        model.set_attn_implementation(padded_attention(type(model)))
+
+
+def check_flash_support(model: PreTrainedModel, config: EngineConfig) -> bool:
+    """Whether the model can train with flash-attn. If not, raises `ConfigError` for engine.attention=flash."""
+    obstacle = find_packing_obstacle(model)
+    if obstacle is None:
+        return True
+    name = type(model).__name__
+    if config.attention is Attention.flash:
+        raise ConfigError(f"engine.attention=flash does not support {name}, because {obstacle}: set it to auto")
+    log.info("%s trains on padded sequences, because %s", name, obstacle)
+    return False
+
+
+def takes_shared(model: PreTrainedModel) -> bool:
+    """Whether sequences may share their common beginnings in a pass."""
+    return bool(model.config._attn_implementation == ROWS)
+
+
+def slides(config: PreTrainedConfig) -> bool:
+    """Whether a layer of the model has sliding-window attention."""
+    return "sliding_attention" in (getattr(config, "layer_types", None) or ())
+
+
+@contextmanager
+def attending_to_padding(model: PreTrainedModel) -> Iterator[None]:
+    """Makes the model attend by sdpa within the block: generation in float32 cannot use a kernel for bfloat16."""
+    usual = model.config._attn_implementation
+    if usual not in PADDED:
+        model.set_attn_implementation(SDPA)
+    try:
+        yield
+    finally:
+        if usual not in PADDED:
+            model.set_attn_implementation(usual)
+
+
+def _lacking(config: EngineConfig, device: torch.device) -> str | None:
+    if device.type != "cuda":
+        return "needs a CUDA device"
+    if compute_dtype(config, device) is not torch.bfloat16:
+        return "computes in bfloat16 only, and engine.dtype is float32"
+    if error := hide_broken_flash_attn():
+        return f"needs flash-attn, which fails to import ({error})"
+    if not is_flash_attn_2_available():
+        return "needs the package flash-attn (`make flash-attn`)"
+    return None

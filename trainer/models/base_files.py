@@ -1,0 +1,85 @@
+"""Makes a saved policy its base model with other weights: the same config.json, and the tensors that were not loaded.
+
+transformers writes config.json in the form of its own version, which others misread: transformers 4 then silently takes
+the default `rope_theta`. And of some models it loads only the language model, without the part for images.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from minrl.core.files import disk_errors, read_json
+from minrl.trainer.models.loading import inspect_model
+from minrl.trainer.models.weight_files import add_tensors, read_meta_tensors, read_tensors
+
+CONFIG = "config.json"
+_DTYPES, _QUANTIZED = ("dtype", "torch_dtype"), "quantization_config"
+
+
+def complete_from_base(base: Path, policy: Path) -> None:
+    """Gives the model in `policy` the config.json and the unused tensors of `base`.
+
+    Raises `ConfigError` if the result would not load with all its tensors.
+    """
+    keep_config(base, policy)
+    if _read_shapes(policy) != _read_shapes(base):
+        _add_unused_tensors(base, policy)
+        inspect_model(policy)
+
+
+def keep_config(base: Path, policy: Path) -> None:
+    """Replaces the config.json of `policy` by that of `base`, which is copied unchanged if it is still true.
+
+    It gets the type of the saved weights: users would otherwise load float32 weights in bfloat16, and lose the updates.
+    """
+    original, saved = (read_json(folder / CONFIG) for folder in (base, policy))
+    kept = _with_dtype({key: it for key, it in original.items() if key != _QUANTIZED or key in saved}, saved["dtype"])
+    if not kept.keys() & _DTYPES:
+        kept["dtype"] = saved["dtype"]
+    if (kept := _with_former_rope(kept)) != original:
+        (policy / CONFIG).write_text(json.dumps(kept, indent=2) + "\n")
+    elif base != policy:
+        shutil.copyfile(base / CONFIG, policy / CONFIG)
+
+
+def set_saved_dtype(folder: Path, dtype: str) -> None:
+    """Records the type of the weights in `folder`. transformers writes that of the model in memory."""
+    config = _with_dtype(read_json(folder / CONFIG), dtype)
+    with disk_errors(folder):
+        (folder / CONFIG).write_text(json.dumps(config, indent=2) + "\n")
+
+
+def _with_dtype(config: Mapping[str, Any], dtype: str) -> dict[str, Any]:
+    """Also in the configurations of its parts."""
+    changed = dict(config)
+    for key, value in config.items():
+        if key in _DTYPES and value:
+            changed[key] = dtype
+        elif isinstance(value, dict):
+            changed[key] = _with_dtype(value, dtype)
+    return changed
+
+
+def _with_former_rope(config: dict[str, Any]) -> dict[str, Any]:
+    """Adds the keys that transformers 4 reads, if transformers 5 has written the base model's file."""
+    rope = config.get("rope_parameters") or {}
+    if "rope_theta" in config or "rope_theta" not in rope:
+        return config
+    scaling = {key: value for key, value in rope.items() if key != "rope_theta"}
+    is_scaled = rope.get("rope_type", "default") != "default"
+    return config | {"rope_theta": rope["rope_theta"]} | ({"rope_scaling": scaling} if is_scaled else {})
+
+
+def _add_unused_tensors(base: Path, policy: Path) -> None:
+    """Copies the tensors of `base` that its model does not load."""
+    unused = set(inspect_model(base).unused) - read_meta_tensors(policy).keys()
+    if unused:
+        add_tensors(policy, read_tensors(base, unused))
+
+
+def _read_shapes(folder: Path) -> dict[str, tuple[int, ...]]:
+    return {name: tuple(tensor.shape) for name, tensor in read_meta_tensors(folder).items()}

@@ -1,0 +1,125 @@
+"""Turns sampled responses into the tensors of one pass: padded, packed, or as a prefix tree."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+import numpy as np
+import torch
+from torch import Tensor
+from transformers import PreTrainedModel
+
+from minrl.trainer.models.attention import takes_packed, takes_shared
+from minrl.trainer.models.prefix_tree import Numbers, tree_of
+from minrl.trainer.models.tree_attention import Rows, rows_of
+from minrl.trainer.rollout import Rollout
+
+
+@dataclass(frozen=True, slots=True)
+class Packing:
+    """Where concatenated sequences begin and end, for attention that keeps them apart.
+
+    - position_ids: [1, N], starting from 0 in each sequence
+    - boundaries: int32 [B + 1], 0 and the end of each sequence
+    - longest: tokens of the longest sequence
+
+    Sequences of 2 and 3 tokens have position_ids [[0, 1, 0, 1, 2]] and boundaries [0, 2, 5].
+    """
+
+    position_ids: Tensor
+    boundaries: Tensor
+    longest: int
+
+
+@dataclass(frozen=True, slots=True)
+class Sharing:
+    """The nodes of a prefix tree, in one row (`trainer.models.prefix_tree`).
+
+    - position_ids: [1, N], the position of each node in its sequences
+    - rows: which nodes attention copies to which row
+    - picks: for the response tokens of all responses in order, which of the batch's `targets` each one is
+    """
+
+    position_ids: Tensor
+    rows: Rows
+    picks: Tensor
+
+
+@dataclass(frozen=True, slots=True)
+class TokenBatch:
+    """B responses with their prompts, in one of three layouts.
+
+    Padded: on the right, so that causal attention alone hides the padding. Packed: concatenated, each with its own
+    prompt. Shared: concatenated, with common beginnings only once.
+
+    - input_ids: [B, L] prompt, response, padding; [1, N] if packed or shared
+    - mask: bool [B, T], true on response tokens, where T is the longest response
+    - targets: [R], the response tokens of all responses in order; if shared, once for equal tokens after equal text
+    - positions: [R], for each of them the index of the state that predicts it, in the flattened hidden states
+    """
+
+    input_ids: Tensor
+    mask: Tensor
+    targets: Tensor
+    positions: Tensor
+    packing: Packing | None = None
+    sharing: Sharing | None = None
+
+
+def collate_for(model: PreTrainedModel, rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
+    """The batch in the layout that the model's attention takes."""
+    return collate_shared(rollouts, device) if takes_shared(model) else collate(rollouts, device, takes_packed(model))
+
+
+def collate_shared(rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
+    """The batch of responses as a prefix tree. A response's last token predicts nothing, so it is no input."""
+    tree = tree_of([r.sequence[:-1] for r in rollouts])
+    before = np.concatenate([path[predictors(r)] for r, path in zip(rollouts, tree.paths, strict=True)])
+    tokens = np.concatenate([r.response_ids for r in rollouts])
+    _, first, picks = np.unique(before * (tokens.max() + 1) + tokens, return_index=True, return_inverse=True)
+
+    def sent(numbers: Numbers) -> Tensor:
+        return torch.from_numpy(numbers).to(device)
+
+    sharing = Sharing(sent(tree.depths[None]), rows_of(tree, device), sent(picks))
+    mask = _mask(rollouts).to(device)
+    return TokenBatch(sent(tree.tokens[None]), mask, sent(tokens[first]), sent(before[first]), sharing=sharing)
+
+
+def collate(rollouts: Sequence[Rollout], device: torch.device, packed: bool = False) -> TokenBatch:
+    """The batch of responses, padded or `packed`. Padding is token 0, but its states are never read."""
+    sequences = [torch.tensor(r.sequence) for r in rollouts]
+    lengths = [len(sequence) for sequence in sequences]
+    ends = torch.tensor([0, *lengths]).cumsum(0)
+    starts = ends[:-1] if packed else torch.arange(len(rollouts)) * max(lengths)
+    places = [predictors(r) + start for r, start in zip(rollouts, starts.tolist(), strict=True)]
+    positions = torch.from_numpy(np.concatenate(places))
+    targets = torch.tensor([token for r in rollouts for token in r.response_ids])
+    packing = None
+    if packed:
+        input_ids = torch.cat(sequences)[None]
+        position_ids = torch.cat([torch.arange(length) for length in lengths])[None]
+        packing = Packing(position_ids.to(device), ends.to(device, torch.int32), max(lengths))
+    else:
+        input_ids = torch.nn.utils.rnn.pad_sequence(sequences, batch_first=True)
+    mask = _mask(rollouts)
+    return TokenBatch(input_ids.to(device), mask.to(device), targets.to(device), positions.to(device), packing)
+
+
+def predictors(rollout: Rollout) -> Numbers:
+    """[T]: for each sampled token, the place in `rollout.sequence` before it. The state there predicts it.
+
+    Inserted tokens have no entry. So no loss, average or metric needs a mask for them.
+    """
+    before = len(rollout.prompt_ids) - 1
+    places = np.arange(before, before + len(rollout.response_ids))
+    for each in rollout.inserted:
+        places[each.at :] += len(each.tokens)
+    return places
+
+
+def _mask(rollouts: Sequence[Rollout]) -> Tensor:
+    """bool [B, T], true on response tokens."""
+    lengths = torch.tensor([len(rollout.response_ids) for rollout in rollouts])
+    return torch.arange(int(lengths.max())) < lengths[:, None]

@@ -1,0 +1,255 @@
+"""Reads a local model's small files: chat template, end-of-sequence tokens, positions, heads.
+
+This needs neither torch nor transformers, so a dry run or the first second of a command can report problems that a
+trial would have. Whatever the files leave open is decided when the model is loaded: `trainer.models.eos_tokens` and
+`prompts`.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from collections.abc import Iterable, Iterator, Mapping
+from datetime import datetime
+from functools import cache, partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.models.thinking import has_thinking_tag
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
+
+NO_END = (
+    "names no end of sequence, in generation_config.json, config.json or its tokenizer, so that every response would "
+    "run to rollout.max_response_length: add eos_token_id to its generation_config.json"
+)
+
+
+SPEAKING = ("ForCausalLM", "LMHead", "ForConditionalGeneration")  # parts of class names with a language-model head
+# Some templates insert today's date (Llama 3.x). Then a trial that runs tomorrow would have other prompts than its
+# baseline. So the date is always this one, which the same templates use if they do not know the date.
+DATE = datetime(2024, 7, 26)
+UNSPOKEN = ("eos_token", "pad_token", "bos_token", "unk_token")  # the tokens that are never part of a response's text
+TURN_ENDS = frozenset(("<|im_end|>", "<end_of_turn>", "<|eot_id|>"))
+_CLOSING_TAG = re.compile(r"<\|?/[^<>]+>|\[/[^\[\]]+\]|<\|end_of_(?:thought|solution)\|>")
+
+
+class RefusedError(Exception):
+    """A chat template rejects these messages. The text is the template's own message."""
+
+
+def check_ends(folder: Path) -> None:
+    """Raises `ConfigError` if the model has no end-of-sequence token at which a response could stop."""
+    configuration = settings(folder, "config.json")
+    said = [configuration, *_nested(configuration)]
+    vocabulary = next((content["vocab_size"] for content in said if "vocab_size" in content), sys.maxsize)
+    said.append(settings(folder, "generation_config.json"))
+    if any(ends_among(content.get("eos_token_id"), vocabulary) for content in said):
+        return
+    if any(settings(folder, name).get("eos_token") for name in ("tokenizer_config.json", "special_tokens_map.json")):
+        return
+    # Imported here because it takes seconds. Older files leave out defaults of their model type (Llama: token 2).
+    from transformers import AutoConfig, AutoTokenizer
+
+    try:
+        shape = AutoConfig.from_pretrained(folder, trust_remote_code=False).get_text_config(decoder=True)
+        tokenizer = AutoTokenizer.from_pretrained(folder, trust_remote_code=False)
+    except (OSError, ValueError, KeyError):  # loading the model reports this error
+        return
+    if not ends_among([getattr(shape, "eos_token_id", None), tokenizer.eos_token_id], shape.vocab_size):
+        raise ConfigError(f"the model in {folder} {NO_END}")
+
+
+def ends_among(value: object, vocabulary: int) -> list[int]:
+    """The tokens in an ``eos_token_id``, which may be one token, several or none.
+
+    Tokens outside the model's vocabulary are left out, because they are never sampled. Some tokenizers have their own
+    end token whatever the model's vocabulary, and older files write a negative number for none.
+    """
+    listed = value if isinstance(value, list | tuple) else [value]
+    return [token for token in listed if isinstance(token, int) and 0 <= token < vocabulary]
+
+
+def positions(folder: Path) -> int | None:
+    """The most tokens that prompt and response may have together; None if config.json sets no limit."""
+    configuration = settings(folder, "config.json")
+    for content in (configuration, *_nested(configuration)):
+        for name in ("max_position_embeddings", "n_positions"):
+            if isinstance(content.get(name), int):
+                return int(content[name])
+    return None
+
+
+def architectures(folder: Path) -> list[str]:
+    """The model classes that config.json names; empty if it names none."""
+    named = settings(folder, "config.json").get("architectures")
+    return [name for name in named if isinstance(name, str)] if isinstance(named, list) else []
+
+
+def check_head(folder: Path) -> None:
+    """Raises `ConfigError` for a model that was saved without a language-model head.
+
+    transformers would load it with a randomly initialised head, and only log a warning.
+    """
+    named = architectures(folder)
+    if named and not any(part in name for name in named for part in SPEAKING):
+        raise ConfigError(
+            f"the model in {folder} is a {' or '.join(named)}, which cannot generate text: give one that is "
+            "...ForCausalLM in its config.json"
+        )
+
+
+def changes_logits(folder: Path) -> bool:
+    """Whether config.json has one of the usual settings that limit or scale the logits."""
+    configuration = settings(folder, "config.json")
+    names = ("final_logit_softcapping", "logits_scaling", "logit_scale", "lm_head_multiplier")
+    return any(each.get(name) not in (None, 1) for each in (configuration, *_nested(configuration)) for name in names)
+
+
+def has_recurrent_layers(configuration: Mapping[str, Any]) -> bool:
+    """Whether a config.json has layers that keep a state instead of keys and values, such as convolutions."""
+    for content in (configuration, *_nested(configuration)):
+        if {"linear_attention", "conv", "mamba"}.intersection(content.get("layer_types") or ()):
+            return True
+        if any("conv" in key.split("_") for key in content):
+            return True
+    return False
+
+
+def head_size(folder: Path) -> int | None:
+    """The size of one attention head; None if config.json does not give it in the usual settings."""
+    configuration = settings(folder, "config.json")
+    for content in (configuration, *_nested(configuration)):
+        if isinstance(content.get("head_dim"), int):
+            return int(content["head_dim"])
+        width = content.get("hidden_size")
+        heads = content.get("num_attention_heads")
+        if isinstance(width, int) and isinstance(heads, int) and heads > 0:
+            return width // heads
+    return None
+
+
+def template(folder: Path) -> str | None:
+    """The chat template that transformers uses, from chat_template.jinja or the tokenizer's configuration.
+
+    If there are several, this is the one named default. None if there is none.
+    """
+    if (folder / "chat_template.jinja").is_file():
+        return (folder / "chat_template.jinja").read_text()
+    held = settings(folder, "tokenizer_config.json").get("chat_template")
+    if isinstance(held, list):
+        held = next((each.get("template") for each in held if each.get("name") == "default"), None)
+    return held if isinstance(held, str) else None
+
+
+def rendered(
+    folder: Path, messages: Iterable[Mapping[str, str]], kwargs: Mapping[str, Any] | None = None
+) -> str | None:
+    """The text that a local model's chat template makes of messages and arguments; None if the model has no template.
+
+    Also None if this function cannot render the template, which transformers may still be able to. Raises
+    `RefusedError` if the template itself rejects the messages.
+    """
+    text = template(folder)
+    if text is None:
+        return None
+    from jinja2 import TemplateError
+
+    given = {"messages": list(messages), "add_generation_prompt": True, "tools": None, "documents": None}
+    try:
+        return _jinja().from_string(text).render({**given, **_special_tokens(folder), **(kwargs or {})})
+    except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError):
+        return None
+
+
+@cache
+def names_read(text: str) -> frozenset[str] | None:
+    """The variables that a chat template reads; None if it cannot be parsed, which rendering it reports."""
+    from jinja2 import TemplateError, nodes
+
+    try:
+        return frozenset(name.name for name in _jinja().parse(text).find_all(nodes.Name) if name.ctx == "load")
+    except TemplateError:
+        return None
+
+
+def has_unlisted_turn_end(folder: Path) -> bool:
+    """Whether the tokenizer has a token for the end of a turn, at which the model's files do not stop a response."""
+    listed: list[int] = []
+    for name in ("config.json", "generation_config.json"):
+        listed += ends_among(settings(folder, name).get("eos_token_id"), sys.maxsize)
+    unlisted = TURN_ENDS - {_special_tokens(folder).get("eos_token")}
+    added = settings(folder, "tokenizer.json").get("added_tokens", ())
+    return any(token["content"] in unlisted and token.get("id") not in listed for token in added)
+
+
+def has_tags(folder: Path) -> bool:
+    """Whether the model's template or tokenizer has tags for thinking, or other tags that are special tokens."""
+    added = [
+        *settings(folder, "tokenizer.json").get("added_tokens", ()),
+        *settings(folder, "tokenizer_config.json").get("added_tokens_decoder", {}).values(),
+    ]
+    unspoken = {text for name, text in _special_tokens(folder).items() if name in UNSPOKEN}
+    special = {token["content"] for token in added if token.get("special")} - unspoken
+    texts = [template(folder) or "", *(token["content"] for token in added)]
+    return any(map(has_thinking_tag, texts)) or any(map(_CLOSING_TAG.fullmatch, special))
+
+
+@cache
+def _jinja() -> Environment:
+    # Imported here because few trials need it. The setup is that of `apply_chat_template` in transformers.
+    from jinja2 import nodes
+    from jinja2.ext import Extension, loopcontrols
+    from jinja2.parser import Parser
+    from jinja2.sandbox import ImmutableSandboxedEnvironment
+
+    class Generation(Extension):
+        """``{% generation %}`` marks the assistant's text. Its content is rendered unchanged."""
+
+        tags = {"generation"}  # noqa: RUF012 (jinja2's own convention)
+
+        def parse(self, parser: Parser) -> list[nodes.Node]:
+            next(parser.stream)
+            return parser.parse_statements(("name:endgeneration",), drop_needle=True)
+
+    def refuse(message: object) -> None:
+        raise RefusedError(str(message))
+
+    environment = ImmutableSandboxedEnvironment(
+        trim_blocks=True, lstrip_blocks=True, extensions=[Generation, loopcontrols]
+    )
+    environment.filters["tojson"] = partial(json.dumps, ensure_ascii=False)
+    environment.globals |= {"raise_exception": refuse, "strftime_now": DATE.strftime}
+    return environment
+
+
+def settings(folder: Path, name: str) -> dict[str, Any]:
+    """The JSON object in a file of the model; empty if there is no such file.
+
+    Raises `ConfigError` for a damaged one.
+    """
+    try:
+        content = json.loads((folder / name).read_text())
+    except FileNotFoundError:
+        return {}
+    except ValueError as error:
+        raise ConfigError(f"{folder / name} holds no JSON: it is damaged, so fetch the model again") from error
+    if not isinstance(content, dict):
+        raise ConfigError(f"{folder / name} does not hold a JSON object: it is damaged, so fetch the model again")
+    return content
+
+
+def _nested(configuration: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+    """The text settings of a multimodal model."""
+    held = configuration.get("text_config")
+    if isinstance(held, dict):
+        yield held
+
+
+def _special_tokens(folder: Path) -> dict[str, str]:
+    held = settings(folder, "special_tokens_map.json") | settings(folder, "tokenizer_config.json")
+    texts = {name: value.get("content") if isinstance(value, dict) else value for name, value in held.items()}
+    return {name: text for name, text in texts.items() if name.endswith("_token") and isinstance(text, str)}

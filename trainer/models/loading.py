@@ -1,0 +1,207 @@
+"""Loads a model of any family with transformers, and accounts for each tensor of the model and of its files.
+
+transformers only logs a tensor that is missing or left over. It then trains random weights, or another network.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import torch
+import transformers
+from huggingface_hub.errors import StrictDataclassError
+from safetensors import SafetensorError
+from transformers import AutoConfig, PreTrainedConfig, PreTrainedModel
+
+from minrl.core.errors import ConfigError
+from minrl.core.values import few
+from minrl.trainer.models.weight_files import read_meta_tensors
+
+DEQUANTIZED = ("fp8", "mxfp4")  # transformers expands these without further packages
+
+
+@dataclass(frozen=True)
+class ModelInventory:
+    """A model on torch's meta device, and the names of the tensors in its files that it does not use."""
+
+    model: PreTrainedModel
+    unused: tuple[str, ...]
+
+
+def load_shape(path: Path | str) -> PreTrainedConfig:
+    """Only the configuration of a model. Raises `ConfigError` if there is none."""
+    with loading_errors(path):
+        return AutoConfig.from_pretrained(path, trust_remote_code=False)
+
+
+def load_checked_model(path: Path | str, dtype: torch.dtype, attention: str | None = None) -> PreTrainedModel:
+    """The model in a folder or of a hub name, with only its language model trainable.
+
+    Raises `ConfigError` if its tensors do not match its configuration.
+    """
+    model, _ = _load(path, path, dtype=dtype, attn_implementation=attention)
+    return model
+
+
+def inspect_model(folder: Path) -> ModelInventory:
+    """Makes the checks of `load_checked_model` from the headers of the files, without memory for any weight."""
+    stored = read_meta_tensors(folder)
+    model, unexpected = _load(folder, None, state_dict=dict(stored), device_map="meta", dtype=torch.float32)
+    loaded = {name.removeprefix(f"{model.base_model_prefix}.") for name in model.state_dict()}
+    others = [name for name in stored if name.removeprefix(f"{model.base_model_prefix}.") not in loaded]
+    patterns = [*(model._keys_to_ignore_on_load_unexpected or ()), r"rotary_emb\.inv_freq$", r"\.position_ids$"]
+    ignored = [name for name in others if any(re.search(pattern, name) for pattern in patterns)]
+    return ModelInventory(model, tuple(sorted({*unexpected, *ignored})))
+
+
+def build_meta_model(shape: PreTrainedConfig) -> PreTrainedModel:
+    """The model of this configuration, without weights."""
+    model_class, shape = _choose_class(shape)
+    with loading_errors(shape.name_or_path), torch.device("meta"):
+        model: PreTrainedModel = model_class._from_config(shape, attn_implementation=padded_attention(model_class))
+    _freeze_other_modalities(model)
+    return model
+
+
+def padded_attention(model_class: type[PreTrainedModel]) -> str:
+    """sdpa, unless the family needs more than it offers, such as the attention sinks of gpt-oss."""
+    return "sdpa" if model_class._supports_sdpa else "eager"
+
+
+def language_model(model: PreTrainedModel) -> PreTrainedModel:
+    """The module with the layers that read text. For a model without images or audio, that is the model itself."""
+    is_multimodal = model.config.get_text_config(decoder=True) is not model.config
+    decoder: PreTrainedModel = model.get_decoder() if is_multimodal else model
+    return decoder
+
+
+def read_quantization(shape: PreTrainedConfig) -> str | None:
+    """The method with which the weights are quantized. Raises `ConfigError` if they cannot be dequantized."""
+    quantization = getattr(shape, "quantization_config", None)
+    if not quantization:
+        return None
+    method = str(quantization.get("quant_method", "an unknown method"))
+    if method not in DEQUANTIZED:
+        raise ConfigError(
+            f"the model at {shape.name_or_path} is quantized with {method}, which minrl cannot train: use the "
+            "unquantized model"
+        )
+    return method
+
+
+@contextmanager
+def loading_errors(path: Path | str) -> Iterator[None]:
+    """Turns errors of transformers for a missing, corrupted or unknown model into a one-line `ConfigError`."""
+    try:
+        yield
+    except StrictDataclassError as error:
+        raise ConfigError(f"the config.json of {path} is invalid: {' '.join(str(error).split())}") from error
+    except (OSError, ValueError, KeyError, ImportError, SafetensorError) as error:
+        lines = str(error).strip().splitlines() or [type(error).__name__]
+        raise ConfigError(f"no model at {path}: {lines[0]}") from error
+
+
+def _choose_class(shape: PreTrainedConfig) -> tuple[type[PreTrainedModel], PreTrainedConfig]:
+    """The class of `AutoModelForCausalLM`, or else of `AutoModelForImageTextToText`, with its part of `shape`."""
+    for classes in (transformers.MODEL_FOR_CAUSAL_LM_MAPPING, transformers.MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING):
+        if type(shape) in classes and not shape.is_encoder_decoder:
+            model_class = classes[type(shape)]
+            is_text_only = model_class.config_class is shape.sub_configs.get("text_config")
+            return model_class, shape.get_text_config() if is_text_only else shape
+    raise ConfigError(
+        f"the model at {shape.name_or_path} has the type {shape.model_type}, which is not a causal language model: "
+        "use a decoder-only model"
+    )
+
+
+def _load(path: Path | str, weights_path: Path | str | None, **options: Any) -> tuple[PreTrainedModel, Collection[str]]:
+    """The model, and the harmless tensors that transformers has not expected."""
+    stored_shape = load_shape(path)
+    is_quantized = read_quantization(stored_shape) is not None
+    model_class, shape = _choose_class(stored_shape)
+    if is_quantized:
+        shape.quantization_config = {**stored_shape.quantization_config, "dequantize": True}
+    options["attn_implementation"] = options.get("attn_implementation") or padded_attention(model_class)
+    try:
+        with loading_errors(path), _without_load_report():
+            model, report = model_class.from_pretrained(
+                weights_path, config=shape, output_loading_info=True, ignore_mismatched_sizes=True, **options
+            )
+    except RuntimeError as error:
+        if "conversion" not in str(error):
+            raise
+        raise _mismatch_error(path, "has tensors that cannot be joined, such as incomplete experts") from error
+    _check_report(path, model, report)
+    if is_quantized:
+        _keep_dequantized(model, options["dtype"])
+    _freeze_other_modalities(model)
+    return model, report["unexpected_keys"]
+
+
+def _check_report(path: Path | str, model: PreTrainedModel, report: Mapping[str, Any]) -> None:
+    if missing := sorted(report["missing_keys"]):
+        raise _mismatch_error(path, f"lacks {few(missing, 3)}")
+    if mismatched := report["mismatched_keys"]:
+        name, stored, needed = min(mismatched)
+        raise _mismatch_error(path, f"has {name} with the shape {list(stored)} instead of {list(needed)}")
+    if surplus := sorted(name for name in report["unexpected_keys"] if _changes_network(name, model)):
+        raise _mismatch_error(path, f"has no place for {few(surplus, 3)}")
+
+
+def _mismatch_error(path: Path | str, problem: str) -> ConfigError:
+    return ConfigError(
+        f"the model at {path} {problem}. Its weights do not match its config.json: download or save the model again"
+    )
+
+
+def _changes_network(name: str, model: PreTrainedModel) -> bool:
+    """Whether a left-over tensor was part of the language model, such as a further layer, a bias or an adapter.
+
+    Others are harmless, such as a value head next to the model, or a stored attention mask.
+    """
+    modules = dict(model.named_modules())
+    decoder = language_model(model).base_model
+    prefix = next(path for path, module in modules.items() if module is decoder)
+    owner, _, kind = name.rpartition(".")
+    return hasattr(modules.get(owner), "weight") or (kind == "weight" and name.startswith(f"{prefix}."))
+
+
+def _keep_dequantized(model: PreTrainedModel, dtype: torch.dtype) -> None:
+    """transformers would quantize the weights again when it saves them, but write an unquantized config.json."""
+    # Needed until tests/upstream/test_transformers.py::test_dequantized_models_are_saved_with_scales fails.
+    model._weight_conversions = [
+        conversion
+        for conversion in model._weight_conversions
+        if not any("Dequantize" in type(step).__name__ for step in getattr(conversion, "operations", ()))
+    ]
+    for parameter in model.parameters():
+        parameter.data = parameter.data.to(dtype)
+
+
+def _freeze_other_modalities(model: PreTrainedModel) -> None:
+    """Text gives no gradient to the parts for images and audio, but DeepSpeed would apply weight decay to them."""
+    for_text = {*language_model(model).parameters(), *model.get_output_embeddings().parameters()}
+    for parameter in model.parameters():
+        if parameter not in for_text:
+            parameter.requires_grad_(False)
+
+
+@contextmanager
+def _without_load_report() -> Iterator[None]:
+    """Hides transformers' table of tensors, because minrl reports them itself."""
+    logger = logging.getLogger("transformers.modeling_utils")
+
+    def is_other_message(record: logging.LogRecord) -> bool:
+        return "LOAD REPORT" not in str(record.msg)
+
+    logger.addFilter(is_other_message)
+    try:
+        yield
+    finally:
+        logger.removeFilter(is_other_message)

@@ -1,0 +1,63 @@
+"""What a model does to its logits after the head: Gemma limits them, Granite and Cohere scale them.
+
+minrl calls the head itself (`trainer.models.logprobs`), so it must do the same. Otherwise it would silently train
+another distribution than the one that is sampled.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import torch
+from torch import Tensor, nn
+from transformers import PreTrainedModel
+
+from minrl.core.errors import ConfigError
+
+PLAIN = ("llama", "qwen2", "qwen3", "gpt2")  # model types that are known to use the head's output as it is
+_ATTRIBUTE = "minrl_after_head"
+
+
+@dataclass(frozen=True)
+class AfterHead:
+    """logits = cap * tanh(scale * output / cap), or scale * output without a `cap`."""
+
+    scale: float = 1.0
+    cap: float | None = None
+
+    def __call__(self, output: Tensor) -> Tensor:
+        scaled = output if self.scale == 1 else output * self.scale
+        return scaled if self.cap is None else torch.tanh(scaled / self.cap) * self.cap
+
+
+def after_head(head: nn.Module) -> AfterHead:
+    """What `note_after_head` has found for the model with this head."""
+    found: AfterHead = getattr(head, _ATTRIBUTE, AfterHead())
+    return found
+
+
+@torch.no_grad()
+def note_after_head(model: PreTrainedModel) -> None:
+    """Measures it in one pass, in which the head returns known values. Raises `ConfigError` for any other function."""
+    if model.config.model_type in PLAIN:
+        return
+    head = model.get_output_embeddings()
+    tokens = torch.zeros(1, 2, dtype=torch.long, device=model.device)
+    known = torch.linspace(1e-3, 60, head.weight.shape[0], device=model.device)
+    read: list[Tensor] = []
+
+    def replace_output(_: nn.Module, inputs: tuple[Tensor], output: Tensor) -> Tensor:
+        read.append(inputs[0])
+        return known.expand(output.shape).clone()
+
+    with head.register_forward_hook(replace_output):
+        logits = model(input_ids=tokens, use_cache=False).logits[0, -1].float()
+    states = model.base_model(input_ids=tokens, use_cache=False).last_hidden_state
+    cap = getattr(model.config.get_text_config(), "final_logit_softcapping", None)
+    found = AfterHead(float(f"{logits[0] / known[0]:.6g}"), cap)
+    is_same_input = len(read) == 1 and read[0].shape == states.shape and torch.allclose(read[0], states)
+    if not (is_same_input and logits.shape == known.shape and torch.allclose(found(known), logits, rtol=1e-4)):
+        raise ConfigError(
+            f"{type(model).__name__} computes its logits in a way that minrl does not support: use another model"
+        )
+    setattr(head, _ATTRIBUTE, found)

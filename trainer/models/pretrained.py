@@ -1,0 +1,64 @@
+"""Given models: a local folder, a model of the Hugging Face Hub, or a copy that an earlier release installed."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from minrl.core.errors import ConfigError, MissingError
+from minrl.core.files import read_json
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.hub import download
+from minrl.trainer.config.machine import check_hub, model_folder
+from minrl.trainer.config.pretrained import COPIES, COPY_RECORD, ON_THE_HUB, hub_name, place_of
+from minrl.trainer.custom_code.file_hashes import files_in, hashes
+
+
+def given_model(model: ModelConfig, runs_dir: Path) -> Path | None:
+    """The model's folder, or its hub name as a path; None if the configuration asks for a toy model.
+
+    Raises `MissingError` for a model that is neither here nor on the Hub, and `ConfigError` for a copy that has
+    changed.
+    """
+    if model.fetched is not None:
+        return _installed_copy(model.fetched, runs_dir)
+    folder = model_folder(model.path)
+    if folder is not None or model.path is None:
+        return folder
+    check_hub(model.path)
+    return Path(model.path)
+
+
+def fetch(name: str, runs_dir: Path) -> Path:
+    """Downloads a model with a short name to the Hub's cache, and returns a link to it in `runs_dir`.
+
+    If an earlier release installed a copy there, the copy stays for its trials, and the folder in the cache is
+    returned. Raises `ConfigError` for an unknown name, and `MissingError` for a model that cannot be downloaded.
+    """
+    folder, link = download(hub_name(name)), place_of(name, runs_dir)
+    if link.exists() and not link.is_symlink():
+        return folder
+    try:
+        link.parent.mkdir(parents=True, exist_ok=True)
+        link.unlink(missing_ok=True)
+        link.symlink_to(folder)
+    except OSError as error:
+        raise ConfigError(f"{link} cannot be written ({error.strerror}): the model is in {folder}") from error
+    return link
+
+
+def _installed_copy(name: str, runs_dir: Path) -> Path:
+    """The folder of a copy that an earlier release installed.
+
+    Raises `MissingError` if it is missing, and `ConfigError` if it has changed: its trials cannot start from other
+    weights.
+    """
+    folder = place_of(name, runs_dir)
+    instead = f"restore that folder, or start a new trial with model.path={ON_THE_HUB[name]}"
+    try:
+        made = read_json(folder / COPY_RECORD)
+    except (OSError, ValueError) as error:
+        raise MissingError(f"{folder}, the model that this trial started from, is missing: {instead}") from error
+    files = hashes(files_in(folder, (".*", "README.md", COPY_RECORD)))
+    if (made.get("sha256"), made.get("files")) != (COPIES[name], files):
+        raise ConfigError(f"{folder}, the model that this trial started from, has changed: {instead}")
+    return folder.resolve()

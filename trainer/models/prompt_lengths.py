@@ -1,0 +1,220 @@
+"""How long prompts may be, and which prompts of a task are longer."""
+
+from __future__ import annotations
+
+import heapq
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import RolloutConfig, TrialConfig, every_rank_samples
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.models.prompts import TEXTS_AT_ONCE, encode_prompts, one_of_each_kind, prompt_texts
+from minrl.trainer.rollout import Continuation, Problem
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedConfig, PreTrainedTokenizerBase
+
+
+SPECIALS = 16  # more than any tokenizer adds to a text by itself
+LEFT_OUT = 0.01  # share of training problems that may be too long for the model
+ALL_UP_TO = 10_000  # problems; a set of this size is tokenized completely
+LONGEST = 256  # texts with the most characters, which are always tokenized: the longest prompt is among them
+
+
+@dataclass(frozen=True, slots=True)
+class PromptRoom:
+    """The most `tokens` that a prompt may have. `bound` says what limits them, and what to change.
+
+    response: `rollout.max_response_length`. positions: the model's limit for prompt and response together, if any.
+    """
+
+    tokens: int
+    bound: str
+    response: int
+    positions: int | None
+
+    def response_limit(self, prompt_tokens: int) -> int:
+        """The most tokens of a response. A long held-out prompt gets the positions that remain."""
+        if self.positions is None:
+            return self.response
+        return min(self.response, self.positions - prompt_tokens)
+
+    def limit_of(self, problem: Problem, prompt: Sequence[int]) -> int:
+        """The most tokens that a generator may sample for this problem, whose encoded prompt is `prompt`."""
+        return problem.limit if isinstance(problem, Continuation) else self.response_limit(len(prompt))
+
+
+def prompt_room(config: RolloutConfig, positions: int | None, model: str, longest: int = 0) -> PromptRoom:
+    """How long prompts may be, by `rollout.max_prompt_length` and by the positions that the longest response leaves.
+
+    longest: the tokens of the longest held-out prompt, which a sampler must take even if it is beyond both limits.
+    Raises `ConfigError` if the longest response leaves nothing.
+    """
+    tokens, response = config.max_prompt_length, config.max_response_length
+    bound = f"rollout.max_prompt_length allows {tokens}: raise it"
+    if positions is not None:
+        left = positions - response
+        if left < 1:
+            raise ConfigError(
+                f"rollout.max_response_length={response} leaves no room for a prompt in the {positions} positions of "
+                f"{model}: set it lower"
+            )
+        if tokens < left:
+            bound += f" (up to {left}, for the model's positions)"
+        else:
+            both = " and raise rollout.max_prompt_length" if tokens == left else ""
+            bound = (
+                f"the {positions} positions of {model} leave {left} after rollout.max_response_length={response}: "
+                f"lower that{both}, shorten the instruction"
+            )
+        tokens, longest = min(tokens, left), min(longest, positions - 1)
+    bound += ", or leave long problems out (`minrl data prepare` with --max-prompt-tokens)"
+    return PromptRoom(max(tokens, longest), bound, response, positions)
+
+
+def positions_of(config: PreTrainedConfig) -> int | None:
+    """The most tokens that prompt and response may have together; None for a model without a limit."""
+    positions = getattr(config.get_text_config(decoder=True), "max_position_embeddings", None)
+    return int(positions) if positions else None
+
+
+def tokens_at_once(config: TrialConfig, prompt_tokens: int) -> int:
+    """The most tokens that one rank's generator ever holds, with prompts of `prompt_tokens` and the longest responses.
+
+    `rollout.max_tokens_in_flight` limits them, but a step or an evaluation may not have as many. Example: 8 problems
+    with 4 responses of at most 64 tokens and prompts of 16 tokens have 8 * 4 * 80. The limit can be exceeded:
+    ``generate`` always samples all n responses to a problem together, and the other samplers at least one response.
+    """
+    rollout, evaluation = config.rollout, config.evaluation
+    length = prompt_tokens + rollout.max_response_length
+    alone = rollout.backend is not GeneratorBackend.transformers
+    ranks = config.engine.ranks if every_rank_samples(config) else 1
+
+    def held(problems: int, n: int) -> int:
+        bound = max(rollout.max_tokens_in_flight, length if alone else n * length)
+        return min(bound, math.ceil(problems / ranks) * n * length)
+
+    return max(held(rollout.prompts_per_step, rollout.n), held(evaluation.problems, evaluation.k))
+
+
+def encode_within(tokenizer: PreTrainedTokenizerBase, room: PromptRoom, problems: Sequence[Problem]) -> list[list[int]]:
+    """`encode_prompts`, but raises `ConfigError` if a prompt is longer than `room` allows.
+
+    Continuations have their tokens already. A call has only those, or none.
+    """
+    if continued := [list(problem.tokens) for problem in problems if isinstance(problem, Continuation)]:
+        return continued
+    encoded = encode_prompts(tokenizer, problems)
+    _refuse_longer(room, "problems", [len(prompt) for prompt in encoded], problems)
+    return encoded
+
+
+@dataclass(frozen=True, slots=True)
+class Fitting:
+    """The training problems whose prompts fit, and notes on long prompts.
+
+    longest: the approximate number of tokens in the longest prompt that is used.
+    longest_training, longest_heldout: the problems with the longest prompts that are used, the longest first.
+    """
+
+    training: Sequence[Problem]
+    longest: int
+    notes: Sequence[str]
+    longest_training: Sequence[Problem]
+    longest_heldout: Sequence[Problem]
+
+
+def fit_prompts(
+    tokenizer: PreTrainedTokenizerBase | None, room: PromptRoom, training: Sequence[Problem], heldout: Sequence[Problem]
+) -> Fitting:
+    """Leaves out training problems whose prompts are too long. Held-out problems stay, so a benchmark is complete.
+
+    tokenizer: None for the toy model, which has a token for each character.
+    Raises `ConfigError` if more than `LEFT_OUT` of the training problems are too long, and if a held-out prompt leaves
+    no position for a response.
+    """
+    lengths = _lengths(tokenizer, room, training)
+    held_lengths = _lengths(tokenizer, room, heldout)
+    too_long = sum(length > room.tokens for length in lengths)
+    if too_long > LEFT_OUT * len(training):
+        _refuse_longer(room, "training problems", lengths, training)
+    notes = []
+    if too_long:
+        limit = room.bound.partition(":")[0]  # without the advice
+        notes.append(f"leaving out {too_long} of {len(training)} training problems with too long a prompt: {limit}")
+        training = [problem for problem, length in zip(training, lengths, strict=True) if length <= room.tokens]
+        lengths = [length for length in lengths if length <= room.tokens]
+    if max(held_lengths, default=0) > room.tokens:
+        notes.append(_describe_long_heldout(room, held_lengths, heldout))
+    longest = max(lengths + held_lengths, default=0)
+    return Fitting(training, longest, notes, _longest(lengths, training), _longest(held_lengths, heldout))
+
+
+def _describe_long_heldout(room: PromptRoom, lengths: Sequence[int], heldout: Sequence[Problem]) -> str:
+    longest = max(lengths)
+    problem = heldout[lengths.index(longest)]
+    limit = room.response_limit(longest)
+    if limit < 1:
+        raise ConfigError(
+            f"held-out problem {problem.id} has too long a prompt: its {longest} tokens leave none of the model's "
+            f"{room.positions} positions for a response. Take a model with more positions, or leave the problem out "
+            "(`minrl data prepare` with --max-prompt-tokens)"
+        )
+    count = sum(length > room.tokens for length in lengths)
+    kept = f"keeping {count} of {len(heldout)} held-out problems with a prompt above {room.tokens} tokens"
+    if limit == room.response:
+        return f"{kept}: the longest, {problem.id}, has {longest}, and the model has enough positions"
+    return (
+        f"{kept}: responses get the positions that remain, {limit} instead of {room.response} tokens for the longest "
+        f"({problem.id}, {longest} tokens)"
+    )
+
+
+def _longest_rows(sizes: Sequence[int]) -> list[int]:
+    return heapq.nlargest(LONGEST, range(len(sizes)), key=sizes.__getitem__)
+
+
+def _longest(lengths: Sequence[int], problems: Sequence[Problem]) -> list[Problem]:
+    return [problems[row] for row in _longest_rows(lengths)]
+
+
+def _lengths(tokenizer: PreTrainedTokenizerBase | None, room: PromptRoom, problems: Sequence[Problem]) -> list[int]:
+    """The number of tokens of each prompt; 0 for prompts that certainly fit and are not among the longest texts.
+
+    A text has no more tokens than bytes, and a chat template adds the same to all problems of a kind. So only long
+    problems need the template and the tokenizer, which would take minutes for a million.
+    """
+    if tokenizer is None:
+        return [len(problem.prompt) for problem in problems]
+    sizes = [_bytes(problem) for problem in problems]
+    rows = set(_longest_rows(sizes))
+    examples = one_of_each_kind(problems) + [problems[row] for row in rows]
+    texts = prompt_texts(tokenizer, examples)
+    added = [len(each.text.encode()) - _bytes(problem) for each, problem in zip(texts, examples, strict=True)]
+    surely_fits = room.tokens - max(added, default=0) - SPECIALS
+    doubtful = [row for row, size in enumerate(sizes) if size > surely_fits or row in rows or len(sizes) <= ALL_UP_TO]
+    lengths = [0] * len(problems)
+    for start in range(0, len(doubtful), TEXTS_AT_ONCE):
+        batch = doubtful[start : start + TEXTS_AT_ONCE]
+        for row, tokens in zip(batch, encode_prompts(tokenizer, [problems[row] for row in batch]), strict=True):
+            lengths[row] = len(tokens)
+    return lengths
+
+
+def _bytes(problem: Problem) -> int:
+    earlier = "".join(content for _, content in problem.turns)
+    return len(f"{problem.system or ''}{earlier}{problem.prompt}".encode())
+
+
+def _refuse_longer(room: PromptRoom, kind: str, lengths: Sequence[int], problems: Sequence[Problem]) -> None:
+    """Raises `ConfigError` if prompts with these lengths are too long."""
+    count = sum(length > room.tokens for length in lengths)
+    if count:
+        longest = max(lengths)
+        raise ConfigError(
+            f"{count} of {len(problems)} {kind} have too long a prompt; the longest, of problem "
+            f"{problems[lengths.index(longest)].id}, has {longest} tokens, and {room.bound}"
+        )

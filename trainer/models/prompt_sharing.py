@@ -1,0 +1,50 @@
+"""Chooses which responses share one copy of their prompt in a pass."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from minrl.trainer.models.packing import MicroBatch, deal
+from minrl.trainer.rollout import Rollout
+
+
+def deal_shared(rollouts: Sequence[Rollout], token_budget: int, ranks: int) -> list[list[MicroBatch]]:
+    """`deal` for responses that share prompts. The tokens of a shared prompt count once.
+
+    Whatever else the responses have in common makes a pass smaller than its budget.
+
+    No group has more than one rank's share of all tokens, so that no rank idles while another has too much.
+    """
+    part = -(-sum(shared_tokens(rollouts, [number]) for number in range(len(rollouts))) // ranks)
+    parts = share_prompts(rollouts, min(token_budget, part))
+    hands = deal([shared_tokens(rollouts, each) for each in parts], token_budget, ranks, padded=False)
+    return [
+        [MicroBatch(tuple(row for number in micro.rows for row in parts[number]), micro.counts) for micro in hand]
+        for hand in hands
+    ]
+
+
+def share_prompts(rollouts: Sequence[Rollout], token_budget: int) -> list[tuple[int, ...]]:
+    """Groups positions in `rollouts`. Each group has one prompt, and with it at most `token_budget` tokens.
+
+    The groups are as few and as even as possible, longest responses first. A response that exceeds the budget gets its
+    own group.
+    """
+    by_prompt: dict[tuple[int, ...], list[int]] = {}
+    for position, rollout in enumerate(rollouts):
+        by_prompt.setdefault(rollout.prompt_ids, []).append(position)
+    parts: list[tuple[int, ...]] = []
+    for positions in by_prompt.values():
+        positions.sort(key=lambda i: (-rollouts[i].num_tokens, i))
+        for count in range(1, len(positions) + 1):
+            dealt = [tuple(positions[first::count]) for first in range(count)]
+            if all(shared_tokens(rollouts, part) <= token_budget for part in dealt):
+                break
+        parts += dealt
+    return parts
+
+
+def shared_tokens(rollouts: Sequence[Rollout], together: Sequence[int]) -> int:
+    """The number of tokens of responses to one prompt, with the prompt counted once."""
+    prompt = len(rollouts[together[0]].prompt_ids)
+    return prompt + sum(rollouts[position].num_tokens - prompt for position in together)

@@ -1,0 +1,303 @@
+"""Turns problems into the tokens that every generator starts from."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from difflib import get_close_matches
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.trainer.models.config_files import DATE, RefusedError, names_read, rendered, template
+from minrl.trainer.models.templated_prompts import BOS_MARK, is_finished_prompt
+from minrl.trainer.models.thinking import tag_at_end
+from minrl.trainer.rollout import Problem, Turn
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+_NOW = re.compile(r"""strftime_now\(\s*(['"])(.*?)\1\s*\)""")
+_MARKS = re.compile(r"<[^<>\s]{1,40}>|\[/?[A-Z_]+\]")  # <|im_start|>, [INST]
+_ROLE = re.compile(r"(?:^|(?<=\s))(?:system|developer|user|human)\s*(?:\n|$)", re.IGNORECASE)
+TEXTS_AT_ONCE = 4096  # bounds the memory of a batch; a larger one is no faster
+TAIL = 64  # last tokens of a prompt, which are searched for a tag that opens the thinking
+SETTING = "model.chat_template_kwargs"
+_KWARGS = "minrl_template_kwargs"  # the attribute of a tokenizer that holds them; it is not saved
+_TOOLS = "minrl_tools"  # the same for the JSON schemas of the task's tools
+TOOLS_IN_WORDS = (  # for chat templates without tools
+    "You can call these tools:\n{tools}\n\nTo call one, write:\n"
+    '<tool_call>{{"name": "NAME", "arguments": {{"ARGUMENT": VALUE}}}}</tool_call>\n\n'
+)
+_GIVEN = frozenset(("messages", "add_generation_prompt"))  # the template's variables that minrl sets
+_PLAIN = f"{SETTING} is set, but the task's prompts are plain text: leave it out, or set task.params.chat=true"
+
+
+class PromptText(NamedTuple):
+    """A prompt as the tokenizer gets it: with the model's chat template (`framed`), or as plain text."""
+
+    text: str
+    framed: bool
+
+
+def set_template_kwargs(tokenizer: PreTrainedTokenizerBase, kwargs: Mapping[str, Any]) -> None:
+    """Passes `kwargs` to the chat template in all prompts that this tokenizer encodes here.
+
+    Raises `ConfigError` for an argument that the template never reads.
+    """
+    text = str(tokenizer.get_chat_template()) if has_chat_template(tokenizer) else None
+    check_template_kwargs(text, kwargs, tokenizer.name_or_path or "the model")
+    setattr(tokenizer, _KWARGS, dict(kwargs))
+
+
+def offer_tools(tokenizer: PreTrainedTokenizerBase, schemas: Sequence[Mapping[str, Any]]) -> None:
+    """Describes these tools in all chat prompts that this tokenizer encodes here."""
+    if schemas and "tools" in getattr(tokenizer, _KWARGS, {}):
+        raise ConfigError(f"{SETTING}.tools cannot be set, because the task has tools: leave it out")
+    setattr(tokenizer, _TOOLS, list(schemas))
+
+
+def template_takes_tools(tokenizer: PreTrainedTokenizerBase) -> bool:
+    """Whether the chat template describes the offered tools by itself."""
+    tools = getattr(tokenizer, _TOOLS, None)
+    return bool(tools) and "tools" in (names_read(str(tokenizer.get_chat_template(tools=tools))) or ())
+
+
+def render_chat(tokenizer: PreTrainedTokenizerBase, messages: Sequence[Mapping[str, Any]]) -> str:
+    """The text that the chat template makes of messages, up to the start of the model's next one.
+
+    Raises jinja's `TemplateError` if the template rejects them.
+    """
+    tools = getattr(tokenizer, _TOOLS, None) or None
+    template = _with_fixed_date(str(tokenizer.get_chat_template(tools=tools)))
+    how: dict[str, Any] = {"chat_template": template, "add_generation_prompt": True, "tokenize": False}
+    messages = list(messages)
+    if template_takes_tools(tokenizer):
+        how["tools"] = tools
+    elif tools:
+        first = next(place for place, message in enumerate(messages) if message["role"] == "user")
+        described = "\n".join(json.dumps(tool["function"], ensure_ascii=False) for tool in tools)
+        content = TOOLS_IN_WORDS.format(tools=described) + messages[first]["content"]
+        messages[first] = {"role": "user", "content": content}
+    return str(tokenizer.apply_chat_template(messages, **getattr(tokenizer, _KWARGS, {}) | how))
+
+
+def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: str) -> None:
+    """Raises `ConfigError` for an argument without effect. `text` is the chat template of `model`, if it has one."""
+    for name in kwargs:
+        if text is None:
+            raise ConfigError(f"{SETTING}.{name} is set, but {model} has no chat template: leave it out")
+        if name in _GIVEN:
+            raise ConfigError(f"{SETTING}.{name} cannot be set, because minrl sets it: leave it out")
+        if (read := names_read(text)) is not None and name not in read:
+            hint = nearest(name, get_close_matches(name, read - _GIVEN, cutoff=2 / 3)) or ": leave it out"
+            raise ConfigError(f"the chat template of {model} never reads {SETTING}.{name}{hint}")
+
+
+def with_thinking_tags(
+    tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem], prompts: Sequence[Sequence[int]]
+) -> list[Problem]:
+    """The problems, with a `thinking_tag` where the encoded prompt opens the thinking."""
+    tags = (thinking_tag_of(tokenizer, prompt) for prompt in prompts)
+    return [replace(each, thinking_tag=tag) if tag else each for each, tag in zip(problems, tags, strict=True)]
+
+
+def thinking_tag_of(tokenizer: PreTrainedTokenizerBase, prompt: Sequence[int]) -> str:
+    """The tag with which these tokens open the thinking; empty if they do not."""
+    return tag_at_end(str(tokenizer.decode(prompt[-TAIL:], skip_special_tokens=False)))
+
+
+def encode_prefix(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> tuple[int, ...]:
+    """The tokens of a problem's forced beginning. Raises `ConfigError` if it is neither text nor token ids."""
+    prefix = problem.prefix
+    if isinstance(prefix, str):
+        return tuple(tokenizer(prefix, add_special_tokens=False)["input_ids"]) if prefix else ()
+    size = len(tokenizer)
+    if not isinstance(prefix, tuple) or not all(isinstance(token, int) and 0 <= token < size for token in prefix):
+        raise ConfigError(
+            f"the prefix of problem {problem.id} must be a text, or a tuple of token ids such as response.tokens[:8]"
+        )
+    return prefix
+
+
+def encode_prompt(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> list[int]:
+    """`encode_prompts` for one problem."""
+    return encode_prompts(tokenizer, [problem])[0]
+
+
+def encode_prompts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[list[int]]:
+    """The token ids of each prompt, unpadded.
+
+    With a chat template, a prompt has the special tokens that the template writes. Plain text has those that the
+    tokenizer adds. So no prompt has two beginning-of-sequence tokens. Raises `ConfigError` if a problem needs something
+    that the model lacks (see `trainer.rollout.Problem`).
+    """
+    return encode_texts(tokenizer, prompt_texts(tokenizer, problems))
+
+
+def prompt_texts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[PromptText]:
+    """The text of each problem for the tokenizer. Raises `ConfigError` like `encode_prompts`."""
+    has_template = has_chat_template(tokenizer)
+    model = tokenizer.name_or_path or "the model"
+    framed = [is_framed(problem, has_template, model) for problem in problems]
+    if problems and not any(framed) and getattr(tokenizer, _KWARGS, None):
+        raise ConfigError(_PLAIN)
+    for problem in one_of_each_kind(problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat):
+        _check_told(problem, model, lambda changed: _frame(tokenizer, changed, model))
+    return [
+        PromptText(_frame(tokenizer, problem, model), True) if is_chat else _keep_plain(tokenizer, problem.prompt)
+        for problem, is_chat in zip(problems, framed, strict=True)
+    ]
+
+
+def _keep_plain(tokenizer: PreTrainedTokenizerBase, prompt: str) -> PromptText:
+    """A prompt without the model's template. A finished one with a BOS token gets no second one."""
+    has_bos = bool(BOS_MARK.match(prompt)) and prompt.startswith(str(tokenizer.bos_token))
+    return PromptText(prompt, has_bos and is_finished_prompt(prompt))
+
+
+def frame_of(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> str:
+    """The text around a problem's prompt, with ``{prompt}`` in its place.
+
+    It shows what a template adds by itself. Some add a system text if the messages have none, for example.
+    """
+    mark = "\x00"  # occurs in no template
+    [prompt] = prompt_texts(tokenizer, [replace(problem, prompt=mark)])
+    return prompt.text.replace(mark, "{prompt}")
+
+
+def added_text(frame: str) -> str:
+    """The system text that a chat template adds by itself, taken from a result of `frame_of`; may be empty."""
+    before = _MARKS.sub(" ", frame.partition("{prompt}")[0])
+    words = _ROLE.sub(" ", before).split()
+    return " ".join(words) if len(words) > 2 else ""  # fewer words are markers, such as ### Instruction:
+
+
+def recorded_frame(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> dict[str, str | None]:
+    """For a trial's record: the frame, and the system text that the template adds; None if the task sets one itself."""
+    added = added_text(frame_of(tokenizer, replace(problem, turns=()))) if problem.system is None else None
+    return {"prompt_frame": frame_of(tokenizer, problem), "system_text": added}
+
+
+def encode_texts(tokenizer: PreTrainedTokenizerBase, prompts: Sequence[PromptText]) -> list[list[int]]:
+    """The token ids of each text. The tokenizer adds its special tokens only to texts without a template."""
+    encoded: list[list[int]] = [[] for _ in prompts]
+    for framed in (False, True):
+        rows = [row for row, prompt in enumerate(prompts) if prompt.framed == framed]
+        for start in range(0, len(rows), TEXTS_AT_ONCE):
+            batch = rows[start : start + TEXTS_AT_ONCE]
+            texts = [prompts[row].text for row in batch]
+            for row, ids in zip(batch, tokenizer(texts, add_special_tokens=not framed)["input_ids"], strict=True):
+                encoded[row] = list(ids)
+    return encoded
+
+
+def is_framed(problem: Problem, has_template: bool, model: str) -> bool:
+    """Whether the template of `model` is used for the problem, and not plain text.
+
+    Raises `ConfigError` for a problem that needs a template if there is none, and for plain text with a system text.
+    """
+    is_chat = problem.system is not None or bool(problem.turns)
+    if problem.chat is False:
+        if is_chat:
+            what = "earlier turns" if problem.system is None else "a system text"
+            raise ConfigError(
+                f"problem {problem.id} has {what}, which only a chat has, and is plain text (chat=False): "
+                "leave that out, or let chat be True"
+            )
+        return False
+    if not has_template and (problem.chat or is_chat):
+        raise ConfigError(
+            f"the tokenizer of {model} has no chat template, and the task's prompts are chat messages: take a model "
+            "with one (chat_template.jinja in its folder), or set task.params.chat=false and task.params.system=null "
+            "for plain text"
+        )
+    return has_template
+
+
+def check_framing(folder: Path, problems: Sequence[Problem], kwargs: Mapping[str, Any] | None = None) -> None:
+    """Raises `ConfigError` if a local model's template cannot take a problem or an argument, judging by its files.
+
+    Tries one problem of each kind.
+    """
+    text, given = template(folder), kwargs or {}
+    check_template_kwargs(text, given, str(folder))
+    framed = [problem for problem in one_of_each_kind(problems) if is_framed(problem, text is not None, str(folder))]
+    if problems and given and not framed:
+        raise ConfigError(_PLAIN)
+    for problem in framed:
+        _check_told(problem, str(folder), lambda changed: prompt_from_files(folder, changed, given))
+
+
+def prompt_from_files(folder: Path, problem: Problem, kwargs: Mapping[str, Any]) -> str | None:
+    """The whole prompt, from a model's files alone; None if they are not enough to render the template."""
+    if not is_framed(problem, template(folder) is not None, str(folder)):
+        return problem.prompt
+    try:
+        return rendered(folder, problem.messages, kwargs)
+    except RefusedError as error:
+        raise _refused(problem, str(folder), str(error)) from error
+
+
+def one_of_each_kind(problems: Iterable[Problem]) -> list[Problem]:
+    """The first problem for each sequence of roles."""
+    kinds: dict[object, Problem] = {}
+    for problem in problems:
+        kinds.setdefault((problem.chat, problem.system is None, *(role for role, _ in problem.turns)), problem)
+    return list(kinds.values())
+
+
+def _frame(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> str:
+    """The text that the chat template makes of a problem, up to the start of the model's answer."""
+    # Imported here because transformers has loaded it by now, and plain text needs neither.
+    from jinja2 import TemplateError
+
+    try:
+        return render_chat(tokenizer, problem.messages)
+    except TemplateError as error:
+        raise _refused(problem, model, str(error)) from error
+
+
+@cache
+def _with_fixed_date(template: str) -> str:
+    return _NOW.sub(lambda found: repr(DATE.strftime(found[2])), template)
+
+
+def _check_told(problem: Problem, model: str, frame: Callable[[Problem], str | None]) -> None:
+    """Raises `ConfigError` for a template that silently drops the prompt, the system text or an earlier turn.
+
+    Such a template gives the same result for another text. Searching the result for the text would not work: a prompt
+    may happen to contain the system text, and a template may trim its input.
+    """
+    text = frame(problem)
+    if text is None:
+        return
+    if text == frame(replace(problem, prompt=f"{problem.prompt}.")):
+        raise _refused(problem, model, "it leaves the prompt itself out")
+    if problem.system is not None and text == frame(replace(problem, system=f"{problem.system}.")):
+        raise _refused(problem, model, "it leaves the system text out")
+    for place, (role, content) in enumerate(problem.turns):
+        turns = (*problem.turns[:place], Turn(role, f"{content}."), *problem.turns[place + 1 :])
+        if text == frame(replace(problem, turns=turns)):
+            raise _refused(problem, model, f"it leaves an earlier message with the role {role} out")
+
+
+def _refused(problem: Problem, model: str, said: str) -> ConfigError:
+    remedy = "take another model"
+    if problem.system is not None:
+        remedy = (
+            "set task.params.system=null or remove the data's system message (put its text into the instruction), or "
+            "take a model whose template has one"
+        )
+    said = " ".join(said.split())
+    return ConfigError(
+        f"the chat template of {model} does not take the prompt of problem {problem.id} ({said}): {remedy}"
+    )
+
+
+def has_chat_template(tokenizer: PreTrainedTokenizerBase) -> bool:
+    held = tokenizer.chat_template
+    return "default" in held if isinstance(held, dict) else held is not None

@@ -1,0 +1,100 @@
+"""Saves a model in a folder that transformers can load, with exact copies of the base model's other files."""
+
+from __future__ import annotations
+
+import shutil
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from pathlib import Path
+
+from torch import Tensor
+from transformers import AutoTokenizer, GenerationConfig, PreTrainedModel, PreTrainedTokenizerBase
+from transformers.utils import cached_file
+
+from minrl.core.files import disk_errors
+from minrl.trainer.models.adapter_weights import check_all_tensors
+from minrl.trainer.models.base_files import CONFIG, complete_from_base
+
+GENERATION = "generation_config.json"
+TEMPLATES = "additional_chat_templates"  # named templates, in addition to the default
+TOKENIZER_FILES = (
+    "tokenizer.json",
+    "tokenizer_config.json",
+    "special_tokens_map.json",
+    "added_tokens.json",
+    "chat_template.jinja",
+)
+OTHER_FILES = ("chat_template.json", "*processor_config.json", "LICENSE*", "NOTICE*")  # patterns
+
+
+def save_model(model: PreTrainedModel, folder: Path, weights: Mapping[str, Tensor] | None = None) -> None:
+    """Writes the model to `folder`, with `weights` instead of its own if they are given.
+
+    transformers asks accelerate to unwrap the model. For that, accelerate imports DeepSpeed, which takes as long as the
+    rest of a small trial. If DeepSpeed is not loaded yet, it cannot be the wrapper, so the import is prevented.
+    """
+    if weights is not None:
+        check_all_tensors(model, weights)
+    # Needed until tests/upstream/test_transformers.py::test_deepspeed_import fails.
+    with _as_if_absent("deepspeed"), disk_errors(folder), valid_generation_settings(model):
+        model.save_pretrained(folder, state_dict=None if weights is None else dict(weights))
+
+
+@contextmanager
+def valid_generation_settings(model: PreTrainedModel) -> Iterator[None]:
+    """Gives the model generation settings that transformers agrees to save.
+
+    It loads settings that it refuses to save, such as a temperature without ``do_sample``. Only the special tokens of
+    these are kept. `copy_settings` then restores the base model's file.
+    """
+    own = model.generation_config
+    try:
+        own.validate(strict=True)
+    except ValueError:
+        model.generation_config = GenerationConfig(bos_token_id=own.bos_token_id, eos_token_id=own.eos_token_id)
+    try:
+        yield
+    finally:
+        model.generation_config = own
+
+
+def copy_settings(base: Path | str, policy: Path) -> None:
+    """Copies the configuration, tokenizer, chat templates and licence of `base` to the model in the folder `policy`.
+
+    The files are copied unchanged. transformers would write something else for a loaded model: the settings with which
+    it last sampled, and a tokenizer with its current padding settings.
+    """
+    (policy / GENERATION).unlink(missing_ok=True)
+    home = home_of(base)
+    if (policy / CONFIG).is_file():  # an adapter alone has none
+        complete_from_base(home, policy)
+    others = [file.name for pattern in OTHER_FILES for file in home.glob(pattern)]
+    tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(base, trust_remote_code=False)
+    vocabulary = [name for name in tokenizer.vocab_files_names.values() if (home / name).is_file()]
+    for name in {GENERATION, *TOKENIZER_FILES, *vocabulary, *others}:
+        if (home / name).is_file():
+            shutil.copyfile(home / name, policy / name)
+    if (home / TEMPLATES).is_dir():
+        shutil.copytree(home / TEMPLATES, policy / TEMPLATES)
+    if not vocabulary:  # some kinds of tokenizer keep it in other files
+        with disk_errors(policy):
+            tokenizer.save_pretrained(policy)
+
+
+def home_of(base: Path | str) -> Path:
+    """The folder of a model. For a hub name, this is its copy in the cache."""
+    return Path(base) if Path(base).is_dir() else Path(str(cached_file(base, "config.json"))).parent
+
+
+@contextmanager
+def _as_if_absent(package: str) -> Iterator[None]:
+    """Prevents the import of a package that is not loaded yet. Python does that for modules that are None."""
+    if package in sys.modules:
+        yield
+        return
+    sys.modules[package] = None  # type: ignore[assignment]
+    try:
+        yield
+    finally:
+        del sys.modules[package]

@@ -1,0 +1,180 @@
+"""Attention over the nodes of a prefix tree (`trainer.models.prefix_tree`), without padding and with common tokens only
+once.
+
+Most of a layer's work treats each token separately, so here it is done once per node and never for padding. Only
+attention needs a token together with those before it. It copies queries, keys and values to rows, one per leaf of the
+tree, and copies the results back. Rows of similar length form a block, so blocks contain little padding. torch's fused
+kernels process a block directly, with causal attention and no mask.
+
+Rows repeat the work for common tokens. So on a CPU, a small tree with much in common is attended to directly, with a
+mask of each node's ancestors.
+
+`set_attn_implementation(ROWS)` makes a model use this. Called without `rows=...`, it is plain sdpa.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor
+from torch.autograd.function import once_differentiable
+from torch.nn.functional import embedding_bag, scaled_dot_product_attention
+from transformers import AttentionInterface, AttentionMaskInterface
+from transformers.integrations.sdpa_attention import sdpa_attention_forward
+from transformers.masking_utils import sdpa_mask
+
+from minrl.trainer.models.prefix_tree import Numbers, Tree
+
+ROWS = "minrl_rows"  # its name in transformers
+SHORTEST = 0.75  # shortest row of a block, relative to its longest
+MOST_MASKED = 1024  # nodes; each layer keeps a copy of the mask for the backward pass
+
+
+@dataclass(frozen=True, slots=True)
+class Rows:
+    """Which of N nodes are in which row. All blocks together have S places, one block after the other.
+
+    - shapes: number of rows and width of each block
+    - tokens: [S], the node at each place. After the end of a row its last node is repeated, and its results are not
+      used.
+    - places: all other places, sorted by their node
+    - starts: [N], where the places of each node begin in `places`
+    - home: [N], the first place of each node, where its own state is computed
+    - ancestors: bool [N, N], the nodes that each node attends to; None if rows are faster
+    """
+
+    shapes: tuple[tuple[int, int], ...]
+    tokens: Tensor
+    places: Tensor
+    starts: Tensor
+    home: Tensor
+    ancestors: Tensor | None
+
+
+def rows_of(tree: Tree, device: torch.device) -> Rows:
+    blocks = _blocks(tree.leaves)
+    nodes, real = list[Numbers](), []
+    for block in blocks:
+        columns = np.arange(len(block[0]))
+        nodes += [path.take(columns, mode="clip") for path in block]
+        real += [columns < len(path) for path in block]
+    tokens = np.concatenate(nodes)
+    places = np.flatnonzero(np.concatenate(real))
+    places = places[tokens[places].argsort(kind="stable")]
+    starts = tokens[places].searchsorted(np.arange(len(tree.tokens)))
+    shapes = tuple((len(block), len(block[0])) for block in blocks)
+    ancestors = _ancestors(tree) if device.type == "cpu" and _mask_pays(tree) else None
+
+    def sent(numbers: Numbers) -> Tensor:
+        return torch.from_numpy(numbers).to(device)
+
+    return Rows(shapes, sent(tokens), sent(places), sent(starts), sent(places[starts]), ancestors)
+
+
+def _mask_pays(tree: Tree) -> bool:
+    """A mask compares all pairs of nodes. Rows compare fewer pairs, but each takes about twice as long."""
+    nodes = len(tree.tokens)
+    lengths = np.array([len(path) for path in tree.leaves])
+    return bool(nodes <= min(MOST_MASKED, lengths.sum() / 2) and nodes**2 <= 2 * (lengths**2).sum())
+
+
+def _ancestors(tree: Tree) -> Tensor:
+    together = np.zeros((len(tree.tokens),) * 2, bool)
+    for path in tree.leaves:
+        together[np.ix_(path, path)] = True
+    return torch.from_numpy(together).tril()  # ancestors have lower numbers
+
+
+def _blocks(paths: Sequence[Numbers]) -> list[list[Numbers]]:
+    blocks: list[list[Numbers]] = []
+    for path in sorted(paths, key=len, reverse=True):
+        if blocks and len(path) >= SHORTEST * len(blocks[-1][0]):
+            blocks[-1].append(path)
+        else:
+            blocks.append([path])
+    return blocks
+
+
+class _Spread(torch.autograd.Function):
+    """Copies [N, ...] to [S, ...]. It has its own backward pass, because an index sums gradients in a random order."""
+
+    @staticmethod
+    def forward(ctx: Any, values: Tensor, rows: Rows) -> Tensor:
+        ctx.rows = rows
+        return values.index_select(0, rows.tokens)
+
+    @staticmethod
+    @once_differentiable
+    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, None]:
+        return embedding_bag(ctx.rows.places, gradient.contiguous(), ctx.rows.starts, mode="sum"), None
+
+
+class _Collect(torch.autograd.Function):
+    """Copies [S, ...] to [N, ...]: each token's own state."""
+
+    @staticmethod
+    def forward(ctx: Any, values: Tensor, rows: Rows) -> Tensor:
+        ctx.rows = rows
+        return values.index_select(0, rows.home)
+
+    @staticmethod
+    @once_differentiable
+    def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, None]:
+        found = gradient.new_zeros(len(ctx.rows.tokens), gradient.shape[1])
+        return found.index_copy_(0, ctx.rows.home, gradient), None
+
+
+def attend_in_rows(
+    module: torch.nn.Module,
+    query: Tensor,
+    key: Tensor,
+    value: Tensor,
+    attention_mask: Tensor | None,
+    *,
+    rows: Rows | None = None,
+    scaling: float | None = None,
+    dropout: float = 0.0,
+    **further: Any,
+) -> tuple[Tensor, None]:
+    """The attention function as transformers calls it.
+
+    query: [1, Hq, N, d], key and value: [1, Hkv, N, d]. Returns [1, N, Hq, d].
+    """
+    if rows is None:
+        padded: tuple[Tensor, None] = sdpa_attention_forward(
+            module, query, key, value, attention_mask, scaling=scaling, dropout=dropout, **further
+        )
+        return padded
+    query, key, value = (each[0].transpose(0, 1) for each in (query, key, value))
+    return attend_to_ancestors(query, key, value, rows, scaling, dropout)[None], None
+
+
+def attend_to_ancestors(
+    query: Tensor, key: Tensor, value: Tensor, rows: Rows, scale: float | None, dropout: float = 0.0
+) -> Tensor:
+    """[N, Hq, d]: each node attends to itself and its ancestors. query: [N, Hq, d], key and value: [N, Hkv, d]."""
+    attend = partial(scaled_dot_product_attention, dropout_p=dropout, scale=scale, enable_gqa=query.shape != key.shape)
+    if rows.ancestors is not None:
+        query, key, value = (each.transpose(0, 1)[None] for each in (query, key, value))
+        return attend(query, key, value, rows.ancestors)[0].transpose(0, 1)
+    head = query.shape[-1]
+    spread = [
+        _Spread.apply(each.flatten(1), rows).unflatten(1, (-1, head))  # type: ignore[no-untyped-call]
+        for each in (query, key, value)
+    ]
+    sizes = [count * length for count, length in rows.shapes]
+    found = []
+    for shape, *block in zip(rows.shapes, *(each.split(sizes) for each in spread), strict=True):
+        states = attend(*(each.unflatten(0, shape).transpose(1, 2) for each in block), is_causal=True)
+        found.append(states.transpose(1, 2).flatten(2).flatten(0, 1))
+    own: Tensor = _Collect.apply(found[0] if len(found) == 1 else torch.cat(found), rows)  # type: ignore[no-untyped-call]
+    return own.view(query.shape)
+
+
+AttentionInterface.register(ROWS, attend_in_rows)
+AttentionMaskInterface.register(ROWS, sdpa_mask)

@@ -1,0 +1,55 @@
+"""Finds the base model of a saved LoRA adapter, also after the project's folder has moved."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator
+from pathlib import Path
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import read_json
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.machine import ADAPTER
+from minrl.trainer.records.directory import BASE_WEIGHTS, MODEL_CONTENTS, TrialRecord
+from minrl.trainer.records.trial_ids import digest, given_hash, weights_hash
+
+
+def base_of(policy: Path, trial: TrialRecord) -> str:
+    """The folder or Hub name of the base model. Raises `ConfigError` if its folder is not found.
+
+    The adapter records a path. Its ends are also tried below each parent of the policy, because the two usually move
+    together. A folder counts only if it has the model that the trial has recorded.
+    """
+    recorded = str(read_json(policy / ADAPTER / "adapter_config.json")["base_model_name_or_path"])
+    found = next((it for it in _places(Path(recorded), policy.resolve()) if _is_base(it, recorded, trial)), None)
+    if found is not None:
+        return str(found)
+    if not Path(recorded).is_absolute() and (not trial.exists or _is_of_hub(recorded, trial)):
+        return recorded
+    raise ConfigError(
+        f"the base model of {policy} was in {recorded}, which is gone or has changed: run "
+        f"`minrl model merge {shlex.quote(str(policy))} --base FOLDER`"
+    )
+
+
+def _places(recorded: Path, policy: Path) -> Iterator[Path]:
+    yield recorded
+    for start in range(recorded.is_absolute(), len(recorded.parts)):
+        yield from (parent.joinpath(*recorded.parts[start:]) for parent in policy.parents)
+
+
+def _is_base(folder: Path, recorded: str, trial: TrialRecord) -> bool:
+    if not (folder / "config.json").is_file():
+        return False
+    environment = trial.environment() if trial.exists else {}
+    if BASE_WEIGHTS in environment:
+        return bool(weights_hash(folder) == environment[BASE_WEIGHTS])
+    if environment.get(MODEL_CONTENTS) is None:
+        return folder == Path(recorded)
+    if (fetched := trial.config().model.fetched) is not None:  # its record has no hash of files
+        return fetched in folder.name
+    return bool(given_hash(ModelConfig(path=str(folder.resolve()))) == environment[MODEL_CONTENTS])
+
+
+def _is_of_hub(name: str, trial: TrialRecord) -> bool:
+    return trial.environment().get(MODEL_CONTENTS) in (None, digest({"hub": name}))

@@ -1,0 +1,84 @@
+"""Finds the trained base model that a trial began with, which a later release may give another id.
+
+A resumed trial must keep it, because it is the reference of the trial's KL.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import DamagedError
+from minrl.trainer.config import TrialConfig, is_trained_first
+from minrl.trainer.config.compose import to_dict
+from minrl.trainer.records.directory import BASE_WEIGHTS, TrialRecord
+from minrl.trainer.records.result_versions import VERSIONS
+from minrl.trainer.records.trial_ids import digest, weights_hash
+
+log = logging.getLogger(__name__)
+
+BASE_ID = "base_id"  # in environment.json: the name of the trained base model's folder
+
+# What the first release made the id of a toy base model from. It did not record the id.
+FIRST_SOURCES = "4c4645fe51894b48"
+FIRST_RECIPE = ("skill_steps", "habit_steps", "direct_share", "batch_size", "lr", "warmup_steps", "threads")
+FIRST_MODEL = (
+    "architecture",
+    "hidden_size",
+    "intermediate_size",
+    "num_layers",
+    "num_heads",
+    "num_kv_heads",
+    "max_positions",
+    "initializer_range",
+    "rope_theta",
+    "vocab_size",
+    "tie_embeddings",
+    "base_seed",
+)
+
+
+def kept_base(record: TrialRecord, config: TrialConfig, bases_dir: Path) -> str | None:
+    """The id of the trial's trained base model; None if the record does not show it, or `bases_dir` lacks the model."""
+    try:
+        base = _recorded_id(record.environment(), config)
+    except (DamagedError, FileNotFoundError):  # not begun, or to be repaired when it resumes
+        return None
+    return base if base is not None and (bases_dir / base).is_dir() else None
+
+
+def describe_base(record: TrialRecord, base: Path) -> dict[str, str]:
+    """The id of the trained base model, and the hash of its weights, which also depend on the processor.
+
+    Logs a warning if the trial began with another model. Empty for a model that is used without training it first.
+    """
+    config, before = record.config(), record.environment()
+    if not is_trained_first(config.model):
+        return {}
+    weights = weights_hash(base)
+    if before.get(BASE_WEIGHTS, weights) != weights or _recorded_id(before, config) not in (None, base.name):
+        log.warning(
+            "%s continues with another base model than it began with, because that was trained again: "
+            "its KL is to the new one",
+            record.path.name,
+        )
+    return {BASE_ID: base.name, BASE_WEIGHTS: weights}
+
+
+def _recorded_id(environment: Mapping[str, Any], config: TrialConfig) -> str | None:
+    if re.fullmatch("[0-9a-f]{16}", base := str(environment.get(BASE_ID))):  # a record must not name any other path
+        return base
+    # With a hash of weights, a later release has resumed the trial from a base model of its own.
+    first = environment.get("code_hash") == VERSIONS[0].label and BASE_WEIGHTS not in environment
+    return _first_id(config) if first and is_trained_first(config.model) else None
+
+
+def _first_id(config: TrialConfig) -> str:
+    content = to_dict(config)
+    model = {name: content["model"][name] for name in FIRST_MODEL}
+    model["base"] = {name: content["model"]["base"][name] for name in FIRST_RECIPE}
+    task = {name: content["task"][name] for name in ("name", "params")}
+    return digest({"model": model, "task": task, "sources": FIRST_SOURCES})

@@ -1,0 +1,361 @@
+"""The directory of one trial, which is the source of truth. MLflow (`trainer.records.tracking.parent`) gets a copy.
+
+    config.yaml        the whole configuration
+    trial.json         sweep, variant, seed, axes, trial id
+    environment.json   versions, hardware, git commit, version of the results, number of held-out problems
+    status.json        state, step, steps, times, reason; written atomically by the trial's process
+    metrics.jsonl      one line per step: step, timestamp_ms, metrics, checksum
+    samples/step_<k>.parquet   eval/step_<k>.json, .parquet   checkpoints/step_<k>/   policy/   policies/step_<k>/
+    evaluation.json   final/step_<k>.parquet   the final evaluation (`trainer.records.reevaluation`)
+    policies/averaged/   averaged/step_<k>.parquet   the averaged weights, and their part of that evaluation
+    SHA256SUMS         checksums of a finished trial's permanent files, for `sha256sum --check`
+
+Metric lines never change. A resumed trial that repeats a step keeps the existing line with its timestamp, so that
+sending the file to MLflow again adds no second point. A line that a crash cut off fails its checksum and is removed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import time
+import zlib
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field
+from enum import StrEnum
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from minrl.core import keys
+from minrl.core.errors import DamagedError, damaged
+from minrl.core.files import read_bytes, read_sealed, write_atomically, write_sealed
+from minrl.core.values import settings
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import flatten, from_dict, to_dict
+from minrl.trainer.config.run_names import Names, names_of
+
+LONGEST_NAME = 200  # characters; file systems allow 255, and temporary files add a suffix
+_NUMBERED = re.compile(r"step_(\d+)")
+_STEP = re.compile(rb'{"step": (\d+),')
+_NOT_IN_A_FOLDER_NAME = re.compile(r"[^A-Za-z0-9_.+=-]")
+MODEL_CONTENTS = "model_contents"  # in environment.json: hash of a given model, to tell models of equal names apart
+BASE_WEIGHTS = "base_weights"  # in environment.json: hash of the trained base model that the trial starts from
+CONFIG_SEAL = "config_crc32"  # in environment.json: checksum of config.yaml, kept out of the readable file
+MIRROR = "mlflow.json"  # finds the trial's run in MLflow: the value of its tag, and its last known id
+SUPERSEDED = ".superseded"  # next to the trials: the folder of those that were trained again
+POLICIES = "policies"  # the folder of the policies that `trainer.keep_policy_every` keeps
+FINAL = "final"  # the folder that shows which problems the final evaluation solved
+AVERAGED = "averaged"  # the same for the averaged weights
+AVERAGED_POLICY = f"{POLICIES}/averaged"  # the folder of the policy with these weights
+DIED = "died"  # in environment.json: how often a process of the trial died without reporting an error
+PROGRAM = "program"  # in environment.json: the command that trained instead of minrl, and hashes of its files
+RESTORED = "restored_from"  # in environment.json: the archive that the trial was restored from, without its weights
+REHEARSALS = ".rehearsals"  # in place of a sweep's name, for the trials of a rehearsal; no sweep can have it
+CODE_WARNINGS = "code_warnings"  # in environment.json: custom code that has no effect, or may not resume exactly
+HELDOUT = "heldout_problems"  # in environment.json, after a trial's first evaluation: the number of held-out problems
+# The C versions, if PyYAML has them.
+_Loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_Dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+
+
+class State(StrEnum):
+    """The state of a trial. A killed trial stays `running`; `trainer.records.owner` checks whether its process runs.
+
+    `stopped` trials ended for good, by a bound in `trainer.stop_below` or by the user.
+    """
+
+    running = "running"
+    interrupted = "interrupted"
+    done = "done"
+    diverged = "diverged"
+    stopped = "stopped"
+    failed = "failed"
+
+    @property
+    def final(self) -> bool:
+        """Whether the trial has ended for good, so that submitting it again does nothing."""
+        return self in keys.ENDED
+
+
+@dataclass(frozen=True)
+class TrialIdentity:
+    """Identifies a trial. `axes` holds the values of the sweep's axes, by dotted name."""
+
+    sweep: str
+    variant: str
+    seed: int
+    trial_id: str
+    axes: Mapping[str, Any] = field(default_factory=dict)
+
+    @property
+    def run_name(self) -> str:
+        """A name for people; nothing parses it."""
+        return "-".join([self.variant, *settings(self.axes), f"seed{self.seed}"])
+
+    @property
+    def point(self) -> str:
+        """The variant with the values of its axes: one curve of the sweep, over all seeds."""
+        return ", ".join([self.variant, *settings(self.axes)])
+
+    @property
+    def folder(self) -> str:
+        """The name of the trial's folder. The id at its end tells trials apart whose names become equal here."""
+        return f"{_NOT_IN_A_FOLDER_NAME.sub('_', self.run_name)[:LONGEST_NAME]}-{self.trial_id[:8]}"
+
+
+@dataclass(frozen=True)
+class Status:
+    """The content of status.json. Times are in seconds since the epoch.
+
+    `reason` is one line, for trials that ended early. `metrics` repeats the newest values that live tables show, so
+    that watching a sweep reads only one small file per trial.
+    """
+
+    state: State
+    step: int
+    steps: int
+    started_at: float
+    updated_at: float
+    pid: int
+    host: str
+    reason: str | None = None
+    metrics: Mapping[str, float] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class MetricLine:
+    """The metrics of one step, with the time when the line was first written."""
+
+    step: int
+    timestamp_ms: int
+    metrics: Mapping[str, float]
+
+
+class TrialRecord:
+    """Reads and writes one trial's directory. Only the process that runs the trial calls the writing methods."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self._config: TrialConfig | None = None
+
+    # --- identity and settings --------------------------------------------------------------------------------------
+
+    def create(self, config: TrialConfig, identity: TrialIdentity, environment: Mapping[str, Any]) -> None:
+        """Writes the trial's files, trial.json last: if that file is there (`exists`), the others are too."""
+        for folder in ("samples", "eval", "checkpoints"):
+            (self.path / folder).mkdir(parents=True, exist_ok=True)
+        write_sealed(self.path / "environment.json", environment)
+        self.write_config(config)
+        write_sealed(self.path / "trial.json", asdict(identity))
+
+    @property
+    def exists(self) -> bool:
+        return (self.path / "trial.json").is_file()
+
+    def write_config(self, config: TrialConfig) -> None:
+        """Writes config.yaml, and its checksum to environment.json, which must exist already."""
+        text = yaml.dump(to_dict(config), Dumper=_Dumper, sort_keys=False)
+        write_atomically(self.path / "config.yaml", text)
+        self.write_environment({**self.environment(), CONFIG_SEAL: zlib.crc32(text.encode())})
+        self._config = None
+
+    def config(self) -> TrialConfig:
+        """The configuration, which is read only once. This method and all below raise `DamagedError`."""
+        if self._config is None:
+            try:
+                self._config = from_dict(self.written_config())
+            except (ValueError, TypeError) as error:  # written by a version without checksums
+                raise damaged(self.path / "config.yaml", "it holds no configuration") from error
+        return self._config
+
+    def written_config(self) -> dict[str, Any]:
+        """The content of config.yaml. Settings that its release did not have are missing."""
+        return parse_config(self.config_text())
+
+    def config_text(self) -> bytes:
+        """The content of config.yaml, after comparing it with its checksum."""
+        file = self.path / "config.yaml"
+        text = read_bytes(file)
+        if not text or self.environment().get(CONFIG_SEAL, zlib.crc32(text)) != zlib.crc32(text):
+            raise damaged(file, "its checksum does not match")
+        return text
+
+    def identity(self) -> TrialIdentity:
+        file = self.path / "trial.json"
+        try:
+            return TrialIdentity(**read_sealed(file))
+        except TypeError as error:
+            raise damaged(file, "an entry is missing or unknown") from error
+
+    def environment(self) -> dict[str, Any]:
+        return read_sealed(self.path / "environment.json")
+
+    def write_environment(self, environment: Mapping[str, Any]) -> None:
+        if environment != self.environment():
+            write_sealed(self.path / "environment.json", environment)
+
+    def note_heldout(self, problems: int) -> None:
+        """Records the number of held-out problems in evaluations, which is known only once the task has been built."""
+        self.write_environment({**self.environment(), HELDOUT: problems})
+
+    def names(self) -> Names:
+        """Readable names of the model, the task and the held-out problems."""
+        return names_of(flatten(self.config()), self.environment().get(HELDOUT))
+
+    # --- status -----------------------------------------------------------------------------------------------------
+
+    def status(self) -> Status | None:
+        """The newest status; None before the trial's process has written one."""
+        file = self.path / "status.json"
+        try:
+            content = read_sealed(file)
+            return Status(**{**content, "state": State(content["state"])})
+        except FileNotFoundError:
+            return None
+        except (KeyError, TypeError, ValueError) as error:
+            raise damaged(file, "an entry is missing or unknown") from error
+
+    def write_status(self, status: Status) -> None:
+        write_sealed(self.path / "status.json", asdict(status))
+
+    def checkpoint_step(self) -> int | None:
+        """The step of the checkpoint that the trial resumes from; None without a checkpoint."""
+        return next(iter(steps_in(self.path / "checkpoints")), None)
+
+    # --- metrics ----------------------------------------------------------------------------------------------------
+
+    def metric_lines(self) -> list[MetricLine]:
+        """All intact lines, in the order of writing. A line that a crash cut off is left out."""
+        try:
+            raw = read_bytes(self.path / "metrics.jsonl")
+        except FileNotFoundError:
+            return []
+        return [line for text in raw.split(b"\n") if (line := _parse(text)) is not None]
+
+    def broken_lines(self) -> int:
+        """The number of lines that `metric_lines` leaves out."""
+        try:
+            raw = read_bytes(self.path / "metrics.jsonl")
+        except FileNotFoundError:
+            return 0
+        return sum(_whole(text) is None for text in raw.split(b"\n") if text)
+
+    def metrics_since(self, place: int) -> tuple[list[MetricLine], int]:
+        """The lines after the first `place` bytes, and where the last of them ends. For following a running trial.
+
+        Returns no lines and 0 if the file is shorter than before, because it was rewritten.
+        """
+        try:
+            raw = read_bytes(self.path / "metrics.jsonl")
+        except FileNotFoundError:
+            return [], 0
+        end = raw.rfind(b"\n") + 1
+        if end < place:
+            return [], 0
+        return [line for text in raw[place:end].split(b"\n") if (line := _parse(text)) is not None], end
+
+    def first_metrics(self) -> MetricLine | None:
+        """The line of the first step; None if it is missing or damaged."""
+        try:
+            with open(self.path / "metrics.jsonl", "rb") as file:
+                return _parse(file.readline().rstrip(b"\n"))
+        except FileNotFoundError:
+            return None
+
+    def append_metrics(self, step: int, metrics: Mapping[str, float]) -> MetricLine:
+        """Writes one step's line durably and returns it. Call `repair_metrics` once before the first append."""
+        line = MetricLine(step, time.time_ns() // 1_000_000, dict(metrics))
+        with open(self.path / "metrics.jsonl", "ab") as file:
+            file.write(_format(line))
+            file.flush()
+            os.fsync(file.fileno())
+        return line
+
+    def replace_metrics(self, lines: Iterable[MetricLine]) -> None:
+        """Rewrites the file with these lines.
+
+        Other trainers may log more values of a step after the next step has started.
+        """
+        write_atomically(self.path / "metrics.jsonl", b"".join(map(_format, lines)))
+
+    def has_steps(self, last: int) -> bool:
+        """Whether the file has an intact line for every step from 0 to `last`.
+
+        A custom trainer logs any steps, so only the last one is required.
+        """
+        try:
+            lines = read_bytes(self.path / "metrics.jsonl").split(b"\n")
+        except FileNotFoundError:
+            return False
+        found = {int(step[1]) for line in lines if (body := _whole(line)) and (step := _STEP.match(body))}
+        if len(found) > last:
+            return found >= set(range(last + 1))
+        with suppress(DamagedError, FileNotFoundError):
+            is_intact = len(found) == len([line for line in lines if line])
+            return bool(self.environment().get(PROGRAM)) and is_intact and (last in found or not last)
+        return False
+
+    def repair_metrics(self) -> list[MetricLine]:
+        """Removes a line that a crash cut off, and returns the intact ones."""
+        lines = self.metric_lines()
+        self.replace_metrics(lines)
+        return lines
+
+    def kept_files(self) -> list[Path]:
+        """The files of a finished trial that nobody changes afterwards."""
+        folders = (self.path / name for name in ("samples", "eval", "policy", POLICIES))
+        inside = [file for folder in folders for file in folder.rglob("*") if file.is_file()]
+        return [self.path / "config.yaml", self.path / "metrics.jsonl", *inside]
+
+    def artifacts(self) -> Iterator[Path]:
+        """The files that MLflow gets as artifacts."""
+        yield from sorted(self.path.glob("*.yaml"))
+        yield from sorted((self.path / "samples").glob("*.parquet"))
+        yield from sorted((self.path / "eval").glob("step_*"))
+        yield from self.final_files()
+
+    def final_files(self) -> list[Path]:
+        """The files that show which problems the final evaluation solved."""
+        return [file for folder in (FINAL, AVERAGED) for file in sorted((self.path / folder).glob("step_*"))]
+
+
+def parse_config(text: bytes) -> dict[str, Any]:
+    """The entries of config.yaml, or of a part of it. Raises ValueError for other text."""
+    try:
+        content = yaml.load(text, _Loader)
+    except yaml.YAMLError as error:
+        raise ValueError(str(error)) from error
+    if not isinstance(content, dict):
+        raise ValueError("no mapping")
+    return content
+
+
+def steps_in(folder: Path, suffix: str = "") -> list[int]:
+    """The number k of each entry named ``step_<k>`` plus `suffix`, newest first."""
+    found = (_NUMBERED.fullmatch(path.name.removesuffix(suffix)) for path in folder.glob(f"step_*{suffix}"))
+    return sorted((int(match[1]) for match in found if match), reverse=True)
+
+
+def _format(line: MetricLine) -> bytes:
+    body = json.dumps({"step": line.step, "timestamp_ms": line.timestamp_ms, "metrics": dict(line.metrics)})
+    return f'{{"crc32": {zlib.crc32(body.encode())}, "line": {body}}}\n'.encode()
+
+
+def _whole(text: bytes) -> bytes | None:
+    """The JSON object of a line, or None if its checksum is wrong."""
+    prefix, mark, rest = text.partition(b', "line": ')
+    if not mark or not rest.endswith(b"}"):
+        return None
+    body = rest[:-1]
+    if prefix != f'{{"crc32": {zlib.crc32(body)}'.encode():
+        return None
+    return body
+
+
+def _parse(text: bytes) -> MetricLine | None:
+    body = _whole(text)
+    return None if body is None else MetricLine(**json.loads(body))

@@ -1,0 +1,193 @@
+"""Finds out which process writes a trial's directory, and whether it still runs.
+
+The owner holds a lock on the directory, which the kernel releases when the process ends. Readers check the process
+itself, because a killed trial still has the status `running`. For an owner on another host they use the age of its
+heartbeat.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import shutil
+import socket
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.core.locks import lock
+from minrl.core.repeater import Repeater
+from minrl.trainer.records.directory import State, Status, TrialRecord
+
+REMOTE_SILENCE_S = 180.0  # an owner on another host counts as gone after this long without a heartbeat
+HEARTBEAT_S = 30.0  # a status is written only after a step, and a step or an evaluation can take longer
+NOTED_S = 0.5  # readers see what a trial is doing after this delay at most
+ALIVE = "alive"  # a file in the trial's directory, which its owner locks, touches, and writes its current phase to
+
+
+@contextmanager
+def owned(trial: Path) -> Iterator[None]:
+    """Reserves the trial's directory for this process while the block runs, and creates it if it is missing.
+
+    Raises `ConfigError` with the owner if another process has it. The directory is removed if nothing was written
+    there.
+    """
+    made = [folder for folder in trial.parents if not folder.exists()]
+    status = _readable_status(trial)
+    running = status is not None and status.state is State.running and owner_alive(status, trial)
+    owner = describe_owner(status, trial) if status is not None and running else None
+    file, certain = _locked(trial)
+    try:
+        if owner is not None and status is not None and (_elsewhere(status) or not certain):
+            raise ConfigError(f"{trial} is being run {owner}")
+        yield
+    finally:
+        if {path.name for path in trial.glob("*")} == {ALIVE}:
+            shutil.rmtree(trial, ignore_errors=True)
+            with suppress(OSError):  # the folder holds another trial by now
+                for folder in made:
+                    folder.rmdir()
+        os.close(file)
+
+
+def wait_until_left(trial: Path, stopped: Callable[[], bool]) -> bool:
+    """Waits while an owner on another host may still run the trial. Returns False if `stopped` does.
+
+    For callers that know that the owner died.
+    """
+    while (
+        (status := _readable_status(trial))
+        and status.state is State.running
+        and _elsewhere(status)
+        and owner_alive(status, trial)
+    ):
+        if stopped():
+            return False
+        time.sleep(NOTED_S)
+    return True
+
+
+def _readable_status(trial: Path) -> Status | None:
+    """The status; None if it is damaged. That does not block the trial, because its next owner repairs the file."""
+    try:
+        return TrialRecord(trial).status()
+    except DamagedError:
+        return None
+
+
+def _locked(trial: Path) -> tuple[int, bool]:
+    """The open lock file of `trial`, for `os.close`, and whether this file system supports locks.
+
+    After locking, the file is checked again, because its last owner may have removed it in between.
+    """
+    while True:
+        try:
+            trial.mkdir(parents=True, exist_ok=True)
+            file = os.open(trial / ALIVE, os.O_RDWR | os.O_CREAT, 0o666)
+        except FileNotFoundError:  # the last owner has just removed the folder
+            continue
+        try:
+            if not lock(file, wait=False):
+                return file, False
+            if os.path.samestat(os.fstat(file), os.stat(trial / ALIVE)):
+                return file, True
+        except BlockingIOError:
+            os.close(file)
+            status = _readable_status(trial)
+            told = describe_owner(status, trial) if status else "by another process: wait for it, or stop it first"
+            raise ConfigError(f"{trial} is being run {told}") from None
+        except FileNotFoundError:
+            pass
+        os.close(file)
+
+
+def describe_owner(status: Status, trial: Path) -> str:
+    """Which process runs a trial, and what the user can do about it."""
+    if not _elsewhere(status):
+        return f"by process {status.pid}: wait for it, or stop it first"
+    silent = time.time() - _last_word(status, trial)
+    return (
+        f"on {status.host}, last heard of {max(silent, 0):.0f} s ago: wait for it, or stop it first "
+        f"(it counts as gone after {REMOTE_SILENCE_S / 60:g} min of silence)"
+    )
+
+
+@contextmanager
+def heartbeat(trial: Path, every_s: float = HEARTBEAT_S) -> Iterator[Callable[[str], None]]:
+    """Touches the trial's file `ALIVE` from a thread while the block runs.
+
+    Yields a function that takes the trial's current phase, which the thread writes to the file. A status is written
+    only after a step, which may take minutes, and this shows readers what happens meanwhile. Phases of a few
+    milliseconds are mostly never written.
+    """
+    said, written, touched_at = [""], "", -math.inf
+
+    def beat() -> None:
+        nonlocal written, touched_at
+        with suppress(OSError):  # a disk that is full for a moment must not stop the heartbeat
+            if (phase := said[0]) != written:
+                (trial / ALIVE).write_text(phase)
+                written = phase
+            elif time.monotonic() >= touched_at + every_s:
+                (trial / ALIVE).touch()
+                touched_at = time.monotonic()
+
+    with Repeater(beat, min(every_s, NOTED_S), "heartbeat of the trial") as beating:
+        beating.wake()
+        yield lambda doing: said.__setitem__(0, doing)
+
+
+def doing(trial: Path) -> str | None:
+    """The phase that the owner of a trial noted last."""
+    try:
+        return (trial / ALIVE).read_text(errors="replace") or None
+    except OSError:
+        return None
+
+
+def owner_alive(status: Status, trial: Path) -> bool:
+    """Whether the process that wrote `status` in the directory `trial` still runs.
+
+    On this host the process must also have started before the status was written: after a reboot, another program may
+    have its process id.
+    """
+    if _elsewhere(status):
+        return time.time() - _last_word(status, trial) < REMOTE_SILENCE_S
+    return is_alive(status.pid, status.updated_at)
+
+
+def _elsewhere(status: Status) -> bool:
+    return status.host != socket.gethostname() or os.name != "posix"  # Windows only reads trials, also those of WSL
+
+
+def _last_word(status: Status, trial: Path) -> float:
+    """When the owner last wrote a status or touched `ALIVE`, in seconds since the epoch."""
+    try:
+        return max(status.updated_at, (trial / ALIVE).stat().st_mtime)
+    except FileNotFoundError:
+        return status.updated_at
+
+
+def is_alive(pid: int, moment: float = math.inf) -> bool:
+    """Whether process `pid` runs, is not a zombie, and had started by `moment`, in seconds since the epoch.
+
+    A dead process keeps its id until its parent has read its exit status. Orphans belong to the system's first process,
+    which in a container often never reads it (``sleep infinity``). This uses Linux's /proc. On other systems any
+    existing process id counts as running.
+    """
+    try:
+        os.kill(pid, 0)
+    except ProcessLookupError:
+        return False
+    except PermissionError:
+        pass
+    try:
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        uptime = float(Path("/proc/uptime").read_text().split()[0])
+    except (FileNotFoundError, ProcessLookupError):
+        return not Path("/proc/uptime").exists()
+    state, started_ticks = fields[0], float(fields[19])
+    started_at = time.time() - uptime + started_ticks / os.sysconf("SC_CLK_TCK")
+    return state not in "ZX" and started_at <= moment + 1.0  # the two clocks agree to hundredths of a second

@@ -1,0 +1,80 @@
+"""The final evaluation of the trained policy, with more responses than the evaluations during training.
+
+A trial runs it at its end (`evaluation.final_k`), and `minrl reevaluate` at any later time. It writes separate files,
+so the training metrics do not change: evaluation.json, final/step_<k>.parquet and averaged/step_<k>.parquet.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from minrl.core.files import read_sealed, write_sealed
+from minrl.trainer.records.directory import AVERAGED, FINAL, MIRROR, MetricLine, TrialRecord
+from minrl.trainer.rollout import Group
+
+FILE = "evaluation.json"
+
+
+def asked(record: TrialRecord) -> Mapping[str, Any] | None:
+    """The settings of the final evaluation; None if there was none. Raises `DamagedError`."""
+    return None if (content := _read(record)) is None else dict(content["asked"])
+
+
+def final_metrics(record: TrialRecord) -> Mapping[str, float]:
+    """The metrics of the final evaluation; empty if there was none. Raises `DamagedError`."""
+    return {} if (content := _read(record)) is None else dict(content["metrics"])
+
+
+def write(
+    record: TrialRecord,
+    line: MetricLine,
+    asked: Mapping[str, Any],
+    groups: Sequence[Group],
+    averaged: Sequence[Group] = (),
+) -> None:
+    """Replaces an earlier evaluation. MLflow then gets a new run, because it keeps every value of a metric.
+
+    `groups` are those of the last policy, `averaged` those of the averaged weights.
+    """
+    from minrl.trainer.records.solve_counts import (
+        write_solved,  # here, because it brings pyarrow, which reading does not need
+    )
+
+    if (record.path / FILE).exists():
+        (record.path / MIRROR).unlink(missing_ok=True)
+    for folder, solved in ((FINAL, groups), (AVERAGED, averaged)):
+        if solved:
+            (record.path / folder).mkdir(exist_ok=True)
+            write_solved(record.path / folder / f"step_{line.step}.parquet", solved)
+        else:
+            shutil.rmtree(record.path / folder, ignore_errors=True)
+    write_metrics(record, line, asked)
+
+
+def write_metrics(record: TrialRecord, line: MetricLine, asked: Mapping[str, Any]) -> None:
+    """Writes the metrics and settings of the evaluation, after the file of its problems."""
+    content = {"step": line.step, "timestamp_ms": line.timestamp_ms, "metrics": dict(line.metrics)}
+    write_sealed(record.path / FILE, {**content, "asked": dict(asked)})
+
+
+def drop(record: TrialRecord) -> None:
+    """Removes the evaluation of a trial that takes more steps, because they change its policy."""
+    (record.path / FILE).unlink(missing_ok=True)
+    for folder in (FINAL, AVERAGED):
+        shutil.rmtree(record.path / folder, ignore_errors=True)
+
+
+def all_lines(record: TrialRecord) -> list[MetricLine]:
+    """The metric lines of training and of the final evaluation. Raises `DamagedError`."""
+    content = _read(record)
+    after = [] if content is None else [MetricLine(content["step"], content["timestamp_ms"], content["metrics"])]
+    return [*record.metric_lines(), *after]
+
+
+def _read(record: TrialRecord) -> dict[str, Any] | None:
+    try:
+        return read_sealed(record.path / FILE)
+    except FileNotFoundError:
+        return None

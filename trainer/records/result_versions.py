@@ -1,0 +1,261 @@
+"""The version of the results, which changes only when the trainer computes other numbers on purpose.
+
+Editing the trainer's source invalidates no trials: only the last entry of `VERSIONS` that applies to a trial counts.
+If a change alters what a trial computes beyond rounding, `tests/trainer/records/test_result_versions.py` fails. Then
+either correct the change, or add an entry here with a reason that users understand.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.config.hub import cached_folder
+from minrl.trainer.config.machine import model_folder
+from minrl.trainer.models.config_files import changes_logits, has_recurrent_layers, has_tags, has_unlisted_turn_end
+from minrl.trainer.models.config_files import settings as read_model_file
+from minrl.trainer.models.templated_prompts import BOS_MARK
+from minrl.trainer.models.thinking import has_thinking_tag
+
+Settings = Mapping[str, Any]  # a trial's configuration, as nested dictionaries
+
+
+@dataclass(frozen=True)
+class Version:
+    """One version of the trainer's results. Trials record its label as `code_hash`.
+
+    `presets` holds values that built-in presets had then and no longer have. They are needed for old trials, which did
+    not record what the user wrote.
+
+    With `applies`, the version changes only some trials. All others keep recording the label before it.
+    """
+
+    label: str
+    reason: str
+    presets: Mapping[str, tuple[object, ...]] = field(default_factory=dict)
+    applies: Callable[[Settings], bool] | None = None
+
+
+def _files(settings: Settings) -> Path | None:
+    """The folder of a given model, if it is here."""
+    path = settings.get("model", {}).get("path")
+    return model_folder(path) or (None if path is None else cached_folder(path))
+
+
+def _uses_tags(settings: Settings) -> bool:
+    """Whether a given model has tags, as far as its files are here, or the task's parameters ask it to think."""
+    path = settings.get("model", {}).get("path")
+    if has_thinking_tag(str(settings.get("task", {}).get("params"))):
+        return path is not None or settings.get("model", {}).get("fetched") is not None
+    try:
+        return (folder := _files(settings)) is not None and _has_tags(folder)
+    except (ConfigError, OSError):
+        return False
+
+
+@cache
+def _has_tags(folder: Path) -> bool:
+    return has_tags(folder)
+
+
+def _changes_logits(settings: Settings) -> bool:
+    try:
+        return (folder := _files(settings)) is not None and changes_logits(folder)
+    except (ConfigError, OSError):
+        return False
+
+
+def _runs_past_its_turn(settings: Settings) -> bool:
+    try:
+        folder = _files(settings)
+        return folder is not None and _has_unlisted_turn_end(folder)
+    except (ConfigError, OSError):
+        return False
+
+
+@cache
+def _has_unlisted_turn_end(folder: Path) -> bool:
+    return has_unlisted_turn_end(folder)
+
+
+def _is_lora_in_bfloat16(settings: Settings) -> bool:
+    dtype = settings.get("engine", {}).get("dtype")
+    gpus = settings.get("resources", {}).get("gpus")
+    return bool(settings.get("model", {}).get("lora_rank") and (dtype == "bfloat16" or (dtype == "auto" and gpus)))
+
+
+def _has_finished_prompts(settings: Settings) -> bool:
+    """Whether earlier releases added something to prompts of the trial, as far as its data are here."""
+    task = settings.get("task", {})
+    if task.get("name") not in ("math", "data"):
+        return False
+    from minrl.trainer.data.files import find_finished_prompt  # only here, because it brings pyarrow
+
+    params = task.get("params") or {}
+    held_out = params.get("eval") or []
+    held_out = list(held_out.values()) if isinstance(held_out, Mapping) else held_out
+    was_plain = task["name"] == "data" and params.get("chat") is False
+    for name in [params.get("train"), *(held_out if isinstance(held_out, list) else [held_out])]:
+        if isinstance(name, str) and os.path.exists(path := os.path.expanduser(name)):
+            prompt = find_finished_prompt(Path(path).resolve(), str(params.get("question") or ""))
+            if prompt and (not was_plain or BOS_MARK.match(prompt)):
+                return True
+    return False
+
+
+def _may_have_mixed_sequences(settings: Settings) -> bool:
+    if not settings.get("resources", {}).get("gpus") or settings.get("engine", {}).get("attention") == "sdpa":
+        return False
+    return has_recurrent_layers(_read_model_config(settings))
+
+
+def _read_model_config(settings: Settings) -> Mapping[str, Any]:
+    """The config.json of a pretrained model; empty if it is not here."""
+    try:
+        folder = _files(settings)
+        return {} if folder is None else read_model_file(folder, "config.json")
+    except (ConfigError, OSError):
+        return {}
+
+
+VERSIONS = (
+    Version(
+        "bed64552b76a8447",
+        "the first release",
+        presets={
+            "algorithm.normalize": ("batch_std",),
+            "algorithm.kl_loss_type": ("k3",),
+            "model.base.batch_size": (64,),
+            "model.base.lr": (0.005, 0.0005),
+            "model.base.warmup_steps": (30,),
+            "model.base.skill_loss": (0.0,),
+            "rollout.backend": ("transformers",),
+        },
+    ),
+    Version(
+        "e8933508c950ba8b",
+        "toy base models are trained by another procedure, and responses are sampled with other random numbers",
+        presets={"model.fetched": ("smollm2_135m",), "model.path": (None,)},
+    ),
+    Version(
+        "3c7d1f5a90b2e648",
+        "only the text after a model's thinking is graded, and rewards see tags that are special tokens",
+        applies=_uses_tags,
+    ),
+    Version(
+        "a41f6c08d93e7b25",
+        "LoRA in bfloat16 trains the merged weights that it samples from and saves",
+        applies=_is_lora_in_bfloat16,
+    ),
+    Version(
+        "d20b7c94e15f3a68",
+        "models that limit or scale their logits are trained on the distribution that they sample from",
+        applies=_changes_logits,
+    ),
+    Version(
+        "6e85b1d07c2f49a3",
+        "text that a model writes after the end of its turn is not graded",
+        applies=_runs_past_its_turn,
+    ),
+    Version(
+        "f7b3049c5d1e82a6",
+        "LoRA in bfloat16 keeps small updates, which rounding removed",
+        applies=_is_lora_in_bfloat16,
+    ),
+    Version(
+        "92c5e7a1b04d6f38",
+        "a prompt that already has a chat template gets no second template, instruction or BOS token",
+        applies=_has_finished_prompts,
+    ),
+    Version(
+        "5b92e7a1c4d8f036",
+        "with flash-attn, models with convolutions or recurrent layers mixed packed sequences",
+        applies=_may_have_mixed_sequences,
+    ),
+)
+
+# Settings do not show whether a custom task is multi-turn, so `VERSIONS` cannot select such trials.
+EPISODE_VERSION = 2
+
+# Labels for the training of base models, by the module of the task ("" for any other task). They are part of a base
+# model's hash. Change a label when that training changes on purpose, and base models are trained again.
+TOY_BASES = {
+    "": "6f1582e388ca7ee8",
+    "trainer.tasks.arithmetic": "4b6df40ceb37f195",
+    "trainer.tasks.math": "5aab11408e3dab00",
+    "trainer.tasks.environments.verifiers_env": "e0dc768ba0efd085",
+    "trainer.tasks.environments.reasoning_gym": "44bb14d192a07e94",
+}
+FINE_TUNED = {
+    "": "760cb55bab017a7b",
+    "trainer.tasks.arithmetic": "c7643d757dba3c26",
+    "trainer.tasks.math": "ed18fd5005ad8a51",
+    "trainer.tasks.environments.verifiers_env": "88ebe7ba266fcbd9",
+    "trainer.tasks.environments.reasoning_gym": "0f29d6914c0d7571",
+}
+
+
+def code_hash(settings: Settings | None = None) -> str:
+    """The label of the current results of a trial. Trials with equal labels were computed in the same way.
+
+    Without `settings`, it is the label of the last version that changed all trials.
+    """
+    return _applying(VERSIONS, settings)[-1].label
+
+
+def current_labels() -> list[str]:
+    """The labels that trials can get today."""
+    labels = [version.label for version in VERSIONS]
+    return labels[labels.index(code_hash()) :]
+
+
+def toy_base_hash(task_module: str | None) -> str:
+    """The label for the training of a toy base model on a task, which is part of that model's hash."""
+    return _of_task(TOY_BASES, task_module)
+
+
+def sft_hash(task_module: str | None) -> str:
+    """The same for a given model that is fine-tuned first."""
+    return _of_task(FINE_TUNED, task_module)
+
+
+def computed_otherwise(environment: Mapping[str, Any], settings: Settings | None = None) -> str | None:
+    """Why a trial's results would be different today, for the user; None if they would not be.
+
+    `environment` and `settings` are what the trial recorded.
+    """
+    label = str(environment.get("code_hash"))
+    labels = [version.label for version in VERSIONS]
+    if label not in labels:
+        return "it was computed by a version between two releases"
+    return "; ".join(version.reason for version in _applying(VERSIONS[labels.index(label) + 1 :], settings)) or None
+
+
+def describe_earlier_episodes(environment: Mapping[str, Any], metrics: Mapping[str, float]) -> list[str]:
+    """A warning for a multi-turn trial that began before `EPISODE_VERSION`. metrics: its newest ones."""
+    turns = metrics.get(keys.EPISODE_TURNS)
+    has_only_prefixes = turns == 1 and metrics.get(keys.EPISODE_REPLY_TOKENS)
+    if turns is None or has_only_prefixes or environment.get("episode_version", 1) >= EPISODE_VERSION:
+        return []
+    return [
+        "an earlier version of minrl started this multi-turn trial, with other rules for rewards, ends of turns and "
+        "branches. See docs/upgrading.md before you compare it with new trials"
+    ]
+
+
+def _applying(versions: Sequence[Version], settings: Settings | None) -> list[Version]:
+    return [each for each in versions if each.applies is None or (settings is not None and each.applies(settings))]
+
+
+def _of_task(labels: Mapping[str, str], module: str | None) -> str:
+    """The label for a task's module. A built-in task without an entry, added by a later release, gets its own label."""
+    name = module or ""
+    if name in labels or not name.startswith("trainer.tasks."):
+        return labels.get(name, labels[""])
+    return f"{labels['']}:{name}"

@@ -1,0 +1,285 @@
+"""Resumes trials with changed settings, and records the changes."""
+
+from __future__ import annotations
+
+import glob
+import re
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from minrl.core.errors import ConfigError, DamagedError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Schedule
+from minrl.trainer.config.compose import compose, flatten, from_dict, key_of, to_dict
+from minrl.trainer.config.schema import TRUNKS, operational_settings
+from minrl.trainer.config.trunks import trunks_of
+from minrl.trainer.config.validate import validate
+from minrl.trainer.custom_code.static_analysis import settings_read
+from minrl.trainer.records.checksums import SUMS
+from minrl.trainer.records.directory import (
+    CODE_WARNINGS,
+    MIRROR,
+    MODEL_CONTENTS,
+    State,
+    Status,
+    TrialIdentity,
+    TrialRecord,
+)
+from minrl.trainer.records.input_hashes import changed_inputs
+from minrl.trainer.records.legacy_chats import once_dropped
+from minrl.trainer.records.reevaluation import drop
+from minrl.trainer.records.result_versions import VERSIONS, code_hash, computed_otherwise
+from minrl.trainer.records.trial_ids import trial_id
+
+GIVEN = "given"  # in environment.json: the settings of `minrl train` as the user wrote them
+ID_DIGITS = 8  # digits of the trial's id at the end of its folder's name
+# A resumed trial always takes the new values of these. The sweep file or the command sets them for each trial, or they
+# do not affect training.
+OF_EACH_TRIAL = ("seed", "model.base_seed", "trainer.stop_at", "trainer.stop_below", "resources")
+CHANGES = "changes"  # in environment.json: what changed while the trial ran, and at which step
+
+
+class EarlierDefault(NamedTuple):
+    """A setting whose default has changed. A value is `...` if the setting does not exist in that release."""
+
+    path: tuple[str, ...]
+    then: object
+    today: object
+
+
+def same_experiment(one: TrialConfig, other: TrialConfig) -> bool:
+    """Whether two configurations differ only in how a trial runs, not in what it computes."""
+    differing = [tuple(key.split(".")) for key in changed(one, other)]
+    if not all(_is_in(path, operational_settings()) for path in differing):
+        return False
+    return not any(_is_in(path, _part_of_experiment(other)) for path in differing)
+
+
+def _part_of_experiment(config: TrialConfig) -> set[str]:
+    """The `OPERATIONAL` settings that change the results of this trial or of its trunks.
+
+    These are all that custom code reads. The number of steps also counts if offline training samples once for all
+    steps, or if a decay of the learning rate ends at the last step.
+    """
+    found = settings_read(config)
+    if config.rollout.refresh_every is None or config.optim.schedule is not Schedule.constant:
+        found.add("trainer.steps")
+    if config.trainer.trunks is not None:
+        for trunk in trunks_of(config).values():
+            found |= _part_of_experiment(trunk.config) - changed(config, trunk.config).keys()
+    return found
+
+
+def changed(before: TrialConfig, after: TrialConfig) -> dict[str, tuple[object, object]]:
+    """The settings that differ, each with both values."""
+    old, new = flatten(before), flatten(after)
+    return {key: (old.get(key), new.get(key)) for key in {**old, **new} if old.get(key) != new.get(key)}
+
+
+def begun_with(record: TrialRecord) -> TrialConfig:
+    """The configuration that the trial started with, before any change. Its id was made from this one."""
+    before: dict[str, object] = {}
+    for change in reversed(record.environment().get(CHANGES, ())):
+        before |= {key: values[0] for key, values in change.get("settings", {}).items()}
+    return with_values(record.config(), before)
+
+
+def with_changes(
+    recorded: TrialConfig, before: TrialConfig, now: TrialConfig, named: Collection[str] = ()
+) -> TrialConfig:
+    """`recorded`, changed wherever `before` and `now` differ, and in the `named` settings and sections.
+
+    `before` and `now` are the settings that the user wrote then and writes now, both composed with today's presets. So
+    a preset that a release has changed does not count as a change by the user. Raises `ConfigError` for an invalid
+    combination.
+    """
+    content = to_dict(recorded)
+    if "task.clean" in named and now.task.clean and not recorded.task.clean:
+        named = (*named, "task.clean_version")
+    leaves, old, new = (dict(_leaves(each)) for each in (content, to_dict(before), to_dict(now)))
+    for path in {**leaves, **old, **new}:
+        if old.get(path, ...) != new.get(path, ...) or _is_in(path, (*named, *OF_EACH_TRIAL)):
+            leaves.pop(path, None)
+            if path in new:
+                leaves[path] = new[path]
+    resumed = _nested(leaves)
+    config = recorded if resumed == content else from_dict(resumed)  # composing takes longest
+    validate(config)
+    return config
+
+
+def earlier_defaults(trials: Iterable[tuple[TrialConfig, TrialConfig]]) -> list[EarlierDefault]:
+    """What a release has changed. Each of `trials` is a recorded configuration and the same one as composed today."""
+    found: list[EarlierDefault] = []
+    for recorded, today in trials:
+        if recorded != today:
+            old, new = (dict(_leaves(to_dict(each))) for each in (recorded, today))
+            values = [EarlierDefault(path, old.get(path, ...), new.get(path, ...)) for path in {**old, **new}]
+            found += [each for each in values if each.then != each.today and each not in found]
+    return found
+
+
+def with_defaults(config: TrialConfig, defaults: Iterable[EarlierDefault], named: Collection[str]) -> TrialConfig:
+    """`config` with earlier defaults in place of today's, except in the `named` settings and sections."""
+    leaves = dict(_leaves(to_dict(config)))
+    for path, then, today in defaults:
+        if leaves.get(path, ...) == today and not _is_in(path, named):
+            leaves[path] = then
+    earlier = from_dict(_nested({path: value for path, value in leaves.items() if value is not ...}))
+    validate(earlier)
+    return earlier
+
+
+def begun_before(
+    folder: Path, identity: TrialIdentity, config: TrialConfig, given: Sequence[str]
+) -> tuple[TrialIdentity, TrialConfig]:
+    """Finds the trial in `folder` that was started with the same settings, perhaps by an earlier release.
+
+    Returns its identity and the configuration to resume it with, or `identity` and `config` if there is no such trial.
+    `given` are the settings as the user writes them now.
+    """
+    if (folder / identity.folder).exists():
+        with suppress(ConfigError, FileNotFoundError):  # equal ids show that both versions keep the same rows
+            recorded = TrialRecord(folder / identity.folder).config().task
+            if recorded.clean and config.task.clean:
+                config = replace(config, task=replace(config.task, clean_version=recorded.clean_version))
+        return identity, config
+    records = [TrialRecord(path) for path in folder.glob(f"{glob.escape(identity.folder[:-ID_DIGITS])}*")]
+    for record in sorted(records, key=lambda each: each.path.stat().st_mtime, reverse=True):
+        try:
+            resumed = _resumed(record, config, given)
+            if resumed is None or not same_experiment(record.config(), resumed):
+                continue
+            if not _had_other_prompts(record) and not changed_inputs(record.environment(), resumed):
+                return record.identity(), resumed
+        except (ConfigError, FileNotFoundError):  # damaged, or with settings that are no longer valid
+            continue
+    return identity, config
+
+
+def _had_other_prompts(record: TrialRecord) -> bool:
+    """Whether the trial is from a release that left messages out of its prompts. It has another id today."""
+    config = begun_with(record)
+    return once_dropped(config) and trial_id(config) != record.identity().trial_id
+
+
+def _resumed(record: TrialRecord, config: TrialConfig, given: Sequence[str]) -> TrialConfig | None:
+    """The configuration to resume `record` with; None if it is certainly another trial."""
+    recorded, environment = record.config(), record.environment()
+    if GIVEN in environment:
+        newly = {key_of(override) for override in given if override not in environment[GIVEN]}
+        return with_changes(recorded, compose(environment[GIVEN]), config, {*newly, TRUNKS})
+    presets = next((each.presets for each in VERSIONS if each.label == environment.get("code_hash")), {})
+    named, now = {key_of(override) for override in given}, flatten(config)
+    for key, (then, _) in changed(recorded, config).items():
+        by_release = key not in named and (then in presets.get(key, ()) or key in ("task.clean", "task.clean_version"))
+        if not by_release and not _is_in(tuple(key.split(".")), operational_settings()):
+            return None
+    return with_values(recorded, {key: now[key] for key in operational_settings() & named & now.keys()})
+
+
+def with_values(config: TrialConfig, values: Mapping[str, object]) -> TrialConfig:
+    """`config` with other values of some settings, by dotted key."""
+    content = to_dict(config)
+    for key, value in values.items():
+        *path, name = key.split(".")
+        place = content
+        for part in path:
+            place = place[part]
+        place[name] = value
+    return from_dict(content)
+
+
+def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
+    """Resumes a trial with `config`, and returns its status; None if it has none yet.
+
+    The record keeps each change with its time and step. A finished trial continues if `config` has more steps and the
+    trial has kept its last state. MLflow gets a new run, because it cannot change a run's parameters.
+    """
+    status = record.status()
+    settings = changed(record.config(), config)
+    if settings:
+        _note(record, status, {"settings": settings})
+        if status is not None and status.step:
+            _warn_of_read(record, settings.keys() & settings_read(config), status.step)
+        record.write_config(config)
+        (record.path / MIRROR).unlink(missing_ok=True)
+    if status is not None and has_more_steps(status, config.trainer.steps):
+        status = replace(status, state=State.interrupted, steps=config.trainer.steps)
+        (record.path / SUMS).unlink(missing_ok=True)
+        drop(record)
+        record.write_status(status)
+    if status is not None and not status.state.final:
+        last, now = _last_code(record), to_dict(config)
+        if computed_otherwise({"code_hash": last}, now):
+            _note(record, status, {"code_hash": [last, code_hash(now)]})
+    return status
+
+
+def _warn_of_read(record: TrialRecord, settings: Collection[str], step: int) -> None:
+    """For settings that custom code reads, but that are in no id, so that a change cannot make a new trial."""
+    for key in sorted(settings):
+        environment = record.environment()
+        line = f"custom code reads {key}, which changed after step {step}. Use algorithm.step_params for such values"
+        record.write_environment({**environment, CODE_WARNINGS: [*environment.get(CODE_WARNINGS, ()), line]})
+
+
+def why_outdated(record: TrialRecord) -> str | None:
+    """`computed_otherwise` for a trial's record."""
+    environment = record.environment()
+    try:
+        is_toy = environment.get(MODEL_CONTENTS, "") is None
+        is_plain = is_toy and not re.search(rb"lora_rank: [1-9]", record.config_text())  # spares parsing the settings
+        return computed_otherwise(environment, None if is_plain else record.written_config())
+    except (DamagedError, FileNotFoundError):  # reported as a fault of the trial
+        return computed_otherwise(environment)
+
+
+def has_more_steps(status: Status, steps: int) -> bool:
+    """Whether a finished trial has steps left if it is to take `steps`. A trial that a stop rule ended has none."""
+    return status.state is State.done and status.reason is None and status.step < steps
+
+
+def _last_code(record: TrialRecord) -> str | None:
+    """The version of the results (`record.results`) that computed the newest steps."""
+    environment = record.environment()
+    codes = [change["code_hash"][1] for change in environment.get(CHANGES, ()) if "code_hash" in change]
+    last: str | None = codes[-1] if codes else environment.get("code_hash")
+    return last
+
+
+def _note(record: TrialRecord, status: Status | None, what: Mapping[str, Any]) -> None:
+    environment = record.environment()
+    change = {"step": status.step if status else 0, "at": round(time.time(), 3), **what}
+    record.write_environment({**environment, CHANGES: [*environment.get(CHANGES, ()), change]})
+
+
+def _is_in(path: tuple[str, ...], keys: Collection[str]) -> bool:
+    """Whether the setting at `path` is one of the dotted `keys`, or in a section that is one."""
+    return any(".".join(path[: length + 1]) in keys for length in range(len(path)))
+
+
+def _leaves(content: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
+    """The values of nested dictionaries by their path."""
+    for key, value in content.items():
+        if isinstance(value, Mapping) and value:
+            yield from _leaves(value, (*path, key))
+        else:
+            yield (*path, key), value
+
+
+def _nested(leaves: Mapping[tuple[str, ...], Any]) -> dict[str, Any]:
+    content: dict[str, Any] = {}
+    for path, value in leaves.items():
+        place = content
+        for key in path[:-1]:
+            if not isinstance(place.get(key), dict):
+                place[key] = {}
+            place = place[key]
+        if value != {} or path[-1] not in place:
+            place[path[-1]] = value
+    return content

@@ -1,0 +1,142 @@
+"""Sampled groups as Parquet files: responses, how they were graded, and log-probability and entropy of every token."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from minrl.core import keys
+from minrl.core.errors import damaged
+from minrl.core.files import atomic_path
+from minrl.trainer.rollout import Problem
+
+EARLIER, TURNS = "earlier_messages", "turns"
+
+
+@dataclass(frozen=True, slots=True)
+class SampleRow:
+    """One response of a group.
+
+    - `token_ids`, `logprobs`, `entropies` (in nats), `pieces`, `ref_logprobs`: one entry per response token
+    - `kept`, `advantage`: what the trial's algorithm would make of the group. The advantage is None for a response that
+      the algorithm rejected. With a critic it is the reward, before the critic's values are subtracted. With DPO it is
+      1 for the chosen response of a pair and -1 for the rejected one.
+    - `score`: None if the task does not grade
+    - `pieces`: the text that each token adds (`trainer.models.token_texts`)
+    - `ref_logprobs`: log-probabilities under the base model. Files of earlier versions lack these and `pieces`.
+    - `parts`: the named parts of the score. In the file, each is a column, like `score_judge`.
+    - `earlier_messages`: the messages before `prompt`, as JSON. The file has this column only if a row has any.
+    - `turns`: an episode's turns as JSON (`trainer.sampling.multi_turn.metrics`), in the same way. `response` is its
+      last message.
+    """
+
+    step: int
+    problem_id: str
+    sample_index: int
+    prompt: str
+    response: str
+    answer: str
+    verdict: str
+    reward: float
+    advantage: float | None
+    kept: bool
+    token_ids: tuple[int, ...]
+    logprobs: tuple[float, ...]
+    entropies: tuple[float, ...]
+    finish_reason: str
+    score: float | None = None
+    pieces: tuple[str, ...] = ()
+    ref_logprobs: tuple[float, ...] = ()
+    parts: Mapping[str, float] = field(default_factory=dict)
+    earlier_messages: str | None = None
+    turns: str | None = None
+
+
+def earlier_messages(problem: Problem) -> str | None:
+    """The system message and the earlier turns of a problem, as a JSON list of messages; None if it has neither."""
+    before = problem.messages[:-1]
+    return json.dumps(before, ensure_ascii=False) if before else None
+
+
+SCHEMA = pa.schema(
+    [
+        ("step", pa.int32()),
+        ("problem_id", pa.string()),
+        ("sample_index", pa.int32()),
+        ("prompt", pa.string()),
+        ("response", pa.string()),
+        ("answer", pa.string()),
+        ("verdict", pa.string()),
+        ("reward", pa.float32()),
+        ("advantage", pa.float32()),
+        ("kept", pa.bool_()),
+        ("token_ids", pa.list_(pa.int32())),
+        ("logprobs", pa.list_(pa.float32())),
+        ("entropies", pa.list_(pa.float32())),
+        ("finish_reason", pa.string()),
+        ("score", pa.float32()),
+        ("pieces", pa.list_(pa.string())),
+        ("ref_logprobs", pa.list_(pa.float32())),
+    ]
+)
+
+
+LISTS = ("token_ids", "logprobs", "entropies", "pieces", "ref_logprobs")
+LATER = LISTS[3:]  # missing in files of earlier versions
+
+
+def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
+    """Writes the rows atomically and in order. Raises ValueError if the token columns of a row differ in length."""
+    rows = list(rows)
+    names = dict.fromkeys(name for row in rows for name in row.parts)
+    columns: dict[str, list[object]] = {name: [] for name in SCHEMA.names}
+    for row in rows:
+        lengths = {name: len(getattr(row, name)) for name in LISTS if name not in LATER or getattr(row, name)}
+        if len(set(lengths.values())) > 1:
+            told = ", ".join(f"{length} {name}" for name, length in lengths.items())
+            raise ValueError(f"{row.problem_id}, sample {row.sample_index}: {told}")
+        for name, column in columns.items():
+            column.append(getattr(row, name))
+    with atomic_path(path) as temporary:
+        table = pa.table(columns, schema=SCHEMA)
+        for name in (EARLIER, TURNS):
+            if any(texts := [getattr(row, name) for row in rows]):
+                table = table.append_column(name, pa.array(texts, pa.string()))
+        for name in names:
+            table = table.append_column(keys.PART + name, pa.array([row.parts.get(name) for row in rows], pa.float32()))
+        pq.write_table(table, temporary, compression="zstd", write_page_checksum=True)
+
+
+def read_rows(path: Path, columns: Sequence[str] | None = None) -> list[dict[str, Any]]:
+    """The rows of one file as dictionaries, with all columns or only `columns`. Raises `DamagedError`.
+
+    Floating-point numbers have float32 precision.
+    """
+    try:
+        # partitioning=None: a folder name like key=value must not become a column.
+        table = pq.read_table(path, columns=columns, partitioning=None, page_checksum_verification=True)
+        return list(table.to_pylist())
+    except (pa.ArrowException, OSError) as error:
+        if isinstance(error, FileNotFoundError):
+            raise
+        raise damaged(path, str(error).splitlines()[0]) from error
+
+
+def read_samples(path: Path) -> list[SampleRow]:
+    """The rows of one file, in the order of writing. Raises `DamagedError`."""
+    rows = read_rows(path)
+    try:
+        return [_row(row) for row in rows]
+    except (KeyError, TypeError) as error:  # column names have no checksum
+        raise damaged(path, f"it has no columns of samples, but {', '.join(rows[0])}") from error
+
+
+def _row(row: Mapping[str, Any]) -> SampleRow:
+    own = {name: value for name, value in row.items() if not name.startswith(keys.PART)}
+    return SampleRow(**{**own, **{name: tuple(row.get(name, ())) for name in LISTS}}, parts=keys.parts_in(row))

@@ -1,0 +1,192 @@
+"""Derives from a trial's directory what MLflow should contain.
+
+Used to send it, to find what is missing, and to read results without MLflow.
+"""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from minrl.core import keys
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_sealed
+from minrl.trainer.config.compose import flatten, flatten_written
+from minrl.trainer.config.run_names import names_of
+from minrl.trainer.records.directory import (
+    BASE_WEIGHTS,
+    DIED,
+    HELDOUT,
+    MIRROR,
+    MODEL_CONTENTS,
+    REHEARSALS,
+    MetricLine,
+    State,
+    TrialIdentity,
+    TrialRecord,
+    steps_in,
+)
+from minrl.trainer.records.owner import owner_alive
+
+PARAM_LENGTH = 6000  # MLflow's limit
+SAMPLES_TABLE = "samples.json"
+_SHOWN = ["step", "problem_id", "prompt", "response", "answer", "verdict", "reward", "advantage", "kept"]
+RUN_STATUS = {
+    State.running: "RUNNING",
+    State.done: "FINISHED",
+    State.diverged: "FAILED",
+    State.stopped: "KILLED",
+    State.failed: "FAILED",
+    State.interrupted: "KILLED",
+}
+
+
+class RunEnd(NamedTuple):
+    """How a trial ended; at_ms is milliseconds since the epoch."""
+
+    state: State
+    reason: str | None
+    at_ms: int
+
+
+class Point(NamedTuple):
+    """One value of a metric."""
+
+    key: str
+    step: int
+    timestamp_ms: int
+    value: float
+
+
+def end_of(record: TrialRecord) -> RunEnd | None:
+    """How the trial ended. None if it never started or still runs, because then its process writes to MLflow."""
+    status = record.status()
+    if status is None or (status.state is State.running and owner_alive(status, record.path)):
+        return None
+    state = State.interrupted if status.state is State.running else status.state  # a killed process wrote no end
+    return RunEnd(state, status.reason, int(status.updated_at * 1000))
+
+
+def points_of(lines: Iterable[MetricLine]) -> list[Point]:
+    """All values of these lines. NaN is kept. Infinity is left out, because MLflow would store it as 1.8e308."""
+    return [
+        Point(key, line.step, line.timestamp_ms, value)
+        for line in lines
+        for key, value in line.metrics.items()
+        if not math.isinf(value)
+    ]
+
+
+def files_of(record: TrialRecord) -> list[Path]:
+    """The artifacts of a trial that has ended."""
+    return [*record.artifacts(), record.path / "environment.json"]
+
+
+def samples_table(record: TrialRecord, step: int | None = None) -> dict[str, list[Any]] | None:
+    """The responses of a step, by default the newest, as a table: `columns`, and `data` with one list per row.
+
+    None if there are none yet, and for a damaged file. That file is sent as it is, and `minrl doctor` reports it.
+    """
+    from minrl.trainer.records.samples import (
+        read_rows,  # here, because it imports pyarrow, which `minrl status` does not need
+    )
+
+    folder = record.path / "samples"
+    steps = steps_in(folder, ".parquet")
+    if not steps or step not in (None, *steps):
+        return None
+    try:
+        rows = read_rows(folder / f"step_{steps[0] if step is None else step}.parquet", _SHOWN)
+    except DamagedError:
+        return None
+    return {"columns": _SHOWN, "data": [[row[name] for name in _SHOWN] for row in rows]}
+
+
+def settings_of(record: TrialRecord) -> dict[str, Any]:
+    """The flattened configuration, and hashes that tell models of the same name apart."""
+    return settings_from(flatten(record.config()), record.environment())
+
+
+def settings_from(settings: Mapping[str, Any], environment: Mapping[str, Any]) -> dict[str, Any]:
+    """`settings_of` a trial with this flattened configuration and this environment.json."""
+    hashes = {keys.PARAM_CONTENTS: MODEL_CONTENTS, keys.PARAM_BASE_WEIGHTS: BASE_WEIGHTS}
+    recorded = {key: environment[name] for key, name in hashes.items() if environment.get(name) is not None}
+    if settings.get("program.command") is not None:  # another trainer does not read minrl's settings
+        kept: tuple[str, ...] = ("program.", "resources.", "seed")
+        if settings.get("evaluation.tuning"):
+            kept += ("evaluation.tuning",)
+        settings = {key: value for key, value in settings.items() if key.startswith(kept)}
+    return {**settings, **recorded}
+
+
+def params_of(record: TrialRecord) -> dict[str, str]:
+    """`settings_of` as texts, for MLflow."""
+    return {key: param_text(value) for key, value in settings_of(record).items()}
+
+
+def written_settings(record: TrialRecord) -> set[str]:
+    """The dotted names of the settings in config.yaml: those that existed in the release that wrote it."""
+    return set(flatten_written(record.written_config()))
+
+
+def param_text(value: str | int | float | bool | None) -> str:
+    """The value as in JSON, but text without quotes: ``null``, ``true``, ``0.2``, ``group_std``."""
+    text = value if isinstance(value, str) else json.dumps(value)
+    return text[:PARAM_LENGTH]
+
+
+def tags_of(record: TrialRecord, parent_run_id: str | None) -> dict[str, str]:
+    """The tags of the trial's run: its identity, model, task and environment."""
+    return tags_from(flatten(record.config()), record.environment(), record.identity(), parent_run_id)
+
+
+def tags_from(
+    settings: Mapping[str, Any],
+    environment: Mapping[str, Any],
+    identity: TrialIdentity,
+    parent_run_id: str | None = None,
+) -> dict[str, str]:
+    """`tags_of` a trial with this flattened configuration, environment.json and identity."""
+    names = names_of(settings, environment.get(HELDOUT))
+    tags = {
+        keys.TAG_KIND: "rehearsal" if identity.sweep == REHEARSALS else "trial",  # readers take only trials
+        keys.TAG_SWEEP: identity.sweep,
+        keys.TAG_VARIANT: identity.variant,
+        keys.TAG_POINT: identity.point,
+        keys.TAG_SEED: identity.seed,
+        keys.TAG_TRIAL_ID: identity.trial_id,
+        keys.TAG_AXES: json.dumps(dict(identity.axes)),
+        keys.TAG_SCALE: settings.get("scale"),
+        keys.TAG_GIT_COMMIT: environment.get("git_commit"),
+        keys.TAG_GIT_DIRTY: str(bool(environment.get("git_dirty"))).lower(),
+        keys.TAG_CODE_HASH: environment.get("code_hash"),
+        keys.TAG_HARDWARE: environment.get("hardware"),
+        keys.TAG_PARENT: parent_run_id,
+        keys.TAG_MODEL: names.model,
+        keys.TAG_TASK: names.task,
+        keys.TAG_HELDOUT: names.heldout,
+        keys.TAG_SYSTEM_TEXT: _system_text(environment.get("system_text")),
+        keys.TAG_DETERMINISTIC: environment.get("deterministic"),
+        keys.TAG_DIED: environment.get(DIED),
+    }
+    return {key: str(value) for key, value in tags.items() if value is not None}
+
+
+def _system_text(text: str | None) -> str | None:
+    """None if the text is not known, ``none`` if the template adds no text."""
+    return None if text is None else text[:PARAM_LENGTH] or "none"
+
+
+def end_tags(state: State, reason: str | None) -> dict[str, str]:
+    return {keys.TAG_STATE: str(state), keys.TAG_FINISH_REASON: str(reason or state)}
+
+
+def read_mark(path: Path) -> dict[str, object]:
+    """The content of `MIRROR`. Empty if the trial was never sent or the file is damaged: then a new run is created."""
+    try:
+        return read_sealed(path / MIRROR)
+    except (FileNotFoundError, DamagedError):
+        return {}

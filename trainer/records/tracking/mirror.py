@@ -1,0 +1,270 @@
+"""Copies a trial's directory to its run in MLflow.
+
+The directory is the source of truth, and there is no separate queue. What could not be sent is read from the directory
+again, with the original timestamps. So no point is lost or duplicated: MLflow ignores a metric row that it already has,
+with the same run, key, value, step and timestamp.
+
+MLflow is imported in functions, after `store.load_mlflow` has set its environment.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import math
+import time
+import uuid
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.core import keys
+from minrl.core.addresses import public
+from minrl.core.files import write_sealed
+from minrl.trainer.records.directory import MIRROR, MetricLine, State, TrialRecord
+from minrl.trainer.records.reevaluation import all_lines
+from minrl.trainer.records.tracking.contents import (
+    RUN_STATUS,
+    SAMPLES_TABLE,
+    end_tags,
+    files_of,
+    params_of,
+    points_of,
+    read_mark,
+    samples_table,
+    tags_of,
+)
+from minrl.trainer.records.tracking.missing import Missing
+from minrl.trainer.records.tracking.store import (
+    FileStoreError,
+    Tracking,
+    connect,
+    experiment_id,
+    file_store,
+    one_line,
+    only_live,
+    probe,
+    runs_with_tags,
+    supersede,
+)
+
+if TYPE_CHECKING:
+    from mlflow import MlflowClient
+
+log = logging.getLogger(__name__)
+
+FLUSH_SECONDS = 2.0
+FLUSH_LINES = 20
+BACK_OFF_S = 30.0  # between attempts to reach a store that does not answer; each attempt may take a few seconds
+FILES_LACKING = "MLflow could not store %s (%s): `minrl sync` sends files once its file store works"
+METRICS_A_BATCH, PARAMS_A_BATCH = 1000, 100  # MLflow's limits
+
+
+def send(tracking: Tracking, lack: Missing) -> bool:
+    """Sends everything of a trial that has ended, with its own timestamps.
+
+    Returns whether the store has accepted it.
+    """
+    if lack.other:
+        (lack.record.path / MIRROR).unlink(missing_ok=True)  # without this file, a new run replaces the old one
+    mirror = Mirror(tracking, lack.record)
+    mirror.finish(lack.end.state, lack.end.reason, lack.end.at_ms)
+    return not mirror.behind
+
+
+class Mirror:
+    """A trial's run in MLflow. The constructor finds or creates it, marks it as running, and sends what it lacks.
+
+    No method raises if the store fails. One warning is logged, and once the store is back, everything that it lacks is
+    sent. A store that cannot be reached costs a few seconds; one that stops answering during a request costs some
+    minutes. Files are sent after metrics and state, which therefore arrive even if the files cannot.
+    """
+
+    def __init__(self, tracking: Tracking, record: TrialRecord) -> None:
+        self._tracking = tracking
+        self._record = record
+        self._client: MlflowClient | None = None
+        self._run_id = ""
+        self._pending: list[MetricLine] = []
+        self._flushed_at = time.monotonic()
+        self._retry_at = -math.inf
+        self._warned = False
+        self._unsent: set[Path] = set()
+        self._retry_files_at = -math.inf
+        self._warned_of_files = False
+        self._attempt(lambda: None)
+
+    @property
+    def behind(self) -> bool:
+        """Whether the store may lack metrics, settings or the state. Files do not count."""
+        return self._client is None
+
+    def log(self, line: MetricLine) -> None:
+        """Sends a step's metrics soon. `line` must already be in the record (`TrialRecord.append_metrics`)."""
+        self._pending.append(line)
+        if len(self._pending) >= FLUSH_LINES or time.monotonic() - self._flushed_at >= FLUSH_SECONDS:
+            self.flush()
+
+    def flush(self) -> None:
+        """Sends the lines that `log` has collected."""
+        lines, self._pending = self._pending, []
+        self._flushed_at = time.monotonic()
+        self._attempt(lambda: self.replay(lines))
+
+    def log_artifacts(self, paths: Iterable[Path]) -> None:
+        """Sends files of the trial's directory. They keep their relative paths."""
+        self._unsent.update(paths)
+        self._attempt(lambda: None)
+
+    def log_names(self) -> None:
+        """Sends the names of the model, task and held-out problems, and whether the trial is deterministic."""
+        self._attempt(self._send_settings)
+
+    def finish(self, state: State, reason: str | None = None, at_ms: int | None = None) -> None:
+        """Sends the remaining metrics, the configuration and the environment, and ends the run.
+
+        `at_ms` is when the trial ended, in milliseconds since the epoch; by default now.
+        """
+        self._retry_at = -math.inf  # this is the last attempt, so do not wait
+        self._retry_files_at = math.inf
+        self.flush()
+        self._retry_files_at = -math.inf
+        self._attempt(lambda: self._end(state, reason, at_ms))
+
+    def replay(self, lines: Sequence[MetricLine]) -> None:
+        """Sends metric lines with their own timestamps.
+
+        Raises what the store raises. Sending a line twice is harmless.
+        """
+        from mlflow.entities import Metric
+
+        metrics = [Metric(point.key, point.value, point.timestamp_ms, point.step) for point in points_of(lines)]
+        for start in range(0, len(metrics), METRICS_A_BATCH):
+            self._open.log_batch(self._run_id, metrics=metrics[start : start + METRICS_A_BATCH])
+
+    # --- failures of the store --------------------------------------------------------------------------------------
+
+    def _attempt(self, send: Callable[[], None]) -> None:
+        """Calls `send`. If the store has missed something before, everything that it lacks is sent first."""
+        if self.behind and time.monotonic() < self._retry_at:
+            return
+        try:
+            if self.behind:
+                self._catch_up()
+            send()
+        except Exception as error:  # plugins and database drivers have their own, and none may end a trial
+            self._client = None
+            self._retry_at = time.monotonic() + BACK_OFF_S
+            if not self._warned:
+                log.warning("MLflow lacks %s for now: %s", self._record.path.name, one_line(error, self._tracking.uri))
+            self._warned = True
+            return
+        self._attempt_files()
+
+    def _attempt_files(self) -> None:
+        """Sends the files that the store lacks, unless that has just failed."""
+        if not self._unsent or time.monotonic() < self._retry_files_at:
+            return
+        try:
+            with file_store():
+                self._send_files(sorted(path for path in self._unsent if path.exists()))
+        except FileStoreError as error:
+            self._retry_files_at = time.monotonic() + BACK_OFF_S
+            if not self._warned_of_files:
+                log.warning(FILES_LACKING, f"files of {self._record.path.name}", one_line(error, self._tracking.uri))
+            self._warned_of_files = True
+            return
+        self._unsent.clear()
+
+    def _catch_up(self) -> None:
+        """Finds or creates the run, and sends everything that the directory holds."""
+        probe(self._tracking.uri)
+        self._client = connect(self._tracking.uri)
+        self._run_id = self._find_or_create()
+        self._open.update_run(self._run_id, status="RUNNING")
+        self._open.set_tag(self._run_id, keys.TAG_STATE, State.running)
+        self._send_settings()
+        self.replay(all_lines(self._record))
+        self._unsent.update(self._record.artifacts())
+        if self._warned:
+            log.warning("MLflow has all of %s again", self._record.path.name)
+        self._warned = False
+
+    @property
+    def _open(self) -> MlflowClient:
+        assert self._client is not None
+        return self._client
+
+    # --- content of the run -----------------------------------------------------------------------------------------
+
+    def _find_or_create(self) -> str:
+        """The run with the id that `MIRROR` holds. If there is none, a new run replaces those of other directories."""
+        record_id = str(read_mark(self._record.path).get("record") or uuid.uuid4().hex)
+        self._write_mark(record_id, run_id=None)  # first, so that the run is found again after a crash in create_run
+        experiment = experiment_id(self._open, self._tracking.uri)
+        run_id = self._only_run(experiment, record_id) or self._create(experiment, record_id)
+        self._write_mark(record_id, run_id)
+        return run_id
+
+    def _only_run(self, experiment: str, record_id: str) -> str | None:
+        run = only_live(self._open, runs_with_tags(self._open, experiment, {keys.TAG_RECORD: record_id}))
+        return None if run is None else str(run.info.run_id)
+
+    def _create(self, experiment: str, record_id: str) -> str:
+        identity, status = self._record.identity(), self._record.status()
+        supersede(self._open, experiment, identity.trial_id, identity.sweep)
+        run = self._open.create_run(
+            experiment,
+            start_time=int(status.started_at * 1000) if status else None,
+            tags=tags_of(self._record, self._tracking.parent_run_id) | {keys.TAG_RECORD: record_id},
+            run_name=identity.run_name,
+        )
+        return self._only_run(experiment, record_id) or str(run.info.run_id)
+
+    def _write_mark(self, record_id: str, run_id: str | None) -> None:
+        content = {"record": record_id, "run_id": run_id, "uri": public(self._tracking.uri)}
+        write_sealed(self._record.path / MIRROR, content)
+
+    def _send_settings(self) -> None:
+        """Sends tags, and parameters that the run lacks: MLflow cannot change one, and a crash may have left only some.
+
+        The names of the model, the task and the held-out problems become the run's description, unless a user has
+        written one.
+        """
+        from mlflow.entities import Param, RunTag
+
+        there = self._open.get_run(self._run_id).data
+        params = [Param(key, text) for key, text in params_of(self._record).items() if key not in there.params]
+        for start in range(0, len(params), PARAMS_A_BATCH):
+            self._open.log_batch(self._run_id, params=params[start : start + PARAMS_A_BATCH])
+        names = self._record.names()
+        tags = tags_of(self._record, self._tracking.parent_run_id)
+        if there.tags.get(keys.TAG_NOTE) in (None, "", str(names), str(replace(names, heldout=None))):
+            tags[keys.TAG_NOTE] = str(names)
+        self._open.log_batch(self._run_id, tags=[RunTag(key, tag) for key, tag in tags.items()])
+
+    def _send_files(self, paths: Iterable[Path]) -> None:
+        folders = set()
+        for path in paths:
+            folder = path.parent.relative_to(self._record.path).as_posix()
+            self._open.log_artifact(self._run_id, str(path), None if folder == "." else folder)
+            folders.add(folder)
+        if "samples" in folders:
+            self._send_samples_table()
+
+    def _send_samples_table(self) -> None:
+        """Replaces the previous table. MLflow's `log_table` would download that one and append to it."""
+        from mlflow.utils.mlflow_tags import MLFLOW_LOGGED_ARTIFACTS
+
+        table = samples_table(self._record)
+        if table is not None:
+            self._open.log_dict(self._run_id, table, SAMPLES_TABLE)
+            shown = json.dumps([{"path": SAMPLES_TABLE, "type": "table"}])
+            self._open.set_tag(self._run_id, MLFLOW_LOGGED_ARTIFACTS, shown)
+
+    def _end(self, state: State, reason: str | None, at_ms: int | None) -> None:
+        self._unsent.update(file for file in files_of(self._record) if file.parent == self._record.path)
+        for key, tag in end_tags(state, reason).items():
+            self._open.set_tag(self._run_id, key, tag)
+        self._open.set_terminated(self._run_id, RUN_STATUS[state], end_time=at_ms)

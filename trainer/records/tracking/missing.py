@@ -1,0 +1,246 @@
+"""Finds what an MLflow store lacks of the trials that have ended.
+
+This compares the store's actual content, not notes of what was sent: a store that was lost or restored from a backup no
+longer matches such notes. For every sweep, one search returns the newest point of each metric of each run, which shows
+whether the end of a run is missing. All points and files are compared on request.
+
+MLflow is imported when a store is read, because it takes seconds.
+"""
+
+from __future__ import annotations
+
+import math
+import sqlite3
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import nullcontext
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from minrl.core import keys
+from minrl.core.addresses import public, sqlite_file
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.reevaluation import all_lines
+from minrl.trainer.records.repair import faults
+from minrl.trainer.records.tracking.contents import (
+    RUN_STATUS,
+    Point,
+    RunEnd,
+    end_of,
+    end_tags,
+    files_of,
+    params_of,
+    points_of,
+    read_mark,
+    tags_of,
+    written_settings,
+)
+from minrl.trainer.records.tracking.database import artifacts_of, is_current, opened, points_in
+from minrl.trainer.records.tracking.store import (
+    DamagedStoreError,
+    FileStoreError,
+    Tracking,
+    connect,
+    file_store,
+    live,
+    load_mlflow,
+    probe,
+    runs_with_tags,
+)
+
+if TYPE_CHECKING:
+    from mlflow import MlflowClient
+    from mlflow.entities import Run
+
+Place = tuple[str, int, int]  # identifies a point: metric, step, timestamp
+
+
+@dataclass(frozen=True)
+class Missing:
+    """What the store lacks of one trial that has ended. False if it lacks nothing.
+
+    - `points`: the number of missing metric values
+    - `files`: names of artifacts that are missing or have another size
+    - `settings`: parameters and tags that are missing or differ
+    - `twins`: the number of additional live runs of the same directory
+    - `other`: the run holds points that are not in the directory. Only a new run can correct that.
+    - `only_newer`: it lacks nothing but settings that were added after the release that ran the trial
+    """
+
+    record: TrialRecord
+    end: RunEnd
+    points: int = 0
+    files: tuple[str, ...] = ()
+    settings: tuple[str, ...] = ()
+    twins: int = 0
+    other: bool = False
+    only_newer: bool = False
+
+    def __bool__(self) -> bool:
+        return bool(self.points or self.files or self.settings or self.twins or self.other)
+
+
+def missing(tracking: Tracking, sweep: str, records: Iterable[TrialRecord], thorough: bool = True) -> list[Missing]:
+    """What the store lacks of each trial in `records` that has started and ended. Changes nothing.
+
+    All trials belong to one `sweep`. Damaged records are skipped, and `trainer.records.repair.faults` reports them.
+
+    `thorough` compares every point and every file, otherwise only the newest point of each metric is compared. Raises
+    one of `store_errors` if the store does not answer, and `DamagedStoreError` for a database that must be updated
+    first.
+    """
+    client, file = _reader(tracking.uri), sqlite_file(tracking.uri)
+    runs = _runs(client, sweep) if client is not None else {}
+    found = []
+    # Opened once for all trials, because SQLite reads the definitions of all tables each time.
+    client = client if thorough else None
+    with opened(file) if client is not None and file is not None else nullcontext() as database:
+        for record in records:
+            end = end_of(record) if next(faults(record), None) is None else None
+            if end is not None:
+                mine = runs.get(str(read_mark(record.path).get("record")), [])
+                found.append(_compare(client, database, mine, record, end, tracking))
+    return found
+
+
+def _reader(uri: str) -> MlflowClient | None:
+    """A client for the store. None if its SQLite file does not exist, because MLflow would create it."""
+    file = sqlite_file(uri)
+    load_mlflow(uri)
+    if file is not None and not file.is_file():
+        return None
+    if file is not None and not is_current(file):
+        raise DamagedStoreError(f"the MLflow store {public(uri)} is not up to date: run `minrl sync`")
+    probe(uri)
+    return connect(uri)
+
+
+def _runs(client: MlflowClient, sweep: str) -> dict[str, list[Run]]:
+    """The sweep's runs, by the id in the `MIRROR` file of the directory that they copy."""
+    experiment = client.get_experiment_by_name(keys.EXPERIMENT)
+    found: dict[str, list[Run]] = {}
+    if experiment is not None:
+        for run in runs_with_tags(client, str(experiment.experiment_id), {keys.TAG_SWEEP: sweep}):
+            found.setdefault(run.data.tags.get(keys.TAG_RECORD, ""), []).append(run)
+    return found
+
+
+def _compare(
+    client: MlflowClient | None,
+    database: sqlite3.Connection | None,
+    runs: list[Run],
+    record: TrialRecord,
+    end: RunEnd,
+    tracking: Tracking,
+) -> Missing:
+    """What the store lacks of one trial. With a `client`, all points and files are compared.
+
+    database: the store, if it is SQLite.
+    """
+    parent = tracking.parent_run_id
+    points = points_of(all_lines(record))
+    if not runs:
+        files = tuple(_path(record, file) for file in files_of(record))
+        return Missing(record, end, len(points), files, (*params_of(record), *tags_of(record, parent)))
+    standing = live(runs)
+    if not standing:  # a newer directory of the same trial has replaced these runs
+        return Missing(record, end)
+    run = standing[0]
+    lacking, other = _all_points(client, run, points, database) if client is not None else _newest_points(run, points)
+    files = _files(client, run, record, sqlite_file(tracking.uri)) if client is not None else ()
+    settings = tuple(_settings(run, record, end, parent))
+    twins = len(standing) - 1
+    only_newer = not (lacking or files or twins or other) and all(_is_newer(name, run, record) for name in settings)
+    return Missing(record, end, lacking, files, settings, twins, other, only_newer)
+
+
+def _settings(run: Run, record: TrialRecord, end: RunEnd, parent: str | None) -> Iterator[str]:
+    """The settings that are missing or differ.
+
+    Parameters count by name only, because MLflow cannot change them and some may differ within one trial.
+    """
+    yield from (key for key in params_of(record) if key not in run.data.params)
+    tags = tags_of(record, parent) | end_tags(end.state, end.reason)
+    yield from (key for key, value in tags.items() if run.data.tags.get(key) != value)
+    if run.info.status != RUN_STATUS[end.state]:
+        yield "status"
+
+
+def _is_newer(setting: str, run: Run, record: TrialRecord) -> bool:
+    """Whether the release that ran the trial did not have this setting yet."""
+    if setting in params_of(record):
+        return setting not in written_settings(record)
+    return keys.TAG_POINT not in run.data.tags and setting not in run.data.tags and setting != "status"
+
+
+# --- points and files -------------------------------------------------------------------------------------------------
+
+
+def _newest_points(run: Run, points: list[Point]) -> tuple[int, bool]:
+    """The number of points after the store's newest, and whether that one is not in this directory's history."""
+    # `run.data.metrics` has only values
+    there = {point.key: (_place(point), point.value) for point in run.data.to_proto().metrics}
+    ours = {_place(point): point.value for point in points}
+    behind = sum(place[0] not in there or place > there[place[0]][0] for place in ours)
+    return behind, _has_other(ours, dict(there.values()))
+
+
+def _all_points(
+    client: MlflowClient, run: Run, points: list[Point], database: sqlite3.Connection | None
+) -> tuple[int, bool]:
+    """Like `_newest_points`, but compares all points."""
+    ours = {_place(point): point.value for point in points}
+    if database is not None:
+        there = points_in(database, run.info.run_id)
+    else:
+        logged = {point.key for point in points} & run.data.metrics.keys()
+        histories = (client.get_metric_history(run.info.run_id, key) for key in logged)
+        there = {_place(point): point.value for history in histories for point in history}
+    if ours == there:  # usually, and much faster than comparing one by one
+        return 0, False
+    return len(ours.keys() - there.keys()), _has_other(ours, there)
+
+
+def _has_other(ours: Mapping[Place, float], there: Mapping[Place, float]) -> bool:
+    """Whether the store has a value of our metrics that is not ours."""
+    logged = {key for key, _, _ in ours}
+    return any(not _same(ours.get(place), value) for place, value in there.items() if place[0] in logged)
+
+
+def _place(point: Any) -> Place:
+    """Identifies a `Point`, or a metric from MLflow."""
+    if isinstance(point, Point):
+        return point.key, point.step, point.timestamp_ms
+    return point.key, int(point.step), int(point.timestamp)
+
+
+def _same(ours: float | None, theirs: float) -> bool:
+    """Whether two values are equal, apart from a database's rounding."""
+    if ours is None:
+        return False
+    return (math.isnan(ours) and math.isnan(theirs)) or math.isclose(ours, theirs, rel_tol=1e-6, abs_tol=1e-300)
+
+
+def _files(client: MlflowClient, run: Run, record: TrialRecord, database: Path | None) -> tuple[str, ...]:
+    """The files that are missing in the store or have another size."""
+    wanted = {_path(record, file): file.stat().st_size for file in files_of(record)}
+    here = None if database is None else artifacts_of(database, run.info.artifact_uri)
+    if here is not None:
+        return tuple(path for path, size in wanted.items() if not _has_size(here / path, size))
+    there: dict[str, int | None] = {}
+    for folder in {path.rpartition("/")[0] for path in wanted}:
+        try:
+            with file_store():
+                listed = client.list_artifacts(run.info.run_id, folder or None)
+        except FileStoreError:  # sending the files reports the cause, and the metrics are still compared
+            return tuple(wanted)
+        there |= {file.path: file.file_size for file in listed}
+    return tuple(path for path, size in wanted.items() if path not in there or there[path] not in (None, size))
+
+
+def _has_size(file: Path, size: int) -> bool:
+    return file.is_file() and file.stat().st_size == size
+
+
+def _path(record: TrialRecord, file: Any) -> str:
+    return str(file.relative_to(record.path).as_posix())

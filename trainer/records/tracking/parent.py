@@ -1,0 +1,218 @@
+"""Everything that sweeps and trials write to MLflow. The rest of the project imports it from here.
+
+There is one experiment, with one run per sweep (the parent) and one run per trial (`Mirror`).
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import time
+import zlib
+from collections.abc import Iterable, Mapping, Set
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from minrl.core import keys
+from minrl.core.addresses import public, remedy
+from minrl.core.errors import ConfigError
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.tracking.mirror import FILES_LACKING, Mirror, send
+from minrl.trainer.records.tracking.missing import Missing, missing
+from minrl.trainer.records.tracking.store import (
+    FileStoreError,
+    Tracking,
+    answering,
+    connect,
+    experiment_id,
+    file_store,
+    one_line,
+    only_live,
+    prepare_store,
+    probe,
+    runs_with_tags,
+    store_errors,
+    supersede,
+)
+from minrl.trainer.records.tracking.view import page_of, save_view
+
+if TYPE_CHECKING:
+    from mlflow import MlflowClient
+    from mlflow.entities import Run
+
+__all__ = [
+    "Mirror",
+    "Missing",
+    "Results",
+    "Tracking",
+    "attach",
+    "ensure_parent",
+    "finish_parent",
+    "mark_superseded",
+    "mirror_sweep",
+    "missing",
+    "prepare_store",
+    "send",
+]
+
+log = logging.getLogger(__name__)
+
+
+def ensure_parent(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
+    """The id of the sweep's run, which is created if it is missing, with the plan as its artifact plan.json.
+
+    Call `prepare_store` first. Raises `ConfigError` if the store rejects the run.
+    """
+    try:
+        client = connect(uri)
+        experiment = experiment_id(client, uri)
+        tags = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep}
+        run = only_live(client, runs_with_tags(client, experiment, tags))
+        if run is None:
+            made = client.create_run(experiment, tags=tags, run_name=sweep)
+            run = only_live(client, runs_with_tags(client, experiment, tags)) or made
+        run_id = str(run.info.run_id)
+        client.update_run(run_id, status="RUNNING")
+        _describe(client, run, str(plan.get("of", "")))
+        _send_json(client, uri, run_id, plan, "plan.json")
+        _mark_planned(client, experiment, sweep, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
+    except store_errors() as error:
+        how = remedy(uri, str(error))
+        told = f"the MLflow store rejects the run of sweep {sweep!r} ({one_line(error, uri)})"
+        raise ConfigError(f"{told}: {how}" if how else told) from None
+    return run_id
+
+
+def _send_json(client: MlflowClient, uri: str, run_id: str, content: Mapping[str, Any], name: str) -> None:
+    """Adds a file to the sweep's run. If that fails, the sweep continues with a warning."""
+    try:
+        with file_store():
+            client.log_dict(run_id, dict(content), name)
+    except FileStoreError as error:
+        log.warning(FILES_LACKING, f"the sweep's {name}", one_line(error, uri))
+
+
+def _describe(client: MlflowClient, run: Run, of: str) -> None:
+    """Makes `of`, the model and task of the trials, the sweep's description, unless a user has written one."""
+    own = run.data.tags.get(keys.TAG_NOTE, "") in ("", run.data.tags.get(keys.TAG_OF))
+    tags = [keys.TAG_OF, keys.TAG_NOTE] if own else [keys.TAG_OF]
+    for tag in tags:
+        if of and run.data.tags.get(tag) != of:
+            client.set_tag(run.info.run_id, tag, of)
+
+
+def _mark_planned(client: MlflowClient, experiment: str, sweep: str, trial_ids: Set[str]) -> None:
+    """Tags trials that an edited sweep file no longer includes, so that figures do not count them as seeds."""
+    for run in runs_with_tags(client, experiment, {keys.TAG_KIND: "trial", keys.TAG_SWEEP: sweep}):
+        planned = run.data.tags[keys.TAG_TRIAL_ID] in trial_ids
+        tag = run.data.tags.get(keys.TAG_PLANNED)
+        if planned and tag is not None:
+            client.delete_tag(run.info.run_id, keys.TAG_PLANNED)
+        elif not planned and tag != "false":
+            client.set_tag(run.info.run_id, keys.TAG_PLANNED, "false")
+
+
+@dataclass(frozen=True)
+class Results:
+    """The results of a sweep: a description in Markdown, and numbers by metric key."""
+
+    description: str
+    metrics: Mapping[str, float]
+
+
+def finish_parent(uri: str, run_id: str, states: Mapping[str, str], results: Results | None = None) -> None:
+    """Writes the trials' final states (by directory name or trial id) as states.json, and ends the sweep's run.
+
+    Also writes the results to the run, and the sweep's saved view. If the store fails, this only logs a warning,
+    because the results are on disk as well.
+    """
+    open_ends = set(states.values()) - set(keys.ENDED)
+    if not open_ends:
+        status = "FINISHED"
+    elif State.failed in open_ends:
+        status = "FAILED"
+    else:
+        status = "KILLED"
+    try:
+        probe(uri)
+        client = connect(uri)
+        if results is not None:
+            _tell(client, client.get_run(run_id), results)
+        client.set_terminated(run_id, status)
+        _send_json(client, uri, run_id, states, "states.json")
+    except store_errors() as error:
+        how = remedy(uri, str(error)) or "run the same command again to send them"
+        log.warning("MLflow lacks the sweep's final states (%s): %s", one_line(error, uri), how)
+
+
+def attach(uri: str, sweep: str, files: Iterable[Path], folder: str | None = None) -> None:
+    """Copies files to the artifacts of the sweep's run.
+
+    Raises `ConfigError` if the store does not answer or has no such run.
+    """
+    with answering(uri):
+        client = connect(uri)
+        found = client.get_experiment_by_name(keys.EXPERIMENT)
+        tags = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep}
+        run = only_live(client, runs_with_tags(client, found.experiment_id, tags)) if found else None
+        if run is None:
+            raise ConfigError(f"the MLflow store {public(uri)} has no run of a sweep {sweep!r}: `minrl sync` sends it")
+        for file in files:
+            with file_store():
+                client.log_artifact(run.info.run_id, str(file), folder)
+
+
+def _tell(client: MlflowClient, run: Run, results: Results) -> None:
+    """Writes the results of a sweep to its run. A description that a user has written stays.
+
+    A mean that no longer exists becomes NaN. The step of a metric counts its revisions, because MLflow keeps all values
+    and shows the last.
+    """
+    from mlflow.entities import Metric, RunTag  # after `connect` has set MLflow's environment
+
+    experiment, tags = run.info.experiment_id, run.data.tags
+    save_view(client, experiment, tags[keys.TAG_SWEEP])
+    link = f"[Curves by variant]({page_of(experiment, tags[keys.TAG_SWEEP])})"
+    text = f"{link}\n\n{results.description}"
+    now = round(time.time() * 1000)
+    told, run_id = run.data.metrics, run.info.run_id
+    means = dict.fromkeys(told, math.nan) | dict(results.metrics)
+    revised = {key: value for key, value in means.items() if key not in told or not _same(value, told[key])}
+    steps = {key: len(client.get_metric_history(run_id, key)) if key in told else 0 for key in revised}
+    before = tags.get(keys.TAG_NOTE, "")
+    own = before in ("", tags.get(keys.TAG_OF)) or tags.get(keys.TAG_NOTED) == _checksum(before)
+    client.log_batch(
+        run_id,
+        metrics=[Metric(key, value, now, steps[key]) for key, value in revised.items()],
+        tags=[RunTag(keys.TAG_NOTE, text), RunTag(keys.TAG_NOTED, _checksum(text))] if own else [],
+    )
+
+
+def _same(one: float, other: float) -> bool:
+    return one == other or (math.isnan(one) and math.isnan(other))
+
+
+def _checksum(text: str) -> str:
+    return f"{zlib.crc32(text.encode()):08x}"
+
+
+def mirror_sweep(tracking: Tracking, sweep: str, records: Iterable[TrialRecord]) -> None:
+    """Sends what the store lacks of trials that have ended, judging by its newest points.
+
+    Trials may have ended offline, and the store may have been lost or restored from a backup since.
+    """
+    try:
+        for lack in missing(tracking, sweep, records, thorough=False):
+            if lack and not send(tracking, lack):
+                return  # the store does not answer, and each further trial would cost seconds
+    except store_errors() as error:
+        how = remedy(tracking.uri, str(error)) or "run the same command again to send it"
+        log.warning("MLflow lacks the finished trials of sweep %s (%s): %s", sweep, one_line(error, tracking.uri), how)
+
+
+def mark_superseded(uri: str, trial_id: str, sweep: str) -> None:
+    """Marks the sweep's runs of this trial as replaced, before other code runs the trial again."""
+    with answering(uri):
+        client = connect(uri)
+        supersede(client, experiment_id(client, uri), trial_id, sweep)

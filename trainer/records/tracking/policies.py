@@ -1,0 +1,98 @@
+"""Logs trained policies as MLflow models, so that users can register, compare and serve them there.
+
+They have MLflow's transformers flavour, so `mlflow.transformers.load_model` loads them. Each model names the trial's
+run as its source, and that run does not change. Policies are sent only on request, because their weights are copied.
+
+MLflow and transformers are imported when the first policy is sent, because they take seconds.
+"""
+
+from __future__ import annotations
+
+import tempfile
+from collections.abc import Iterable
+from importlib.metadata import version
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.core import keys
+from minrl.core.errors import damaged
+from minrl.trainer.config.machine import check_merged
+from minrl.trainer.records.checksums import changed
+from minrl.trainer.records.directory import State, TrialRecord
+from minrl.trainer.records.tracking.contents import read_mark
+from minrl.trainer.records.tracking.store import connect, file_store
+
+if TYPE_CHECKING:
+    from mlflow import MlflowClient
+
+NEEDED = ("torch", "transformers")  # to load a policy
+# The tags of the run that MLflow's table of models shows.
+SHOWN = {"sweep": keys.TAG_SWEEP, "variant": keys.TAG_POINT, "seed": keys.TAG_SEED, "model": keys.TAG_MODEL}
+
+
+def log_policies(uri: str, records: Iterable[TrialRecord]) -> int:
+    """Sends the policies of finished trials, and returns how many were new to the store.
+
+    The trials must be in MLflow already, and no other process may send their policies at the same time. Raises
+    `DamagedError` if weights have changed since they were written, `ConfigError` for an adapter without its model, and
+    one of `store_errors`.
+    """
+    client = connect(uri)
+    return sum(_log(client, record) for record in records if _done(record))
+
+
+def _done(record: TrialRecord) -> bool:
+    status = record.status()
+    return status is not None and status.state is State.done
+
+
+def _log(client: MlflowClient, record: TrialRecord) -> bool:
+    """Sends one policy. Returns False if the store already had it."""
+    from mlflow.entities import LoggedModelStatus
+
+    run = client.get_run(str(read_mark(record.path)["run_id"]))
+    experiment = run.info.experiment_id
+    name = record.path.name.replace(".", "_")  # MLflow allows no dots in names
+    for model in client.search_logged_models([experiment], f"source_run_id = '{run.info.run_id}' AND name = '{name}'"):
+        if model.status == LoggedModelStatus.READY:
+            return False
+        client.delete_logged_model(model.model_id)  # an earlier upload was interrupted
+    check_merged(record.path / "policy")
+    if changed_files := changed(record.path, below="policy/"):
+        raise damaged(changed_files[0], "its content has changed")
+    shown = {key: run.data.tags[tag] for key, tag in SHOWN.items() if tag in run.data.tags}
+    model = client.create_logged_model(experiment, name, run.info.run_id, params=shown)
+    with tempfile.TemporaryDirectory() as folder:
+        _write(record, model.model_id, f"{folder}/model")
+        with file_store():
+            client.log_model_artifacts(model.model_id, f"{folder}/model")
+    client.finalize_logged_model(model.model_id, LoggedModelStatus.READY)
+    return True
+
+
+def _write(record: TrialRecord, model_id: str, folder: str) -> None:
+    """Writes the policy from loaded objects: given only the folder, MLflow 3.17 fails with transformers 5.23."""
+    import mlflow.transformers
+    from mlflow.models import Model
+    from transformers import AutoTokenizer
+    from transformers.utils.logging import disable_progress_bar
+
+    from minrl.trainer.models.base_files import complete_from_base
+    from minrl.trainer.models.loading import load_checked_model, load_shape
+    from minrl.trainer.models.saving import valid_generation_settings
+
+    disable_progress_bar()
+    policy = record.path / "policy"
+    model = load_checked_model(policy, load_shape(policy).dtype)
+    # MLflow records this as the model's origin and looks for a licence there, so it must not be a name on a hub.
+    model.name_or_path = f"minrl/{record.path.parent.name}/{record.path.name}"
+    with valid_generation_settings(model):
+        mlflow.transformers.save_model(
+            {"model": model, "tokenizer": AutoTokenizer.from_pretrained(policy, trust_remote_code=False)},
+            folder,
+            task="text-generation",
+            mlflow_model=Model(model_id=model_id),
+            pip_requirements=[f"{name}=={version(name).partition('+')[0]}" for name in NEEDED],
+        )
+    complete_from_base(policy, Path(folder, "model"))
+    Path(folder, "LICENSE.txt").unlink(missing_ok=True)  # it refers the reader to a page of that name

@@ -1,0 +1,275 @@
+"""Connects to an MLflow store: checks its address and whether it answers, and initialises it.
+
+MLflow itself waits for minutes if a store does not answer, so `probe` tries first with a short timeout. Requests to a
+server that answers keep MLflow's own limit of two minutes, because uploads and long lists of runs take time.
+
+MLflow is imported in functions, after `load_mlflow` has set its environment, because it takes seconds.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import sqlite3
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
+
+from minrl.core import keys
+from minrl.core.addresses import RUNS_A_PAGE, certificates, kind, public, remedy, sqlite_file, without_secrets
+from minrl.core.errors import ConfigError
+from minrl.trainer.records.tracking.database import OURS, artifacts_beside, prepare_database
+
+if TYPE_CHECKING:
+    from mlflow import MlflowClient
+    from mlflow.entities import Run
+
+DATABASES = ("sqlite", "postgresql", "mysql", "mssql")
+PROBE_TIMEOUT_S = 3
+LONGEST_REASON = 600  # characters; a server may answer with a whole page
+UNDERSTOOD = "use sqlite:///<file>, http(s)://<host>:<port> or postgresql://<user>@<host>/<database>"
+
+_QUIET = ("mlflow", "alembic", "urllib3")
+_ENVIRONMENT = {
+    "MLFLOW_DISABLE_TELEMETRY": "true",
+    "MLFLOW_ENABLE_ASYNC_LOGGING": "false",  # a background queue would hide failed deliveries
+    "MLFLOW_HTTP_REQUEST_MAX_RETRIES": "1",
+    "MLFLOW_HTTP_REQUEST_BACKOFF_FACTOR": "1",
+}
+_OPENED_ANEW = ("MLFLOW_SQLALCHEMYSTORE_POOLCLASS", "NullPool")  # so that a replaced file is noticed at once
+_NO_ADDRESSES = "MLFLOW_SUPPRESS_PRINTING_URL_TO_STDOUT"  # MLflow would print addresses with their passwords
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class Tracking:
+    """Where a trial is copied to: the store, and the run of its sweep there (None for a single trial)."""
+
+    uri: str = field(repr=False)  # it may hold a password
+    parent_run_id: str | None = None
+
+
+def connect(uri: str) -> MlflowClient:
+    """A client that tries twice and logs nothing. Call `probe` first, because each try may take two minutes."""
+    load_mlflow(uri)
+    from mlflow import MlflowClient  # after its environment is set
+
+    return MlflowClient(tracking_uri=uri)
+
+
+def load_mlflow(uri: str) -> None:
+    """Imports MLflow and what it needs for `uri`, with its environment set. This takes seconds."""
+    for name, value in _ENVIRONMENT.items():
+        os.environ.setdefault(name, value)
+    os.environ[_NO_ADDRESSES] = "true"
+    if sqlite_file(uri) is not None:
+        os.environ.setdefault(*_OPENED_ANEW)
+    import mlflow
+
+    if kind(uri) in DATABASES:
+        import mlflow.store.tracking.sqlalchemy_store  # noqa: F401
+    for name in _QUIET:
+        logging.getLogger(name).setLevel(logging.CRITICAL)
+
+
+def store_errors() -> tuple[type[Exception], ...]:
+    """The exceptions of a missing or broken store: from MLflow, the database, the network and the file system."""
+    from mlflow.exceptions import MlflowException
+    from sqlalchemy.exc import SQLAlchemyError
+
+    return (MlflowException, SQLAlchemyError, sqlite3.Error, OSError)
+
+
+class FileStoreError(OSError):
+    """The place where MLflow keeps files has failed. Metrics and tags go elsewhere, and may still arrive."""
+
+
+@contextmanager
+def file_store() -> Iterator[None]:
+    """Turns any error in the block into a `FileStoreError`: each kind of bucket has a client with its own errors."""
+    try:
+        yield
+    except Exception as error:
+        raise FileStoreError(str(error) or type(error).__name__) from error
+
+
+def probe(uri: str) -> None:
+    """Raises one of `store_errors` within seconds if nothing answers. Does not check what answers."""
+    if uri.startswith(("http://", "https://")):
+        import requests
+
+        requests.get(uri, timeout=PROBE_TIMEOUT_S, stream=True, **certificates()).close()
+        return
+    import sqlalchemy
+
+    sqlite = sqlite_file(uri) is not None
+    timeout = {"timeout" if sqlite else "connect_timeout": PROBE_TIMEOUT_S}
+    engine = sqlalchemy.create_engine(uri, connect_args=timeout)
+    try:
+        with engine.connect() as connection:  # this alone does not open a SQLite file, but reading from it does
+            connection.execute(sqlalchemy.text("PRAGMA schema_version" if sqlite else "SELECT 1"))
+    finally:
+        engine.dispose()
+
+
+def prepare_store(uri: str) -> None:
+    """Initialises the store and the project's experiment. Call it once before any trial starts: migrations would race.
+
+    Raises a one-line `ConfigError` if the address is not supported or the store does not answer. A SQLite file is
+    created together with its folder. Its artifacts go to ``mlartifacts`` next to it, also after both were moved.
+    """
+    _check_address(uri)
+    with answering(uri):
+        prepare_file(uri)
+        probe(uri)
+        experiment_id(connect(uri), uri)
+
+
+def prepare_file(uri: str) -> None:
+    """Creates or updates a SQLite file, and corrects its paths if it was moved. Does nothing for other stores."""
+    file = sqlite_file(uri)
+    if file is not None:
+        load_mlflow(uri)
+        prepare_database(file)
+
+
+class DamagedStoreError(ConfigError):
+    """For a SQLite file that is not a database, or whose tables are damaged or incomplete."""
+
+
+@contextmanager
+def answering(uri: str) -> Iterator[None]:
+    """Turns what the store raises within the block into a one-line `ConfigError` that says what to do."""
+    try:
+        yield
+    except ConfigError:
+        raise
+    except ModuleNotFoundError as error:
+        raise ConfigError(f"tracking URI {public(uri)}: install the Python package {error.name!r} to use it") from None
+    except store_errors() as error:
+        how, why = remedy(uri, str(error)), one_line(error, uri)
+        if how and sqlite_file(uri) is not None:
+            raise DamagedStoreError(f"the MLflow store {public(uri)} is damaged ({why}): {how}") from None
+        if not how and (proxy := _proxy_of(uri)):
+            host = urlsplit(uri).hostname
+            how = f"the request went to the proxy {public(proxy)}. If the server is nearer, add {host} to no_proxy"
+        how = how or "start it, choose another with --tracking-uri, or run trials without one, with --offline"
+        raise ConfigError(f"the MLflow store {public(uri)} does not answer ({why}): {how}") from None
+
+
+def _proxy_of(uri: str) -> str | None:
+    """The proxy that the environment sets for this address."""
+    if not uri.startswith(("http://", "https://")):
+        return None
+    from requests import utils
+
+    return utils.select_proxy(uri, utils.get_environ_proxies(uri))
+
+
+def experiment_id(client: MlflowClient, uri: str) -> str:
+    """The id of the project's experiment, which is created if it is missing."""
+    from mlflow.exceptions import MlflowException
+
+    experiment = client.get_experiment_by_name(keys.EXPERIMENT)
+    if experiment is None:
+        file = sqlite_file(uri)
+        place, tags = (artifacts_beside(file), dict([OURS])) if file else (None, None)
+        try:
+            return str(client.create_experiment(keys.EXPERIMENT, artifact_location=place, tags=tags))
+        except MlflowException:  # another sweep was faster, or the answer to a first request was lost
+            experiment = client.get_experiment_by_name(keys.EXPERIMENT)
+            if experiment is None:
+                raise
+    if experiment.lifecycle_stage == "deleted":  # by a user on MLflow's page; the name stays taken
+        client.restore_experiment(experiment.experiment_id)
+        log.warning("restored the experiment %s, which was deleted in MLflow", keys.EXPERIMENT)
+    return str(experiment.experiment_id)
+
+
+def runs_with_tags(client: MlflowClient, experiment: str, tags: Mapping[str, str]) -> Sequence[Run]:
+    """The runs that have all these tags, newest first, without deleted runs."""
+    text = " and ".join(f"tags.`{key}` = '{value}'" for key, value in tags.items())
+    found: list[Run] = []
+    token: str | None = None
+    while True:
+        page = client.search_runs(
+            [experiment],
+            filter_string=text,
+            max_results=RUNS_A_PAGE,
+            order_by=["attributes.start_time DESC"],
+            page_token=token,
+        )
+        found += page
+        token = page.token
+        if not token:
+            return found
+
+
+def supersede(client: MlflowClient, experiment: str, trial_id: str, sweep: str) -> None:
+    """Marks the sweep's runs of this trial as replaced by a newer one."""
+    for run in runs_with_tags(client, experiment, {keys.TAG_TRIAL_ID: trial_id, keys.TAG_SWEEP: sweep}):
+        client.set_tag(run.info.run_id, keys.TAG_SUPERSEDED, "true")
+
+
+def live(runs: Sequence[Run]) -> list[Run]:
+    """The runs that no other has replaced. Those with the most metrics and tags come first, then the oldest."""
+
+    def place(run: Run) -> tuple[int, int, int, str]:
+        return -len(run.data.metrics), -len(run.data.tags), run.info.start_time, run.info.run_id
+
+    return sorted((run for run in runs if run.data.tags.get(keys.TAG_SUPERSEDED) != "true"), key=place)
+
+
+def only_live(client: MlflowClient, runs: Sequence[Run]) -> Run | None:
+    """The run that counts from now on, of `runs` that all belong to the same trial or sweep. Marks others as replaced.
+
+    There can be several: if a server creates a run but its answer is lost, the request is repeated and creates another.
+    """
+    if not runs:
+        return None
+    kept, *others = live(runs) or [runs[0]]
+    for run in others:
+        client.set_tag(run.info.run_id, keys.TAG_SUPERSEDED, "true")
+        if run.info.status == "RUNNING":
+            client.set_terminated(run.info.run_id, "KILLED")
+    return kept
+
+
+def one_line(error: Exception, uri: str) -> str:
+    """The innermost cause that has a text: `Connection refused` rather than three layers of wrapping around it.
+
+    Secrets in `uri` are removed, because requests, SQLAlchemy and MLflow quote the whole address.
+    """
+    told = (line.strip() for line in str(error).splitlines())
+    lines = [line for line in told if line and not line.startswith("(raised as a result")] or [type(error).__name__]
+    reason = re.search(r"\[Errno -?\d+\] ([^'\")]+)|(timed out|timeout=\S+?\))", lines[0])
+    text = without_secrets(reason.group(0) if reason else lines[0], uri)
+    return text if len(text) <= LONGEST_REASON else text[: LONGEST_REASON - 3] + "..."
+
+
+def _check_address(uri: str) -> None:
+    scheme, mark, _ = uri.partition("://")
+    if scheme == "file" or (not mark and ":" not in uri):
+        told = public(uri)
+        raise ConfigError(f"tracking URI {told!r} names MLflow's file store, which it no longer supports: {UNDERSTOOD}")
+    known = scheme in ("http", "https") or (kind(uri) in DATABASES and _has_a_port_of_digits(uri))
+    if not mark or not known or (kind(uri) == "sqlite" and sqlite_file(uri) is None):
+        raise ConfigError(f"tracking URI {public(uri)!r} is not understood: {UNDERSTOOD}")
+
+
+def _has_a_port_of_digits(uri: str) -> bool:
+    """Whether SQLAlchemy can parse the address.
+
+    It raises ValueError for a password with a plain colon or @, because it takes a part of the password for the port.
+    """
+    import sqlalchemy
+
+    try:
+        sqlalchemy.make_url(uri)
+    except ValueError:
+        return False
+    return True

@@ -1,0 +1,172 @@
+"""Saves a view of each sweep for MLflow's own pages: its runs by variant, with comparable metrics first.
+
+By default these pages sort charts by name. The first chart would be the entropy of the trained responses, which each
+variant selects differently. A saved view is a tag of the experiment, and is listed in the menu "Saved views". MLflow
+does not document the format, so tests check it in a browser.
+
+MLflow is imported by `store.connect`, which sets its environment first.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+from urllib.parse import urlencode
+
+from minrl.core import keys
+from minrl.core.values import settings
+from minrl.trainer.records.tracking.store import connect, live, probe, runs_with_tags
+
+if TYPE_CHECKING:
+    from mlflow import MlflowClient
+    from mlflow.entities import Run
+
+PAGE = 100  # runs that MLflow's pages load at once
+MOST_COLUMNS = 12  # of settings; a table cannot show more
+LONGEST_STATE = 4600  # characters; older MLflow servers allow 5000 in the tag, which also has a name and dates
+_MAIN, _HELD_OUT = "by-variant", "held-out"  # ids of the first two sections
+_NO_SETTINGS = ("seed", keys.PARAM_BASE_WEIGHTS, keys.PARAM_CONTENTS)  # follow from the seed, or are hashes
+
+
+def sweep_page(uri: str, sweep: str | None) -> tuple[str, int]:
+    """The path of a sweep's page on the MLflow server, and the number of the sweep's trials there.
+
+    Without a sweep, or if the store does not have it, this is the page of all runs, and 0. Also writes the sweep's
+    view. Raises one of `store_errors`.
+    """
+    probe(uri)
+    client = connect(uri)
+    found = client.get_experiment_by_name(keys.EXPERIMENT)
+    if found is None:
+        return "", 0
+    experiment = str(found.experiment_id)
+    number = save_view(client, experiment, sweep) if sweep else 0
+    return page_of(experiment, sweep if number else None), number
+
+
+def page_of(experiment: str, sweep: str | None) -> str:
+    view = {"viewStateShareKey": keys.accepted(sweep)} if sweep else {}
+    mode = {"compareRunsMode": "CHART", "workflowType": "machine_learning"}  # MLflow's default is its mode for GenAI
+    return f"#/experiments/{experiment}/runs?{urlencode({**view, **mode})}"
+
+
+def save_view(client: MlflowClient, experiment: str, sweep: str) -> int:
+    """Writes the view of a sweep if it has changed, and returns how many trials it shows.
+
+    Without trials it writes none.
+    """
+    found = live(runs_with_tags(client, experiment, {keys.TAG_SWEEP: sweep, keys.TAG_KIND: "trial"}))
+    trials = [run for run in found if run.data.tags.get(keys.TAG_PLANNED) != "false"]
+    if not trials:
+        return 0
+    _repair_tags(client, trials)
+    tag = keys.TAG_VIEW + keys.accepted(sweep)
+    state = _with_sections(_state(sweep, trials), trials)
+    before = json.loads(client.get_experiment(experiment).tags.get(tag, "{}"))
+    if before.get("state") != state:
+        now = round(time.time() * 1000)
+        view = {"name": sweep, "createdAt": before.get("createdAt", now), "updatedAt": now, "state": state}
+        client.set_experiment_tag(experiment, tag, json.dumps(view))
+    return len(trials)
+
+
+def _repair_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
+    """Updates tags of earlier versions.
+
+    They lacked `TAG_POINT`, and had "true" where the view expects no `TAG_PLANNED`.
+    """
+    for run in trials:
+        tags = run.data.tags
+        if keys.TAG_POINT not in tags:
+            axes = settings(json.loads(tags.get(keys.TAG_AXES, "{}")))
+            client.set_tag(run.info.run_id, keys.TAG_POINT, ", ".join([tags[keys.TAG_VARIANT], *axes]))
+        if keys.TAG_PLANNED in tags:
+            client.delete_tag(run.info.run_id, keys.TAG_PLANNED)
+
+
+def _state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
+    """The view in MLflow's format. Runs are sorted by seed, so that a large sweep's first page has every variant."""
+    wanted = {keys.TAG_SWEEP: f"= '{sweep}'", keys.TAG_KIND: "= 'trial'"}
+    wanted |= dict.fromkeys((keys.TAG_SUPERSEDED, keys.TAG_PLANNED), "IS NULL")
+    # A window of 1440 x 900 has room for one row of three charts. These metrics cover all responses, so they mean the
+    # same for every variant. The titles of held-out accuracies are too long for a third of that row.
+    main = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, _kl_metric(trials))
+    charts = dict.fromkeys(main, _MAIN) | dict.fromkeys(_held_out_metrics(trials), _HELD_OUT)
+    return {
+        "searchFilter": " and ".join(f"tags.`{tag}` {condition}" for tag, condition in wanted.items()),
+        "orderByKey": f"tags.`{keys.TAG_SEED}`",
+        "orderByAsc": True,
+        "groupBy": {
+            "aggregateFunction": "average",
+            "groupByKeys": [{"mode": "tag", "groupByData": keys.TAG_POINT}],
+        },
+        "runsHiddenMode": "SHOW_ALL",
+        "runListHidden": len(trials) <= PAGE,  # it takes the charts' width, but has the button that loads more runs
+        "selectedColumns": [
+            f"tags.`{keys.TAG_SEED}`",
+            *(f"params.`{name}`" for name in _swept(trials)),
+            *(f"metrics.`{key}`" for key in charts),
+        ],
+        "isAccordionReordered": True,  # otherwise sections are sorted by name
+        "compareRunSections": [_section(_MAIN, "by variant", columns=3), _section(_HELD_OUT, "held-out accuracy")],
+        "compareRunCharts": [_chart(key, section) for key, section in charts.items()],
+    }
+
+
+def _held_out_metrics(trials: Sequence[Run]) -> list[str]:
+    tries = sorted({int(run.data.params.get("evaluation.k", 0)) for run in trials} - {0})
+    return [keys.val(keys.VAL_ALL, keys.average_at(k)) for k in tries]
+
+
+def _kl_metric(trials: Sequence[Run]) -> str:
+    """k1, unless a trial has only k3: that trial would be missing from the chart."""
+    logged = [run.data.metrics for run in trials]
+    lacks_k1 = any(keys.ROLLOUT_KL_K3 in metrics and keys.ROLLOUT_KL_K1 not in metrics for metrics in logged)
+    return keys.ROLLOUT_KL_K3 if lacks_k1 else keys.ROLLOUT_KL_K1
+
+
+def _swept(trials: Sequence[Run]) -> list[str]:
+    """The parameters in which the trials differ, without seeds."""
+    names = sorted({name for run in trials for name in run.data.params}.difference(_NO_SETTINGS))
+    return [name for name in names if len({run.data.params.get(name) for run in trials}) > 1][:MOST_COLUMNS]
+
+
+def _with_sections(state: dict[str, Any], trials: Sequence[Run]) -> str:
+    """The state as JSON, with as many of the sections that MLflow would create as its tag has room for."""
+    names = sorted({key.rpartition("/")[0] for run in trials for key in run.data.metrics} - {""})
+    text = json.dumps(state, separators=(",", ":"))
+    for number, name in enumerate(names):
+        state = {**state, "compareRunSections": [*state["compareRunSections"], _section(str(number), name)]}
+        longer = json.dumps(state, separators=(",", ":"))
+        if len(json.dumps(longer)) > LONGEST_STATE:
+            break
+        text = longer
+    return text
+
+
+def _section(uuid: str, name: str, columns: int = 2) -> dict[str, Any]:
+    """MLflow's default of three charts in a row cuts the names of most metrics."""
+    return {"uuid": uuid, "name": name, "display": True, "isReordered": True, "columns": columns}
+
+
+def _chart(key: str, section: str) -> dict[str, Any]:
+    return {
+        "type": "LINE",
+        "uuid": f"{section}-{key}",
+        "metricSectionId": section,
+        "metricKey": key,
+        "isGenerated": True,
+        "deleted": False,
+        "runsCountToCompare": 10,
+        "lineSmoothness": 0,
+        "xAxisScaleType": "linear",
+        "scaleType": "linear",
+        "xAxisKey": "step",
+        "yAxisKey": "metric",
+        "yAxisExpressions": [],
+        "range": {},
+        "useGlobalXaxisKey": True,
+        "useGlobalLineSmoothing": True,
+    }

@@ -1,0 +1,399 @@
+"""Ids of trials and base models: hashes of everything that can change their numbers."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.core.moved import stored_name
+from minrl.trainer.config import SCHEMA_VERSION, ModelConfig, ProgramConfig, TaskConfig, TrialConfig, is_trained_first
+from minrl.trainer.config.compose import to_dict
+from minrl.trainer.config.external_trainer import scripts
+from minrl.trainer.config.machine import model_folder, named_as_other
+from minrl.trainer.config.pretrained import COPIES, COPY_RECORD
+from minrl.trainer.config.schema import EPISODE_LIMITS, REWARD_SETTINGS, START_FROM, defaults, operational_settings
+from minrl.trainer.config.trunks import trunks_of
+from minrl.trainer.custom_code.dependencies import helper_hashes, parameter_hashes
+from minrl.trainer.custom_code.file_hashes import file_hash, files_in, hashes
+from minrl.trainer.custom_code.loading import names_in
+from minrl.trainer.custom_code.static_analysis import import_hashes
+from minrl.trainer.custom_code.task_loading import (
+    base_parameters,
+    data_parameters,
+    data_paths,
+    foreign_modules,
+    load_task,
+    module_of,
+    one_name,
+)
+from minrl.trainer.custom_code.task_protocols import CleaningTask
+from minrl.trainer.custom_code.trial_hashes import (
+    algorithm_code,
+    foreign_source_hash,
+    has_custom_code,
+    task_function_code,
+    task_packages,
+    task_source_hash,
+    tool_texts,
+)
+from minrl.trainer.records.legacy_chats import once_dropped
+from minrl.trainer.records.result_versions import sft_hash, toy_base_hash
+
+# Files and folders of a model that neither transformers nor vLLM opens. All others count, because there is no complete
+# list of what they open: many kinds of tokenizers, shards named in an index, code named in a configuration.
+UNREAD = (
+    # hidden, compiled, for people
+    ".*",
+    "__pycache__",
+    "*.pyc",
+    "*.md",
+    "LICENSE*",
+    "NOTICE*",
+    # training logs
+    "report.json",
+    "trainer_state.json",
+    "*_results.json",
+    "runs",
+    "checkpoint-*",
+    "global_step*",
+    COPY_RECORD,
+    # the state of a training run
+    "optimizer.pt",
+    "optimizer.bin",
+    "scheduler.pt",
+    "scaler.pt",
+    "rng_state*.pth",
+    "training_args.bin",
+    "events.out.*",
+    # the same model for other programs
+    "onnx",
+    "openvino",
+    "coreml",
+    "original",
+    "metal",
+    "*.gguf",
+    "*.onnx",
+    "*.onnx_data",
+    "*.h5",
+    "*.msgpack",
+    "*.ot",
+    "*.tflite",
+)
+SPREADING = ("ranks", "zero_stage", "offload")  # settings of the engine that only distribute the work
+# Ids always include these settings, by section: those that existed when ids were first compared across releases. Any
+# other setting counts only if it differs from its default, so a release that adds a setting changes no id. Never add
+# anything here.
+FIRST_SETTINGS: Mapping[str, frozenset[str]] = {
+    section: frozenset(names.split())
+    for section, names in {
+        "": "scale seed",
+        "algorithm": "objective reward positive_weight keep_all_correct keep_all_wrong random_removal rejected "
+        "baseline normalize sign ratio clip_ratio_low clip_ratio_high clip_ratio_c loss_agg_mode denominator "
+        "kl_loss_type kl_loss_coef entropy_coeff gamma gae_lambda critic_lr_scale value_clip dpo_beta tis_clip",
+        "task": "name",
+        "model": "path architecture hidden_size intermediate_size num_layers num_heads num_kv_heads max_positions "
+        "initializer_range rope_theta vocab_size tie_embeddings base_seed",
+        "model.base": "skill_steps skill_loss habit_steps direct_share batch_size lr warmup_steps threads",
+        "model.sft": "steps batch_size lr warmup_steps micro_batch_tokens threads",
+        "rollout": "backend n prompts_per_step max_response_length max_tokens_in_flight max_prompt_length "
+        "gpu_memory_utilization sleep",
+        "engine": "backend ranks zero_stage offload dtype threads micro_batch_tokens logit_chunk_tokens attention "
+        "gradient_checkpointing",
+        "optim": "lr lr_scale weight_decay beta1 beta2 warmup_updates grad_clip",
+        "trainer": "steps updates_per_step checkpoint_every deterministic",
+        "evaluation": "every k problems record_problems score_problems",
+        "resources": "cpus gpus accelerator",
+    }.items()
+}
+IN_THE_BASE = ("fetched", "sft")  # model settings that a trial's id includes through the hash of the base model
+ON_THE_BASE = ("lora_rank", "lora_alpha", "others")  # model settings that do not affect the base model
+
+
+@dataclass(frozen=True)
+class Ids:
+    """The ids of a trial and of the model that it starts from, 16 hex digits each.
+
+    plain: the trial's id without its `further_inputs`, as releases before them computed it.
+    """
+
+    trial: str
+    base: str
+    plain: str = ""
+
+
+def trial_id(config: TrialConfig) -> str:
+    """The id of the trial alone, see `ids_of`."""
+    return ids_of(config).trial
+
+
+def ids_of(config: TrialConfig) -> Ids:
+    """Hashes of everything that can change a result of the trial, and of the model that it starts from (`base_hash`).
+
+    They include the contents of local models and data, custom code with its `further_inputs`, the ids of trunks, and
+    the versions of packages that a task relies on. They leave out where local files are, the name of the scale, the
+    number of ranks, and `resources` except whether there is a GPU. If another command trains instead of minrl, they
+    include that command and its files.
+
+    Compute this once, when a trial is planned. Raises `ConfigError` for an unknown task, and for a model or data that
+    cannot be read.
+    """
+    if config.program.command is not None:
+        code = program_code(config.program)
+        return Ids(digest({**code, "values": config.program.values, "seed": config.seed}), base="")
+    content, source = _content(config), _task_source(config)
+    base = _base_hash(config, content)
+    if functions := algorithm_code(config):
+        source["algorithm_source"] = functions
+    if config.task.reward and (code := task_function_code(config.task)):
+        content["task"]["reward"] = _by_hashes(config.task.reward, code)
+        module, _, function = (config.task.correct_by or "").partition(":")
+        if function:
+            content["task"]["correct_by"] = f"{code.get(module, module)}:{function}"
+    del content["resources"], content["scale"]
+    for name in SPREADING:
+        del content["engine"][name]
+    for name in IN_THE_BASE:
+        content["model"].pop(name, None)
+    if model_folder(config.model.path) is not None:
+        del content["model"]["path"]
+    _name_by_contents(config, content, base)
+    plain = digest({"schema": SCHEMA_VERSION, "base": base, "config": content, **source, **_device(config)})
+    further = further_inputs(config)
+    return Ids(digest([plain, further]) if further else plain, base, plain)
+
+
+def task_hash(config: TrialConfig) -> str:
+    """16 hex digits over what asks and grades a trial's problems: the task's settings, data and code."""
+    only_task = TrialConfig(task=config.task)
+    code = [_task_source(config), task_function_code(config.task), further_inputs(only_task)]
+    return digest([_content(only_task)["task"], *code])
+
+
+def _by_hashes(names: str, code: Mapping[str, str]) -> list[str]:
+    """The functions in a setting. Hashes replace the names of their files, which may move."""
+    named = (name.partition(":") for name in names_in(names))
+    return [f"{code.get(module, module)}:{function}" for module, _, function in named]
+
+
+def further_inputs(config: TrialConfig) -> dict[str, str]:
+    """The hashes of local modules and of files that the custom code of a trial or of its trunks depends on."""
+    found = helper_hashes(config) | parameter_hashes(config) | import_hashes(config) if has_custom_code(config) else {}
+    return found | {key: it for trunk in trunks_of(config).values() for key, it in further_inputs(trunk.config).items()}
+
+
+def _name_by_contents(config: TrialConfig, content: dict[str, Any], base: str) -> None:
+    """Replaces the paths of other models by their hashes, and the labels of trunks by their ids."""
+    trunks, names = trunks_of(config), {}
+    for setting, trunk in trunks.items():
+        ids = ids_of(trunk.config)
+        if setting == START_FROM and ids.base != base:
+            raise ConfigError(
+                f"{setting}={config.trainer.start_from} has another base model: use the same task in both"
+            )
+        names[setting] = f"{ids.plain}@{trunk.step}"
+    for name, path in config.model.others.items():
+        with named_as_other(name):
+            content["model"]["others"][name] = names.get(f"model.others.{name}") or given_hash(ModelConfig(path))
+    if trunks:
+        content["trainer"] |= {"trunks": None, "start_from": names.get(START_FROM)}
+
+
+def program_code(program: ProgramConfig) -> dict[str, Any]:
+    """The command, and hashes of the files that it names."""
+    return {"command": program.command, "files": hashes(scripts(program))}
+
+
+def base_hash(config: TrialConfig) -> str:
+    """16 hex digits over everything that determines the weights that a trial starts from.
+
+    - Toy base model: its shape, recipe and seed, its task, and the version of its training.
+    - Local model: the contents of its folder, except files that nothing reads (`UNREAD`).
+    - Hub model: its name alone, whether it is downloaded or not (`check_model`). Its newest commit is known only where
+      it has been downloaded, but its trials are also planned elsewhere.
+    - Copy that an earlier release installed: the file that it was made from.
+    - Given model that is fine-tuned first: the hash of that model, the recipe, seed and device, the task, and the
+      version of the training.
+
+    Raises `ConfigError` for a path that is neither a model's folder nor a possible name.
+    """
+    return _base_hash(config, _content(config))
+
+
+def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
+    given = given_hash(config.model)
+    module = module_of(config.task.name)
+    left_out = (*REWARD_SETTINGS, *EPISODE_LIMITS, "stops")
+    task = {key: value for key, value in content["task"].items() if key not in left_out}
+    task["params"] = base_parameters(config.task.name, task["params"])
+    if "tool_params" in task:  # their names change what the model reads about the tools, but their values do not
+        task["tool_params"] = sorted(task["tool_params"])
+    if given is None:
+        model = {
+            key: value for key, value in content["model"].items() if key not in ("path", *IN_THE_BASE, *ON_THE_BASE)
+        }
+        sources = toy_base_hash(module)
+        return digest({"model": model, "task": task, "sources": sources, **_task_source(config)})
+    if not is_trained_first(config.model):
+        return given
+    made = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": task}
+    if config.model.chat_template_kwargs:
+        made["template"] = config.model.chat_template_kwargs
+    return digest({"from": given, **made, "sources": sft_hash(module), **_task_source(config), **_device(config)})
+
+
+def weights_hash(folder: Path) -> str:
+    """16 hex digits over the weights in a model's folder, without its other files."""
+    return digest({"weights": hashes({file.name: file for file in sorted(folder.glob("*.safetensors"))})})
+
+
+def given_hash(model: ModelConfig) -> str | None:
+    """16 hex digits over a given model before any training (`base_hash`); None for a toy base model."""
+    if model.fetched is not None:
+        return digest({"file": COPIES[model.fetched], "conversion": 1})
+    folder = model_folder(model.path)
+    if folder is not None:
+        return _folder_hash(folder)
+    return None if model.path is None else digest({"hub": model.path})
+
+
+def _device(config: TrialConfig) -> dict[str, str]:
+    return {"device": "gpu"} if config.resources.gpus > 0 else {}
+
+
+def _task_source(config: TrialConfig) -> dict[str, Any]:
+    """What ids include of a task's code outside the trainer: its module, others that it runs, package versions.
+
+    Also the descriptions of its tools, and whether its prompts differ from those of earlier releases.
+    """
+    own = task_source_hash(config.task.name)
+    foreign = {module: foreign_source_hash(module, file) for module, file in foreign_modules(config.task).items()}
+    packages = task_packages(config.task.name)
+    found = {
+        "task_source": own,
+        "task_foreign": foreign,
+        "task_packages": packages,
+        "chats": once_dropped(config),
+        "tool_texts": tool_texts(config.task),
+    }
+    return {name: value for name, value in found.items() if value}
+
+
+def _content(config: TrialConfig) -> dict[str, Any]:
+    """The configuration as ids include it: without newer settings that have no effect, and with hashes of data."""
+    content = to_dict(config)
+    for key, default in defaults().items():
+        section, _, name = key.rpartition(".")
+        if name not in FIRST_SETTINGS.get(section, ()):
+            _drop(content, key, None if key in operational_settings() else [default])
+    for name in ("advantage_params", "loss_params", "step_params"):
+        _drop(content, f"algorithm.{name}", [{}])
+    for name in ("advantage", "loss", "step"):
+        if name in content["algorithm"]:
+            content["algorithm"][name] = stored_name(content["algorithm"][name])
+    _drop(content, "task.reward_params", [{}])
+    _drop(content, "task.tool_params", [{}])
+    _drop(content, "model.chat_template_kwargs", [{}])
+    _drop(content, "model.others", [{}])
+    _drop(content, "optim.optimizer_params", [{}])
+    _drop(content, "program.values", [{}])
+    _drop(content, "trainer.stop_below", [{}])
+    _drop(content, "task.data", None)
+    task = content["task"]
+    task.pop("clean", None)
+    task.pop("clean_version", None)
+    task["name"] = one_name(config.task.name)
+    if config.task.tools:
+        task["tools"] = _by_hashes(config.task.tools, task_function_code(config.task))
+    for name in data_parameters(config.task.name):
+        if name in task["params"]:
+            task["params"][name] = _with_contents(task["params"][name], f"task.params.{name}")
+    if cleaned := _cleaning_hash(config.task, task["params"]):
+        task["cleaned"] = cleaned
+    return content
+
+
+_cleaning_hashes: dict[str, str | None] = {}  # by the task's parameters, with the hashes of its data
+
+
+def names_data_file(config: TaskConfig) -> bool:
+    """Whether the task reads a file directly, and not only prepared folders."""
+    return any(path.is_file() for name in data_parameters(config.name) for path in data_paths(config, name).values())
+
+
+def _cleaning_hash(config: TaskConfig, hashed_params: Mapping[str, Any]) -> str | None:
+    """The hash of what cleaning leaves out of a task's files. None if nothing, so that sound files keep their ids."""
+    if not config.clean or not names_data_file(config):
+        return None
+    key = repr((config.name, config.clean_version, config.reward is None, hashed_params))
+    if key not in _cleaning_hashes:
+        try:
+            task = load_task(config)
+            changed = task.cleaned_away() if isinstance(task, CleaningTask) else []
+        except ConfigError:  # no trial can start with these data, and `check_data` reports why
+            return None
+        _cleaning_hashes[key] = digest(changed) if any(changed) else None
+    return _cleaning_hashes[key]
+
+
+def _drop(content: dict[str, Any], key: str, values: Sequence[object] | None) -> None:
+    """Removes a setting if it has one of `values` (None: any), and its section if that becomes empty."""
+    first, _, rest = key.partition(".")
+    if rest:
+        _drop(content[first], rest, values)
+        if not content[first]:
+            del content[first]
+    elif values is None or content[key] in values:
+        del content[key]
+
+
+def _with_contents(value: Any, key: str) -> Any:
+    """Replaces paths by hashes of their contents. In a list file names count too, because they name held-out sets."""
+    if isinstance(value, dict):
+        return {name: _with_contents(item, f"{key}.{name}") for name, item in value.items()}
+    if isinstance(value, list):
+        return [{Path(item).name: _with_contents(item, key)} if isinstance(item, str) else item for item in value]
+    return _data_hash(value, key) if isinstance(value, str) else value
+
+
+def _data_hash(value: str, key: str) -> str:
+    """The hash of what is at a path.
+
+    The path itself if nothing is there, because a plan can be made without the data.
+    """
+    path = local_path(value, key)
+    there = value != "" and (path.is_dir() or path.is_file())
+    return contents_hash(path.resolve()) if there else value
+
+
+@cache
+def contents_hash(path: Path) -> str:
+    """The hash of a file or folder. A prepared data set has it in its manifest, and reading the set verifies it."""
+    if path.is_file():
+        return file_hash(path)
+    # Imported here because it brings pyarrow, which a trial without such data does not need.
+    from minrl.trainer.data.prepared import AGAIN, MANIFEST, PROBLEMS, read_manifest
+
+    if (path / MANIFEST).is_file() and (path / PROBLEMS).is_file():
+        sha256 = (read_manifest(path) or {}).get("sha256")
+        if not isinstance(sha256, str) or not sha256:
+            raise ConfigError(f"{path / MANIFEST} is not the manifest of a data set: {AGAIN} once more")
+        return sha256
+    return digest(hashes(files_in(path)))
+
+
+@cache
+def _folder_hash(folder: Path) -> str:
+    return digest(hashes(files_in(folder, UNREAD)))
+
+
+def digest(content: Any) -> str:
+    """16 hex digits over the canonical JSON text, so that neither the order of keys nor the process matters."""
+    text = json.dumps(content, sort_keys=True, separators=(",", ":"))
+    return hashlib.sha256(text.encode()).hexdigest()[:16]

@@ -1,0 +1,1 @@
+"""Grades responses, with the answer checker or with reward functions."""

@@ -1,0 +1,70 @@
+"""Calculates average@k and pass@k for groups of checked responses."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from math import comb
+
+from minrl.core import keys
+from minrl.trainer.models.thinking import after_thinking, has_thinking_tag
+from minrl.trainer.rollout import Group
+
+
+def accuracy(groups: Sequence[Group], k: int) -> dict[str, float]:
+    """The metrics average_at_<k> and pass_at_<k>, for groups of at least k responses."""
+    average = sum(group.num_correct / len(group.verdicts) for group in groups) / len(groups)
+    return {keys.average_at(k): average, keys.pass_at(k): _passed(groups, k)}
+
+
+def mean_score(groups: Sequence[Group]) -> float | None:
+    """The mean score over all responses that have one; None if the task does not grade."""
+    scores = [score for group in groups for i, score in enumerate(group.scores or ()) if i not in group.unscored]
+    return sum(scores) / len(scores) if scores else None
+
+
+def mean_scores(groups: Sequence[Group]) -> dict[str, float]:
+    """The mean score, and the mean of each named part over the responses that have it."""
+    score = mean_score(groups)
+    parts: dict[str, list[float]] = {}
+    for each in (each for group in groups for each in group.parts):
+        for name, value in each.items():
+            parts.setdefault(keys.score_of(name), []).append(value)
+    means = {name: sum(values) / len(values) for name, values in parts.items()}
+    return means if score is None else {keys.SCORE: score, **means}
+
+
+def unclosed_thinking(groups: Sequence[Group]) -> float | None:
+    """The share of all responses that never close their thinking; None if no response thinks."""
+    texts = [group.problem.thinking_tag + rollout.response for group in groups for rollout in group.rollouts]
+    if not any(map(has_thinking_tag, texts)):
+        return None
+    return sum(after_thinking(text) is None for text in texts) / len(texts)
+
+
+def pass_curve(groups: Sequence[Group], k: int) -> dict[str, float]:
+    """pass_at_<size> for the sizes in `keys.pass_sizes`.
+
+    It shows whether training narrows what the base model could do.
+    """
+    return {keys.pass_at(size): _passed(groups, size) for size in keys.pass_sizes(k)}
+
+
+def mean_of_sets(groups: Sequence[Group], k: int) -> dict[str, float]:
+    """`accuracy`, `pass_curve` and `mean_scores` as means over the held-out sets, whatever their sizes."""
+    sets: dict[str, list[Group]] = {}
+    for group in groups:
+        sets.setdefault(group.problem.split_set, []).append(group)
+    values: dict[str, list[float]] = {}
+    for members in sets.values():
+        for name, value in (accuracy(members, k) | pass_curve(members, k) | mean_scores(members)).items():
+            values.setdefault(name, []).append(value)
+    return {name: sum(of_sets) / len(of_sets) for name, of_sets in values.items()}
+
+
+def _passed(groups: Sequence[Group], k: int) -> float:
+    return sum(pass_at(len(group.verdicts), group.num_correct, k) for group in groups) / len(groups)
+
+
+def pass_at(n: int, correct: int, k: int) -> float:
+    """Unbiased estimate from n responses of the probability that one of k is correct (arXiv 2107.03374, equation 1)."""
+    return 1 - comb(n - correct, k) / comb(n, k)

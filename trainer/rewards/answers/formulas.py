@@ -1,0 +1,242 @@
+r"""Compares formulas by their values at fixed points, in 40 digits. Math-Verify's parser reads them.
+
+Two formulas that agree at many points of their common domain are the same function, and one different value proves that
+they are not. This works for all identities, is fast, and has the same relative accuracy near zero as elsewhere, whereas
+simplifying may never end. If there are no values (an unknown function, an integral), Math-Verify compares.
+
+Imported only by the process that compares answers, because SymPy takes a second to load.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from fractions import Fraction
+from functools import lru_cache
+
+import sympy
+
+from minrl.trainer.rewards.answers.compare_numbers import TOLERANCE
+from minrl.trainer.rewards.answers.latex import UnreadableError, parsed
+
+DIGITS = 40
+SAME = sympy.Float("1e-25", DIGITS)  # relative; far above rounding errors of 40 digits, far below real differences
+LARGE = sympy.Integer(10) ** 15  # above it a value gets more digits, so that e^200 + 1 is not e^200
+LONGEST = 1000  # digits of a value
+NOTHING = sympy.Float("1e-100")  # a difference below this is rounding error
+POINTS = 8
+ENOUGH = 3  # points where both formulas must have a value
+
+
+def same(left: str, right: str, decimals: tuple[bool, bool] = (False, False)) -> bool:
+    """Whether two formulas are the same function. A decimal in only one of them may be off by `TOLERANCE`.
+
+    `decimals`: whether each formula is known to come from a decimal.
+    """
+    one, other = parsed(left), parsed(right)
+    first, second = one.decimal or decimals[0], other.decimal or decimals[1]
+    exact = other.formula if first else one.formula
+    return _equal(one.formula, other.formula, rounded=first != second and _rational_value(exact) is None)
+
+
+def near(left: str, right: str, relative: Fraction) -> bool:
+    """Whether two formulas without symbols have values at most `relative` apart."""
+    values = [_value(parsed(latex).formula, {}) for latex in (left, right) if not has_symbols(latex)]
+    return len(values) == 2 and None not in values and _near(values[0], values[1], _rational(relative))
+
+
+def proportional(first: tuple[str, str], second: tuple[str, str], positive: bool = False) -> bool:
+    """Whether one relation is the other times a constant, which can be required to be `positive`.
+
+    Each is a pair of sides.
+    """
+    one, other = (parsed(left).formula - parsed(right).formula for left, right in (first, second))
+    ratios = list[sympy.Expr]()
+    for over, under in _values(one, other):
+        if _near(under, sympy.S.Zero):
+            if not _near(over, sympy.S.Zero):
+                return False
+        else:
+            ratios.append(over / under)
+    if len(ratios) < ENOUGH or _near(ratios[0], sympy.S.Zero) or (positive and not sympy.re(ratios[0]) > 0):
+        return False
+    return all(_near(ratio, ratios[0]) for ratio in ratios)
+
+
+def solves(name: str, value: str, equation: tuple[str, str]) -> bool:
+    """Whether an equation that is linear in `name` has the solution `value`."""
+    symbol = parsed(name).formula
+    difference = parsed(equation[0]).formula - parsed(equation[1]).formula
+    if not isinstance(symbol, sympy.Symbol) or symbol not in difference.free_symbols:
+        return False
+    if symbol in parsed(value).formula.free_symbols or sympy.diff(difference, symbol, 2).simplify() != 0:
+        return False
+    return _equal(difference.subs(symbol, parsed(value).formula), sympy.S.Zero, rounded=False)
+
+
+def is_readable(latex: str) -> bool:
+    try:
+        parsed(latex)
+    except UnreadableError:
+        return False
+    return True
+
+
+def denotes(latex: str) -> bool:
+    """Whether a left side names a quantity, like m + n, |z| and sin A, and is not an equation for one unknown."""
+    formula = parsed(latex).formula
+    functions = formula.atoms(sympy.Abs, sympy.Function) - formula.atoms(sympy.exp, sympy.log)
+    return len(formula.free_symbols) > 1 or bool(functions)
+
+
+def has_symbols(latex: str) -> bool:
+    return bool(parsed(latex).formula.free_symbols)
+
+
+def is_unevaluated(latex: str) -> bool:
+    """Whether a formula is not calculated yet: an integral, a sum, a product or a limit."""
+    return bool(parsed(latex).formula.atoms(sympy.Integral, sympy.Sum, sympy.Product, sympy.Limit))
+
+
+def _equal(left: sympy.Basic, right: sympy.Basic, rounded: bool) -> bool:
+    if left == right or _ordered(left) == _ordered(right):
+        return True
+    if isinstance(left, sympy.MatrixBase) or isinstance(right, sympy.MatrixBase):
+        shapes = [getattr(side, "shape", None) for side in (left, right)]
+        return shapes[0] == shapes[1] and all(_equal(*pair, rounded) for pair in zip(left, right, strict=True))
+    if any(_is_infinite(side) for side in (left, right)):
+        return bool(left.doit() == right.doit() and left.doit() in (sympy.oo, -sympy.oo))
+    if not rounded and None not in (exact := [_rational_value(formula) for formula in (left, right)]):
+        return bool(exact[0] == exact[1])
+    relative = _rational(TOLERANCE) if rounded else SAME
+    if not left.free_symbols and not right.free_symbols:
+        values = [_value(left, {}), _value(right, {})]
+        if None not in values:
+            return _near(values[0], values[1], relative)
+    seen = 0
+    for over, under in _values(left, right):
+        if not _near(over, under, relative):
+            return False
+        seen += 1
+    return seen >= ENOUGH or (seen == 0 and _simplified(left, right))
+
+
+@lru_cache(maxsize=4096)
+def _ordered(formula: sympy.Basic) -> sympy.Basic:
+    """The formula with sorted terms and added numbers.
+
+    Unchanged if it could contain large powers, which would be slow.
+    """
+    kinds = (sympy.Add, sympy.Mul, sympy.Pow, sympy.Atom)
+    for part in sympy.preorder_traversal(formula):
+        if not isinstance(part, kinds) or (part.is_Pow and not (part.exp.is_Rational and abs(part.exp) <= 100)):
+            return formula
+    return _rebuilt(formula)
+
+
+def _rebuilt(formula: sympy.Basic) -> sympy.Basic:
+    return formula.func(*map(_rebuilt, formula.args)) if formula.args else formula
+
+
+def _is_infinite(formula: sympy.Basic) -> bool:
+    """Whether the formula calculates with infinity. As the limit of a sum, infinity does not count."""
+    return formula.has(sympy.oo, -sympy.oo) and not formula.atoms(sympy.Sum, sympy.Product, sympy.Integral, sympy.Limit)
+
+
+def _rational_value(formula: sympy.Basic) -> sympy.Rational | None:
+    """The exact value of a formula of numbers, integer powers, factorials and binomials: 2^1009 + 1 is not 2^1009."""
+    if formula.free_symbols or formula.atoms(sympy.Function) - formula.atoms(sympy.factorial, sympy.binomial):
+        return None
+    if formula.has(sympy.pi, sympy.E, sympy.I) or not all(
+        each.exp.doit().is_Integer for each in formula.atoms(sympy.Pow)
+    ):
+        return None
+    value = formula.doit()
+    return value if value.is_Rational else None
+
+
+def _rational(value: Fraction) -> sympy.Rational:
+    return sympy.Rational(value.numerator, value.denominator)
+
+
+def _values(left: sympy.Basic, right: sympy.Basic) -> Iterator[tuple[sympy.Expr, sympy.Expr]]:
+    """Values of both formulas at points where both have one: at fractions, or at integers if there are too few."""
+    symbols = sorted(left.free_symbols | right.free_symbols, key=str)
+    whole = all(side.atoms(sympy.floor, sympy.ceiling, sympy.Mod) for side in (left, right))
+    root = len(symbols) > 1 and any(
+        each.exp == sympy.S.Half for side in (left, right) for each in side.atoms(sympy.Pow)
+    )
+    for kind in (_whole,) if whole else (_fractions, _whole):
+        found = 0
+        for at in range(POINTS):
+            values = kind(at, len(symbols))
+            if root:  # variables under a root stand for quantities, which are not negative in sqrt(a r^2) = r sqrt(a)
+                values = [abs(value) for value in values]
+            point = dict(zip(symbols, values, strict=True))
+            over, under = _value(left, point), _value(right, point)
+            if over is not None and under is not None:
+                found += 1
+                yield over, under
+        if found >= ENOUGH:
+            return
+
+
+def _fractions(at: int, count: int) -> list[sympy.Rational]:
+    """Irregular fractions, mostly below 1, where no term dominates; some are negative, and some up to 3."""
+    scale = 3 if at % 3 == 2 else 1
+    return [
+        sympy.Rational(
+            scale * ((331 * at + 173 * k + 59 * at * k + 97) % 887 + 60), 997 * (-1 if (at + k) % 4 == 3 else 1)
+        )
+        for k in range(count)
+    ]
+
+
+def _whole(at: int, count: int) -> list[sympy.Integer]:
+    return [sympy.Integer(2 + (3 * at + 5 * k * k + at * k) % 13) for k in range(count)]
+
+
+def _value(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> sympy.Expr | None:
+    """The formula's value in `DIGITS` digits; None if it has none, or only a complex one."""
+    try:
+        if point and not _is_real_inside(formula, point):
+            return None
+        there = formula.subs(point)
+        value = sympy.N(there, DIGITS)
+        if value.is_number and abs(value) > LARGE and abs(value) < 10**LONGEST:  # its digits would hide the 1 in a + 1
+            value = sympy.N(there, DIGITS + int(sympy.log(abs(value), 10)))
+    except (TypeError, ValueError, AttributeError, ZeroDivisionError, OverflowError):
+        return None
+    if not getattr(value, "is_number", False) or value.has(sympy.nan, sympy.zoo, sympy.oo, -sympy.oo):
+        return value if value in (sympy.oo, -sympy.oo) else None
+    parts = value.as_real_imag()
+    return value if all(part.is_Float or part.is_Integer or part.is_Rational for part in parts) else None
+
+
+def _is_real_inside(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> bool:
+    """Whether every root and logarithm is real at `point`. Formulas with i are complex, so for them this is true."""
+    if formula.has(sympy.I):
+        return True
+    for each in formula.atoms(sympy.Pow, sympy.log):
+        inside = each.args[0].subs(point)
+        if isinstance(each, sympy.Pow) and each.args[1].subs(point).is_integer:
+            continue
+        if not inside.is_positive and not (isinstance(each, sympy.Pow) and inside.is_zero):
+            return False
+    return True
+
+
+def _near(one: sympy.Expr, other: sympy.Expr, relative: sympy.Expr = SAME) -> bool:
+    if one in (sympy.oo, -sympy.oo) or other in (sympy.oo, -sympy.oo):
+        return bool(one == other)
+    largest = max(abs(sympy.N(one, DIGITS)), abs(sympy.N(other, DIGITS)))
+    distance = abs(sympy.N(one - other, DIGITS))
+    if largest < NOTHING:
+        return True
+    return bool(distance <= relative * (min(largest, LARGE) if relative == SAME else largest))
+
+
+def _simplified(left: sympy.Basic, right: sympy.Basic) -> bool:
+    """Whether Math-Verify finds two formulas equal; for formulas without values."""
+    from math_verify import verify  # imported here because it starts slowly, and few formulas need it
+
+    return bool(verify([left], [right], timeout_seconds=None))

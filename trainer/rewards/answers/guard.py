@@ -1,0 +1,72 @@
+"""The loop of a process of `trainer.rewards.answers.processes`: it answers line by line, under limits that the kernel
+enforces.
+
+The script's arguments are the limits of one request, in seconds and in bytes of memory. It first writes ``ready`` or
+``error: <why>``, and then one line for each line of input.
+
+The limit is processor time, so that a busy machine grades like an idle one. The kernel ends a process that exceeds it
+(SIGPROF without a handler). The libraries' own limits use wall-clock time and SIGALRM. They do not interrupt arithmetic
+on large integers, and their result looks like a wrong answer.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import resource
+import signal
+import sys
+import warnings
+from collections.abc import Callable
+from typing import Any
+
+_WRITING = os.O_WRONLY | os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_APPEND
+_REFUSED = re.compile(
+    r"os\.(system|exec|fork|forkpty|posix_spawn|spawn|kill|killpg|remove|rename|rmdir|mkdir|link|symlink|truncate|ch\w+"
+    r"|setxattr|putenv)|(subprocess|socket|shutil|ctypes|pty|urllib|tempfile|webbrowser)\..*"
+)
+
+
+def serve(answer: Callable[[str], str], fault: Callable[[], str | None], beyond: str) -> None:
+    """Replies to each line with `answer(line)`, or with `beyond` if that needs too much memory or recursion.
+
+    `fault` is called first, and returns why nothing can be answered, or None. It may also raise `ImportError`.
+    """
+    seconds, memory = float(sys.argv[1]), int(sys.argv[2])
+    replies = os.fdopen(os.dup(1), "w", buffering=1)
+    os.dup2(2, 1)  # so that what a library prints is not taken for a reply
+    logging.disable(logging.CRITICAL)
+    warnings.simplefilter("ignore")
+    try:
+        why = fault()
+    except ImportError as error:
+        why = str(error)
+    if why is not None:
+        print(f"error: {why}", file=replies)
+        return
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    resource.setrlimit(resource.RLIMIT_AS, (memory, memory))
+    print("ready", file=replies)
+    for line in sys.stdin:
+        signal.setitimer(signal.ITIMER_PROF, seconds)
+        try:
+            reply = answer(line)
+        except (MemoryError, RecursionError):
+            reply = beyond
+        signal.setitimer(signal.ITIMER_PROF, 0)
+        print(reply, file=replies)
+
+
+def seal() -> None:
+    """Makes this process raise if it writes a file, starts another process or opens a connection.
+
+    This protects against texts that are executed as code, for as long as the process runs. It uses Python's own audit
+    hooks.
+    """
+    sys.addaudithook(_refuse)
+
+
+def _refuse(event: str, arguments: tuple[Any, ...]) -> None:
+    if (event == "open" and arguments[2] & _WRITING) or _REFUSED.fullmatch(event):
+        raise PermissionError(f"{event} is refused here")

@@ -1,0 +1,89 @@
+"""Compares mathematical answers in processes that can be killed. If a process dies, its answer gets `timed_out`."""
+
+from __future__ import annotations
+
+import importlib.util
+import json
+from collections.abc import Sequence
+from pathlib import Path
+from types import TracebackType
+from typing import Self
+
+from minrl.core.errors import MissingError
+from minrl.core.installation import install_command
+from minrl.trainer.rewards.answers import Reference
+from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
+from minrl.trainer.rewards.answers.processes import ProcessPool, Worker
+from minrl.trainer.rollout import Verdict
+
+WORKER = Path(__file__).with_name("worker.py")
+MATH_VERIFY = Path(__file__).with_name("math_verify_worker.py")
+
+Pair = tuple[Reference, str | None]  # an answer of None asks whether the reference itself can be used
+
+
+class CheckerPool:
+    """The answer checker in up to `processes` processes, which start when needed.
+
+    Use `close` or a `with` block to end them. The limits apply to each check, and time is processor time. Raises
+    `WorkerError` if a process does not start.
+    """
+
+    def __init__(
+        self, processes: int = 2, time_limit_s: float = 3.0, memory_limit_gib: float = 2.0, worker: Path = WORKER
+    ) -> None:
+        """`worker` is the script of a checker with the same protocol as `trainer.rewards.answers.worker`."""
+        self._pool = ProcessPool(Worker(worker, needs="Math-Verify"), processes, time_limit_s, memory_limit_gib)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+        self.close()
+
+    def check(self, pairs: Sequence[Pair]) -> list[Verdict]:
+        """The verdict on each (reference, answer), in order. An answer equal to the reference needs no process.
+
+        An answer of None asks whether the reference itself can be used: correct or unparsable. Answers of more than
+        `MAX_ANSWER_CHARACTERS` are unparsable.
+        """
+        known = {pair: Verdict.unparsable for pair in pairs if pair[1] and len(pair[1]) > MAX_ANSWER_CHARACTERS}
+        known |= {pair: Verdict.correct for pair in pairs if pair[0].text == pair[1]}
+        asked = [pair for pair in dict.fromkeys(pairs) if pair not in known]
+        replies = self._pool.ask([_request(*pair) for pair in asked])
+        known |= {
+            pair: Verdict.timed_out if reply is None else Verdict(reply)
+            for pair, reply in zip(asked, replies, strict=True)
+        }
+        return [known[pair] for pair in pairs]
+
+    def try_quickly(self, references: Sequence[Reference]) -> list[Verdict]:
+        """`trainer.rewards.answers.checker.try_quickly` for each reference."""
+        replies = self._pool.ask([_request(reference, None, "try_quickly") for reference in references])
+        return [Verdict.timed_out if reply is None else Verdict(reply) for reply in replies]
+
+    def write_tests(self, references: Sequence[Reference]) -> list[list[tuple[str, bool]] | None]:
+        """`trainer.rewards.answers.forms.tests_of` for each reference; None if that fails or exceeds a limit."""
+        tests: list[list[tuple[str, bool]] | None] = []
+        for reply in self._pool.ask([_request(reference, None, "tests_of") for reference in references]):
+            if reply is None or reply == Verdict.unparsable:
+                tests.append(None)
+            else:
+                tests.append([(text, is_right) for text, is_right in json.loads(reply)])
+        return tests
+
+    def close(self) -> None:
+        self._pool.close()
+
+
+def _request(reference: Reference, answer: str | None, *function: str) -> str:
+    return json.dumps(((reference.text, reference.expects, reference.tolerance), answer, *function))
+
+
+def require_math_verify() -> None:
+    """Raises `MissingError` if Math-Verify is not installed; imports nothing."""
+    if importlib.util.find_spec("math_verify") is None:
+        raise MissingError(
+            "checking mathematical answers needs Math-Verify, which is not installed: "
+            f"{install_command('math-verify[antlr4_9_3]')}"
+        )

@@ -1,0 +1,282 @@
+"""Finds out from its parameters how a reward function is called, and builds its arguments.
+
+| Form | Recognised by | Called |
+|---|---|---|
+| TRL's | `completions`, `completion_ids` or `prompts` | once, with a list in each argument |
+| verl's | `solution_str` | for each response |
+| verl's batch | `solution_strs` | once, with a list in each argument |
+| plain | `response` or `completion` | for each response |
+
+A function gets the arguments that it names. With ``**kwargs``, it also gets all others that its trainer would pass.
+Of a multi-turn episode, `response` has the last turn. The arguments of TRL and verl have all turns and tool results.
+"""
+
+from __future__ import annotations
+
+import inspect
+import re
+from collections.abc import Callable, Mapping, Sequence
+from copy import deepcopy
+from dataclasses import dataclass
+from enum import Enum, auto
+from functools import cached_property, partial
+from typing import Any, Protocol, runtime_checkable
+
+from minrl.core.errors import ConfigError, nearest
+from minrl.core.former import hint
+from minrl.trainer.custom_code.task_protocols import EPISODE
+from minrl.trainer.rollout import Episode, PlayedTurn, Problem, Rollout
+
+TEXTS = ("response", "completion", "model_output", "predict_str")  # the last two are from verl's own functions
+OF_TRL = ("prompts", "completions", "completion_ids")
+OF_VERL = ("data_source", "solution_str", "ground_truth", "extra_info")
+OF_BATCH = tuple(f"{name}s" for name in OF_VERL)
+TURNS = 2  # verl's `num_turns` counts the model's messages and those before them
+EPISODES = "episodes"
+NOT_PASSED = ("environments", "reward_router_address", "reward_model_tokenizer")  # TRL or verl may pass these
+_CALL_MARKUP = re.compile(  # in tags, as Llama 3 writes it, or in plain text
+    r'<tool_call>.*?(?:</tool_call>|\Z)|\A\s*(?:<\|python_tag\|>)?\{\s*"(?:name|type)".*|\[\w+\(.*\)\]\s*\Z', re.DOTALL
+)
+OPENRLHF = (
+    "OpenRLHF's form, whose `queries` begin with the prompt. minrl passes responses alone: rename `queries` to "
+    "`completions` and `labels` to the column of answers, and return a list of numbers (docs/reference/rewards.md)"
+)
+NO_REWARD = "task data has no answer checker: add task.reward=FILE.py:FUNCTION, or use task=math"
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A problem as reward functions get it.
+
+    - `columns`: the cells as the file has them
+    - `prompt`: a text, or a list of messages. TRL's `completions` have the same form.
+    - `answers`: the columns that may have the reference answer; if there is one, `ground_truth` is its cell
+    - `source`: the name of the data set
+    - `extra_info`: verl's column of this name, also if a CSV file has it as text
+    """
+
+    columns: Mapping[str, Any]
+    prompt: str | list[dict[str, Any]]
+    answers: Sequence[str]
+    ground_truth: Any
+    source: str
+    extra_info: Any = None
+
+
+@runtime_checkable
+class TaskWithRows(Protocol):
+    """A task whose problems have more columns than a `Problem` holds, and that has no answer checker."""
+
+    def reward_row(self, problem: Problem) -> Row: ...
+
+
+def rows_of(task: object, problems: Sequence[Problem]) -> list[Row]:
+    if isinstance(task, TaskWithRows):
+        return [task.reward_row(problem) for problem in problems]
+    return [
+        Row(
+            {name: getattr(each, name) for name in ("id", "answer", "difficulty")},
+            prompt_of(each),
+            ["answer"],
+            each.answer,
+            each.split_set,
+        )
+        for each in problems
+    ]
+
+
+def prompt_of(problem: Problem) -> str | list[dict[str, Any]]:
+    """The messages of a problem that needs a chat, and else its text."""
+    return problem.messages if problem.chat or len(problem.messages) > 1 else problem.prompt
+
+
+class Form(Enum):
+    trl = auto()
+    verl = auto()
+    verl_batch = auto()
+    plain = auto()
+
+
+@dataclass(frozen=True)
+class RewardFunction:
+    """A reward function. `given` is the setting, for messages, and `name` labels its part of the score."""
+
+    given: str
+    name: str
+    function: Callable[..., Any]
+
+    @cached_property
+    def _parameters(self) -> Sequence[inspect.Parameter]:
+        try:
+            return list(inspect.signature(self.function).parameters.values())
+        except ValueError:  # some built-in functions have no signature
+            return []
+
+    @cached_property
+    def _fixed(self) -> Mapping[str, Any]:
+        return self.function.keywords if isinstance(self.function, partial) else {}
+
+    @cached_property
+    def named(self) -> dict[str, inspect.Parameter]:
+        """The parameters, without those that a `partial` has set."""
+        kinds = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
+        return {each.name: each for each in self._parameters if each.kind in kinds and each.name not in self._fixed}
+
+    @cached_property
+    def takes_any(self) -> bool:
+        return any(each.kind is each.VAR_KEYWORD for each in self._parameters)
+
+    def form(self, row: Row) -> Form:
+        """Raises `ConfigError` for a function that takes no response."""
+        signs = {Form.trl: OF_TRL, Form.verl: ["solution_str"], Form.verl_batch: ["solution_strs"], Form.plain: TEXTS}
+        for form, names in signs.items():
+            if self.named.keys() & names:
+                return form
+        if self.takes_any:  # it reads the response from there, as for the trainer that the data was made for
+            return Form.verl if "reward_model" in row.columns else Form.trl
+        raise ConfigError(
+            f"{self.given} takes no response: name a parameter response, completions (TRL) or solution_str (verl). "
+            "If it creates the reward function, call it in your file and name the result"
+        )
+
+    def is_batched(self, row: Row) -> bool:
+        return self.form(row) in (Form.trl, Form.verl_batch)
+
+    def arguments(
+        self, rollouts: Sequence[Rollout], rows: Sequence[Row], shared: Mapping[str, Any], params: Mapping[str, Any]
+    ) -> list[dict[str, Any]]:
+        """The arguments of each call: one for all responses, or one for each.
+
+        `shared` are the arguments that TRL passes once. Raises `ConfigError` for a parameter without a value.
+        """
+        form = self.form(rows[0])
+        columns = list(dict.fromkeys(name for row in rows for name in row.columns))
+        passed = {
+            Form.trl: [*(each for each in columns if each not in ("prompt", "completion")), *OF_TRL, *shared],
+            Form.verl: list(OF_VERL),
+            Form.verl_batch: list(OF_BATCH),
+            Form.plain: [*columns, "prompt"],
+        }[form]
+        known = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]
+        for name in (EPISODE, EPISODES) if self.is_batched(rows[0]) else (EPISODE,):
+            # With a default such as 0, the name means something else.
+            if name in self.named and not isinstance(self.named[name].default, int | float | str):
+                known.append(name)
+        for name, parameter in self.named.items():
+            if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
+                raise ConfigError(f"{self.given} has {OPENRLHF}")
+            is_column = name in columns and name not in (*params, *OF_VERL, "prompt")
+            if is_column and parameter.default is not parameter.empty:
+                hint(
+                    f"the column {name} of the data replaces the default {name}={parameter.default!r} of {self.given}: "
+                    f"task.reward_params.{name}=VALUE sets one value instead"
+                )
+            if parameter.default is parameter.empty and name not in known and name not in params:
+                raise ConfigError(
+                    f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
+                    f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
+                )
+            if name in (EPISODE, EPISODES, *NOT_PASSED) and name not in (*known, *params):
+                hint(
+                    f"{self.given} keeps its default {name}={parameter.default!r}, because minrl does not pass this "
+                    "argument (docs/reference/rewards.md)"
+                )
+        names = [name for name in self.named if name in known]
+        if self.takes_any:
+            names = [*passed, *names]
+        names = [name for name in dict.fromkeys(names) if name not in params and name not in self._fixed]
+        same = {name: shared[name] for name in names if name in shared}
+        same |= {name: value for name, value in params.items() if self.takes_any or name in self.named}
+        own = [name for name in names if name not in same]
+        self._note_transcripts(own, rollouts, rows[0])
+        each = [{name: _value(name, form, *pair) for name in own} for pair in zip(rollouts, rows, strict=True)]
+        if self.is_batched(rows[0]):
+            return [{name: [values[name] for values in each] for name in own} | same]
+        return [values | same for values in each]
+
+    def _note_transcripts(self, names: Sequence[str], rollouts: Sequence[Rollout], row: Row) -> None:
+        for name in names:
+            is_text = name.startswith("solution_str") or (name == "completions" and isinstance(row.prompt, str))
+            if is_text and any(map(_is_multi_turn, rollouts)):
+                hint(
+                    f"{name} of {self.given} has the whole episode, so tool output and replies can earn the reward. "
+                    "For only the model's last turn, add a parameter response"
+                )
+
+
+def _is_multi_turn(rollout: Rollout) -> bool:
+    return rollout.episode is not None and len(rollout.episode.turns) > 1
+
+
+def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
+    """One response's value of an argument. Cells and messages are copies, because a function may change them."""
+    if form is Form.verl_batch and name in OF_BATCH:
+        name = name.removesuffix("s")
+    if name == "response" and form is Form.plain:
+        return rollout.problem.thinking_tag + rollout.response
+    if name in TEXTS and (form is Form.plain or name not in row.columns):
+        return rollout.response
+    if name == "solution_str" or (name == "completions" and isinstance(row.prompt, str)):
+        return rollout.transcript if _is_multi_turn(rollout) else rollout.response
+    if name == "completions":
+        return _as_messages(rollout.as_episode())
+    if name in (EPISODE, EPISODES) and name not in row.columns:
+        return rollout.as_episode()
+    if name == "completion_ids":
+        return list(rollout.completion_ids if _is_multi_turn(rollout) else rollout.response_ids)
+    if name in ("prompt", "prompts"):
+        return deepcopy(row.prompt)
+    if name == "extra_info" and form in (Form.verl, Form.verl_batch):
+        return deepcopy(_complete_extra_info(row.extra_info or {}, form, rollout))
+    if name == "ground_truth" and (form is not Form.trl or name not in row.columns):
+        return deepcopy(_ground_truth(row))
+    return deepcopy(row.columns.get(name, row.source if name == "data_source" else None))
+
+
+def _complete_extra_info(info: Any, form: Form, rollout: Rollout) -> Any:
+    """Adds the keys that verl's reward managers and its tool loop add."""
+    if not isinstance(info, dict):
+        return info
+    info = {"rollout_reward_scores": {}} | info
+    if form is Form.verl_batch:
+        return info
+    if rollout.episode is None:
+        return {"num_turns": TURNS} | info
+    return {"tool_rewards": [], "turn_scores": [], **info, "num_turns": TURNS * len(rollout.episode.turns)}
+
+
+def _build_message(turn: PlayedTurn) -> dict[str, Any]:
+    """As in TRL, calls move from `content` to `tool_calls`, unless they cannot be read."""
+    functions = [{"name": call.name, "arguments": deepcopy(call.arguments)} for call in turn.calls if call.name]
+    if not functions:
+        return {"role": "assistant", "content": turn.text}
+    thinking, tag, text = turn.text.rpartition("</think>")
+    return {
+        "role": "assistant",
+        "content": (thinking + tag + _CALL_MARKUP.sub("", text)).strip(),
+        "tool_calls": [{"type": "function", "function": function} for function in functions],
+    }
+
+
+def _as_messages(episode: Episode) -> list[dict[str, Any]]:
+    """The model's messages with the results and replies between them, as TRL's functions get them."""
+    messages: list[dict[str, Any]] = []
+    for turn in episode.turns:
+        messages.append(_build_message(turn))
+        if turn.calls:
+            messages += [{"role": "tool", "name": call.name, "content": call.result} for call in turn.calls]
+        elif turn.reply is not None:
+            messages.append({"role": "user", "content": turn.reply})
+    while messages[-1]["role"] != "assistant":  # TRL also leaves out results that the model has not read
+        messages.pop()
+    return messages
+
+
+def _ground_truth(row: Row) -> Any:
+    if len(row.answers) > 1:
+        raise ConfigError(
+            f"both {' and '.join(row.answers[:2])} may hold the ground_truth: add task.params.answer=COLUMN"
+        )
+    if not row.answers:
+        hint(f"{row.source} has no column of answers, so ground_truth is None: task.params.answer=COLUMN names one")
+    return row.ground_truth

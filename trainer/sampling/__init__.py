@@ -1,0 +1,69 @@
+"""Samplers: built-in, transformers and vLLM.
+
+A generator samples responses from the policy at `rollout.temperature`, without top-p or top-k. A response ends with one
+of the model's end-of-sequence tokens (`trainer.models.eos_tokens`), or at the maximum length. Evaluations may sample
+differently.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Protocol, runtime_checkable
+
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.rollout import Problem, Rollout
+
+if TYPE_CHECKING:
+    from torch import Tensor
+
+
+class Sampler(Protocol):
+    """Everything that an evaluation needs from a generator."""
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+        """n responses to each problem, in the problems' order. Equal weights and seeds give equal responses.
+
+        Raises `ConfigError` for a problem whose prompt is too long for the model, or does not fit its chat template.
+        """
+
+
+class Generator(Sampler, Protocol):
+    """What the training loop needs from a generator."""
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        """Like `Sampler.sample`. `sampling` replaces that of training."""
+
+    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+        """Copies the policy's weights. Called before the first samples of a process and after every update."""
+
+    def close(self) -> None:
+        """Releases what the generator holds. Called once at the end of a trial, because the process may run others."""
+
+
+@runtime_checkable
+class SleepingGenerator(Protocol):
+    """A generator that discards its prefix cache, and perhaps its weights, between two calls of `sample`."""
+
+    def keep_awake(self, is_kept: bool) -> None:
+        """Keeps both until it is called with False."""
+
+
+def set_awake(generator: Generator, is_kept: bool) -> None:
+    if isinstance(generator, SleepingGenerator):
+        generator.keep_awake(is_kept)
+
+
+@contextmanager
+def stay_awake(generator: Generator) -> Iterator[None]:
+    """Keeps a generator's weights and prefix cache during the block, in which the policy must not change."""
+    set_awake(generator, True)
+    try:
+        yield
+    except BaseException:
+        with suppress(Exception):  # the generator itself may have failed, and that is the error to report
+            set_awake(generator, False)
+        raise
+    set_awake(generator, False)

@@ -1,0 +1,90 @@
+"""Builds the generator that a configuration names."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import replace
+from pathlib import Path
+
+import torch
+from transformers import PreTrainedModel
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.config.machine import check_installed
+from minrl.trainer.config.schema import sleeps
+from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.build import load_tokenizer
+from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
+from minrl.trainer.models.lora import load_policy_copy
+from minrl.trainer.models.lora_files import saved_adapter_rank, unmerge_saved
+from minrl.trainer.models.prompt_lengths import tokens_at_once
+from minrl.trainer.sampling import Generator
+from minrl.trainer.sampling.decoding.network import refusal
+from minrl.trainer.sampling.native_sampler import NativeGenerator
+from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+
+log = logging.getLogger(__name__)
+
+
+def build_generator(
+    config: TrialConfig, base: Path | str, policy: PreTrainedModel | None, device: torch.device, prompt_tokens: int
+) -> Generator:
+    """The generator for `rollout.backend` on `device`. It uses `policy` itself, or a copy loaded from `base`.
+
+    vLLM always has its own copy. The others load one if there is no `policy`, because an engine may have sharded its
+    weights. `prompt_tokens` is the approximate length of the longest prompts, from which vLLM calculates the size of
+    its cache (`tokens_at_once`).
+    """
+    tokenizer = load_tokenizer(base, config.model.chat_template_kwargs)
+    dtype = compute_dtype(config.engine, device)
+    speed_up_bfloat16(dtype, device)
+    rank = 0 if dtype is torch.float32 else config.model.lora_rank  # of adapters that are not merged
+    match config.rollout.backend:
+        case GeneratorBackend.transformers | GeneratorBackend.native:
+            shared = policy is not None
+            sampled = (policy or load_policy_copy(base, dtype, rank)).to(device=device)
+            if _native(config, sampled):
+                return NativeGenerator(sampled, tokenizer, config.rollout, dtype, shared, prompt_tokens)
+            return TransformersGenerator(sampled, tokenizer, config.rollout, shared, prompt_tokens)
+        case GeneratorBackend.vllm:
+            check_installed(config)
+            # Imported here because most runs do not need it, and many machines have no vLLM.
+            from minrl.trainer.sampling.vllm_sampler import VllmGenerator
+
+            tokens = tokens_at_once(config, prompt_tokens)
+            same = config.trainer.deterministic
+            shared = 0 < config.resources.gpus < 1
+            rollout = replace(config.rollout, sleep=sleeps(config))
+            return VllmGenerator(base, tokenizer, rollout, dtype, device, tokens, prompt_tokens, same, shared, rank)
+
+
+def build_saved_generator(config: TrialConfig, place: str, device: torch.device, prompt_tokens: int) -> Generator:
+    """The generator for the saved model at `place`. It samples a policy with LoRA as its trial did."""
+    dtype = compute_dtype(config.engine, device)
+    rank = saved_adapter_rank(place, dtype)
+    with_rank = replace(config, model=replace(config.model, lora_rank=rank))
+    generator = build_generator(with_rank, place, None, device, prompt_tokens)
+    try:
+        if rank:
+            generator.load_weights(unmerge_saved(place, dtype))
+    except BaseException:
+        generator.close()
+        raise
+    return generator
+
+
+def _native(config: TrialConfig, policy: PreTrainedModel) -> bool:
+    """Whether the built-in sampler supports `policy`. If it was requested but cannot be used, this logs a warning."""
+    if config.rollout.backend is not GeneratorBackend.native:
+        return False
+    reason = refusal(policy)
+    if reason is not None and config.algorithm.tis_clip is not None:
+        raise ConfigError(
+            f"rollout.backend=native does not support this model, {reason}, and transformers does not return the "
+            "log-probabilities that algorithm.tis_clip needs: set rollout=vllm, or tis_clip=null"
+        )
+    if reason is not None:
+        log.warning("rollout.backend=native does not support this model, %s: transformers samples instead", reason)
+    return reason is None

@@ -1,0 +1,192 @@
+"""A decoder of the Llama family as plain tensor operations, so that a step has no overhead from modules.
+
+The formulas are those of transformers' `LlamaModel` and `Qwen2Model`: RMSNorm before attention and MLP, rotary
+positions, grouped queries, and a gated SiLU. Projections of the same input are combined into one. `refusal` checks that
+a model has exactly this form.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+import numpy as np
+import torch
+from torch import Tensor, nn
+from torch.nn import functional
+from transformers import PreTrainedModel
+
+from minrl.trainer.models.attention import slides
+from minrl.trainer.models.lora import is_adapted
+from minrl.trainer.models.prefix_tree import tree_of
+from minrl.trainer.models.tree_attention import attend_to_ancestors, rows_of
+from minrl.trainer.sampling.decoding.kv_cache import Cache
+from minrl.trainer.sampling.decoding.projection import Projection
+
+FAMILIES = ("llama", "qwen2")
+ROPES = ("default", "linear", "llama3", "yarn")  # types whose frequencies do not depend on the length of the text
+
+
+@dataclass(frozen=True, slots=True)
+class Layer:
+    """The weights of one layer.
+
+    qkv: [(Hq + 2 Hkv) d, H], out: [H, Hq d], gate_up: [2 I, H], down: [H, I], norms: [H]. In each query and key head,
+    values that are rotated together are next to each other.
+    """
+
+    before_attention: Tensor
+    qkv: Projection
+    out: Projection
+    before_mlp: Tensor
+    gate_up: Projection
+    down: Projection
+
+
+def refusal(model: PreTrainedModel) -> str | None:
+    """Why `Network` does not support `model`, or None if it does."""
+    config = model.config
+    if config.model_type not in FAMILIES:
+        return f"it is a {config.model_type}, neither of {' and '.join(FAMILIES)}"
+    if config.rope_parameters["rope_type"] not in ROPES:
+        return f"its rotary positions are of the kind {config.rope_parameters['rope_type']!r}"
+    if slides(config):
+        return "its attention slides"
+    if config.hidden_act != "silu":
+        return f"its activation is {config.hidden_act}"
+    for name, module in model.named_modules():
+        if name.endswith("_proj") and type(module) is not nn.Linear and not is_adapted(module):
+            return f"{name} is a {type(module).__name__}, no plain layer"
+    return None
+
+
+class Network:
+    """The weights of `model` in `dtype`, copied once. Create a new object after each update.
+
+    `positions` is the number of positions available.
+    """
+
+    def __init__(self, model: PreTrainedModel, dtype: torch.dtype, positions: int) -> None:
+        config, body = model.config, model.base_model
+        self.heads = config.num_attention_heads
+        self.kv_heads = config.num_key_value_heads
+        self.head_dim = body.layers[0].self_attn.head_dim
+        self.eps = config.rms_norm_eps
+        self.dtype = dtype
+        self.embedding = body.embed_tokens.weight.detach()
+        self.norm = body.norm.weight.detach().float()
+        head = model.get_output_embeddings()
+        self.vocabulary_size = len(head.weight)
+        self._head = Projection((head,), dtype)
+        places = torch.arange(positions, device=self.embedding.device)[None]
+        cos, sin = body.rotary_emb(self.norm[None].float(), places)
+        half = self.head_dim // 2
+        rotated = (self.heads + self.kv_heads) * self.head_dim
+        rows = torch.arange(rotated + self.kv_heads * self.head_dim, device=self.embedding.device)
+        paired = rows[:rotated].view(-1, 2, half).transpose(1, 2).flatten()
+        order = torch.cat((paired, rows[rotated:]))
+        self.layers = [_layer(layer, dtype, order) for layer in body.layers]
+        self._turns = torch.complex(cos[0, :, :half], sin[0, :, :half])
+        self._scales = torch.ones(self.heads + self.kv_heads, 1, device=self.embedding.device)
+        self._scales[: self.heads] = self.head_dim**-0.5  # scales the attention scores, by scaling the queries
+
+    def prefill(self, prompts: Sequence[tuple[int, ...]], cache: Cache, rows: Tensor) -> Tensor:
+        """[P, H]: the last state of each prompt. Common beginnings, such as a system text, are computed once.
+
+        Writes the keys and values of prompt p to the cache's row `rows[p]`.
+        """
+        device, tree = self.embedding.device, tree_of(prompts)
+        layout = rows_of(tree, device)
+        columns = np.arange(max(map(len, prompts)))
+        padded = np.stack([path.take(columns, mode="clip") for path in tree.paths])  # `step` hides the padding
+        tokens, depths, nodes = (torch.from_numpy(each).to(device) for each in (tree.tokens, tree.depths, padded))
+
+        def attend(number: int, queries: Tensor, both: Tensor) -> Tensor:
+            cache.fill(number, rows, both[nodes])
+            keys, values = both.chunk(2, 1)
+            if keys.is_cuda and keys.dtype is torch.float32:  # no kernel has groups in float32
+                keys, values = (each.repeat_interleave(self.heads // self.kv_heads, 1) for each in (keys, values))
+            return attend_to_ancestors(queries, keys, values, layout, scale=1.0)
+
+        return self._forward(tokens, self._turns[depths], attend)[nodes[:, -1]]
+
+    def step(self, tokens: Tensor, places: Tensor, cache: Cache, reach: int) -> Tensor:
+        """[R, H]: the states after one more token per row.
+
+        `tokens` [R] are at positions `places` [R], all below `reach`.
+        """
+        rows = len(tokens)
+        beyond = torch.arange(reach, device=places.device) > places[:, None]
+        hidden = torch.zeros(rows, 1, 1, reach, dtype=self.dtype, device=places.device)
+        hidden = hidden.masked_fill_(beyond[:, None, None], -torch.inf)
+        where = cache.at(places)
+
+        def attend(number: int, queries: Tensor, both: Tensor) -> Tensor:
+            """Treats the queries of a group like a sequence, because all of them use the same keys.
+
+            So no keys are copied.
+            """
+            keys, values = cache.append(number, where, both, reach)
+            return _attended(queries.unflatten(1, (self.kv_heads, -1)), keys, values, hidden).flatten(1, 2)
+
+        return self._forward(tokens, self._turns[places], attend)
+
+    def logits(self, states: Tensor) -> Tensor:
+        """float32 logits [R, V] for states [R, H]."""
+        return self._head(states.to(self.dtype)).float()
+
+    def _forward(self, tokens: Tensor, turns: Tensor, attend: Callable[[int, Tensor, Tensor], Tensor]) -> Tensor:
+        """States [N, H] of `tokens` [N], whose positions are rotated by `turns` [N, d / 2].
+
+        `attend` gets queries [N, Hq, d], and keys and values together as [N, 2 Hkv, d].
+        """
+        states = functional.embedding(tokens, self.embedding).float()
+        turns = turns[:, None] * self._scales
+        for number, layer in enumerate(self.layers):
+            qkv = layer.qkv(self._normed(states, layer.before_attention))
+            qkv = self._turned(qkv.view(*tokens.shape, -1, self.head_dim), turns)
+            seen = attend(number, qkv[..., : self.heads, :], qkv[..., self.heads :, :])
+            states = states + layer.out(seen.reshape(*tokens.shape, -1))
+            both = layer.gate_up(self._normed(states, layer.before_mlp))
+            gate, up = both.chunk(2, -1)
+            states = states + layer.down(functional.silu(gate).mul_(up))
+        return self._normed(states, self.norm)
+
+    def _turned(self, qkv: Tensor, turns: Tensor) -> Tensor:
+        """Rotates the queries and keys in `qkv` in place. A rotation is a product of complex numbers, in float32."""
+        turning = qkv[..., : len(self._scales), :]
+        wide = turning.float()
+        torch.view_as_complex(wide.unflatten(-1, (-1, 2))).mul_(turns)
+        if wide.dtype is not qkv.dtype:
+            turning.copy_(wide)
+        return qkv
+
+    def _normed(self, states: Tensor, weight: Tensor) -> Tensor:
+        return functional.rms_norm(states, weight.shape, weight, self.eps).to(self.dtype)
+
+
+def _attended(queries: Tensor, keys: Tensor, values: Tensor, hidden: Tensor) -> Tensor:
+    """The attention result [R, Hkv, G, d] for scaled queries. `hidden` [R, 1, 1, reach] is added to their scores.
+
+    For one or a few float32 queries on a CPU, two matrix products and a softmax are faster than torch's fused kernel:
+    by 1.3 to 1.9 times with 35 to 60 keys, and equally fast with a thousand. Other types need the fused kernel, which
+    computes scores in float32.
+    """
+    if queries.dtype is not torch.float32 or queries.is_cuda:
+        return functional.scaled_dot_product_attention(queries, keys, values, attn_mask=hidden, scale=1.0)
+    scores = torch.matmul(queries, keys.transpose(-1, -2))
+    return torch.matmul(torch.softmax(scores.add_(hidden), -1), values)
+
+
+def _layer(layer: Any, dtype: torch.dtype, order: Tensor) -> Layer:
+    """The weights of one layer. `order` is the new order of the rows of queries, keys and values."""
+    attention, mlp = layer.self_attn, layer.mlp
+    return Layer(
+        before_attention=layer.input_layernorm.weight.detach().float(),
+        qkv=Projection((attention.q_proj, attention.k_proj, attention.v_proj), dtype, order),
+        out=Projection((attention.o_proj,), dtype),
+        before_mlp=layer.post_attention_layernorm.weight.detach().float(),
+        gate_up=Projection((mlp.gate_proj, mlp.up_proj), dtype),
+        down=Projection((mlp.down_proj,), dtype),
+    )

@@ -1,0 +1,232 @@
+"""Schedules responses: they start when there is room, share a row while they are equal, and leave when they end."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import numpy as np
+import torch
+from numpy.random import Generator, Philox
+from torch import Tensor
+
+from minrl.trainer.config.sampling import PLAIN, Sampling
+from minrl.trainer.models.packing import pack
+from minrl.trainer.sampling.decoding.kv_cache import Cache
+from minrl.trainer.sampling.decoding.network import Network
+from minrl.trainer.sampling.multi_turn.stopping import StopCheck
+
+PREFILL_TOKENS = 16_384  # prompt tokens in one pass, including padding
+LOGITS = 2**24  # logits at once; with their float64 sums about 300 MiB
+
+
+@dataclass(slots=True)
+class Response:
+    """One response that is being sampled: number `index` of its problem, of at most `limit` tokens.
+
+    `slot` holds its random numbers. `stop_check` can end it before an EOS token.
+    """
+
+    index: int
+    prompt: tuple[int, ...]
+    seed: int
+    limit: int
+    tokens: list[int] = field(default_factory=list)
+    logprobs: list[float] = field(default_factory=list)
+    entropies: list[float] = field(default_factory=list)
+    slot: int = 0
+    stop_check: StopCheck | None = None
+    is_stopped: bool = False
+
+
+Row = Sequence[Response]  # responses with the same prompt and the same tokens so far
+
+
+class Decoding:
+    """Samples at most `at_once` responses of `positions` tokens at once. Active rows are the first ones, without gaps.
+
+    Entropies are calculated only on request, because with a large vocabulary they need two more passes over the logits.
+    """
+
+    def __init__(
+        self,
+        network: Network,
+        ends: Sequence[int],
+        at_once: int,
+        positions: int,
+        length: int,
+        device: torch.device,
+        entropies: bool,
+        sampling: Sampling = PLAIN,
+    ) -> None:
+        self._network = network
+        self._ends = frozenset(ends)
+        self._at_once = at_once
+        self._length = length
+        self._device = device
+        self._entropies = entropies
+        self._sampling = sampling
+        self._cache = Cache(
+            layers=len(network.layers),
+            rows=at_once,
+            kv_heads=network.kv_heads,
+            positions=positions,
+            head_dim=network.head_dim,
+            dtype=network.dtype,
+            device=device,
+        )
+        self._rows: list[Row] = []
+        self._uniforms = torch.zeros(at_once, length, dtype=torch.float64, device=device)
+        self._free = list(range(at_once))  # slots of `_uniforms`
+
+    def run(self, groups: Sequence[Row]) -> None:
+        """Samples the tokens of all responses. Those of a group share a prompt, and start together if possible."""
+        size = self._at_once
+        waiting = [group[i : i + size] for group in groups for i in range(0, len(group), size)][::-1]
+        while waiting or self._rows:
+            if waiting and self._room_for(waiting):
+                self._admit(waiting)
+            else:
+                last = self._tensor([row[0].tokens[-1] for row in self._rows])
+                lengths = [_length(row) for row in self._rows]
+                self._take(self._network.step(last, self._tensor(lengths) - 1, self._cache, max(lengths)), 0)
+
+    def _room_for(self, waiting: Sequence[Row]) -> bool:
+        """Whether to start more responses: a quarter of the slots are free, or all that wait fit.
+
+        One prompt per pass is slow.
+        """
+        return len(self._free) >= min(sum(map(len, waiting)), max(len(waiting[-1]), self._at_once // 4))
+
+    def _admit(self, waiting: list[Row]) -> None:
+        """Runs prompts through the network, and samples the first token of each of their responses."""
+        old = len(self._rows)
+        while waiting and len(waiting[-1]) <= len(self._free):
+            self._rows.append(waiting.pop())
+            for response in self._rows[-1]:
+                response.slot = self._free.pop()
+        fresh = [response for row in self._rows[old:] for response in row]
+        numbers = uniforms([response.seed for response in fresh], self._length)
+        self._uniforms[self._tensor([response.slot for response in fresh])] = numbers.to(self._device)
+        self._take(self._prefill(old), old)
+
+    def _prefill(self, first: int) -> Tensor:
+        """[P, H]: the last state of the prompt of each row from `first` on, in passes that fit in memory."""
+        prompts = [row[0].prompt for row in self._rows[first:]]
+        passes = pack([len(prompt) for prompt in prompts], PREFILL_TOKENS)
+        states = [
+            self._network.prefill([prompts[i] for i in places], self._cache, first + self._tensor(places))
+            for places in passes
+        ]
+        return torch.cat(states)[self._tensor([place for places in passes for place in places]).argsort()]
+
+    def _take(self, states: Tensor, first: int) -> None:
+        """Samples a token for each response in the rows from `first` on. Rows split where their tokens differ."""
+        rows = self._rows[first:]
+        following = list(enumerate(self._rows[:first]))
+        drawn = zip(rows, *self._draw(states, rows), strict=True)
+        for number, (row, tokens, logprobs, *entropies) in enumerate(drawn, first):
+            by_token: dict[int, list[Response]] = {}
+            for response, token, logprob in zip(row, tokens, logprobs, strict=False):  # shorter rows are padded
+                response.tokens.append(token)
+                response.logprobs.append(logprob)
+                if entropies:
+                    response.entropies.append(entropies[0][0])
+                if response.stop_check is not None:
+                    response.is_stopped = response.stop_check(response.tokens)
+                if token in self._ends or response.is_stopped or len(response.tokens) == response.limit:
+                    self._free.append(response.slot)
+                else:
+                    by_token.setdefault(token, []).append(response)
+            following += [(number, each) for each in by_token.values()]
+        self._arrange(following)
+
+    def _draw(self, states: Tensor, rows: Sequence[Row]) -> list[list[list[Any]]]:
+        """The results of `draw` as lists. Each line is as long as the largest row."""
+        widest = max(map(len, rows))
+        slots = self._tensor([[response.slot for response in row] + [0] * (widest - len(row)) for row in rows])
+        uniform = self._uniforms[slots, self._tensor([len(row[0].tokens) for row in rows])[:, None]]
+        together = max(1, LOGITS // self._network.vocabulary_size)
+        parts = [
+            draw(shaped(self._network.logits(some), self._sampling), numbers, self._entropies, self._sampling.is_greedy)
+            for some, numbers in zip(states.split(together), uniform.split(together), strict=True)
+        ]
+        return [torch.cat(each).tolist() for each in zip(*parts, strict=True)]
+
+    def _arrange(self, following: Sequence[tuple[int, Row]]) -> None:
+        """Makes `following` the active rows. Each comes with the row that has its keys and values.
+
+        A row stays where it is if it can. The others are copied to the gaps.
+        """
+        placed: dict[int, Row] = {}
+        moving = []
+        for source, row in following:
+            if source < len(following) and source not in placed:
+                placed[source] = row
+            else:
+                moving.append((source, row))
+        if moving:
+            gaps = [number for number in range(len(following)) if number not in placed]
+            sources, rows = zip(*moving, strict=True)
+            self._cache.move(self._tensor(sources), self._tensor(gaps), max(map(_length, rows)))
+            placed.update(zip(gaps, rows, strict=True))
+        self._rows = [placed[number] for number in range(len(following))]
+
+    def _tensor(self, numbers: Sequence[int] | Sequence[Sequence[int]]) -> Tensor:
+        return torch.from_numpy(np.array(numbers, np.int64)).to(self._device)  # several times faster than torch.tensor
+
+
+def _length(row: Row) -> int:
+    """The number of positions that a row uses, after its last token has been processed."""
+    return len(row[0].prompt) + len(row[0].tokens)
+
+
+# --- draw -------------------------------------------------------------------------------------------------------------
+# Samples the next token of each response, with a random number that depends only on the response and the position.
+
+
+def uniforms(seeds: Sequence[int], length: int) -> Tensor:
+    """Random numbers [R, length] in [0, 1), float64. Each row depends only on its response's seed.
+
+    They equal those of ``Generator(Philox(key=seed))``. Creating such an object for each seed would be slower, because
+    each would first ask the system for entropy.
+    """
+    bits = Philox(key=0)
+    generator, beginning = Generator(bits), bits.state
+    drawn = np.empty((len(seeds), length))
+    for line, seed in zip(drawn, seeds, strict=True):
+        beginning["state"]["key"][0] = seed
+        bits.state = beginning
+        generator.random(out=line)
+    return torch.from_numpy(drawn)
+
+
+def shaped(logits: Tensor, sampling: Sampling) -> Tensor:
+    """The logits [R, V] after temperature and top-p."""
+    if sampling.temperature not in (0, 1):
+        logits = logits / sampling.temperature
+    if sampling.top_p < 1 and not sampling.is_greedy:
+        probabilities, order = torch.softmax(logits, -1).sort(descending=True)
+        before = probabilities.cumsum(-1, dtype=torch.float64) - probabilities  # of all more likely tokens
+        logits = logits.masked_fill((before >= sampling.top_p).gather(-1, order.argsort(-1)), -torch.inf)
+    return logits
+
+
+def draw(logits: Tensor, uniform: Tensor, entropies: bool, greedy: bool = False) -> tuple[Tensor, ...]:
+    """Samples tokens [R, K] by inverting the cumulative probabilities, and returns their log-probabilities.
+
+    logits: [R, V], float32. uniform: [R, K], for K responses that share a row. With `entropies`, it also returns these,
+    in nats. Both results are float32 [R, K]. Sums are float64, because over a large vocabulary float32 would lose rare
+    tokens. Tokens with probability zero are never sampled. `greedy` takes the most likely token instead.
+    """
+    logprobs = torch.log_softmax(logits, -1)
+    probabilities = logprobs.exp()
+    if greedy:
+        tokens = logprobs.argmax(-1, keepdim=True).expand_as(uniform)
+    else:
+        cumulated = probabilities.cumsum(-1, dtype=torch.float64)
+        target = uniform * cumulated[:, -1:]
+        tokens = torch.searchsorted(cumulated, target, right=True).clamp_(max=logits.shape[-1] - 1)
+    found = tokens, logprobs.gather(-1, tokens)
+    return (*found, -(probabilities * logprobs).sum(-1, keepdim=True).expand_as(tokens)) if entropies else found

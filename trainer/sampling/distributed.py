@@ -1,0 +1,74 @@
+"""Samples on all ranks of a trial. Each rank takes its share of the problems, with its own copy of the policy."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from torch import Tensor
+
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.engines.distributed.controller import Controller
+from minrl.trainer.engines.distributed.process_group import World
+from minrl.trainer.rollout import Continuation, Problem, Rollout
+from minrl.trainer.sampling import Generator, set_awake
+
+
+def assign_ranks(problems: Sequence[Problem], ranks: int) -> list[int]:
+    """The rank that samples for each problem. All turns of a problem go to one rank, which has their prefix cache."""
+    return [
+        (problem.problem_index if isinstance(problem, Continuation) else index) % ranks
+        for index, problem in enumerate(problems)
+    ]
+
+
+class RankSampler:
+    """The part of one rank.
+
+    `weights` returns the policy's weights, in a collective of all ranks if they are sharded.
+    """
+
+    def __init__(self, generator: Generator, weights: Callable[[], Iterator[tuple[str, Tensor]]], world: World) -> None:
+        self._generator = generator
+        self._weights = weights
+        self._rank, self._ranks = world.rank, world.ranks
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None) -> list[list[Rollout]]:
+        """The responses for this rank's share of the problems."""
+        ranks = assign_ranks(problems, self._ranks)
+        share = [problem for problem, rank in zip(problems, ranks, strict=True) if rank == self._rank]
+        return self._generator.sample(share, n, seed, sampling)
+
+    def keep_awake(self, is_kept: bool) -> None:
+        set_awake(self._generator, is_kept)
+
+    def load_weights(self) -> None:
+        self._generator.load_weights(self._weights())
+
+    def close(self) -> None:
+        self._generator.close()
+
+
+class RankedGenerator:
+    """Rank 0's view: a `Generator` that samples on all ranks. `own` is rank 0's part, which ends after the others."""
+
+    def __init__(self, controller: Controller, own: RankSampler) -> None:
+        self._controller = controller
+        self._own = own
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        shares: list[list[list[Rollout]]] = self._controller.call("sampler.sample", list(problems), n, seed, sampling)
+        groups = [iter(share) for share in shares]
+        return [next(groups[rank]) for rank in assign_ranks(problems, len(shares))]
+
+    def keep_awake(self, is_kept: bool) -> None:
+        self._controller.call("sampler.keep_awake", is_kept)
+
+    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+        """Makes each rank copy the weights of its own engine. `weights`, those of rank 0, are not read."""
+        self._controller.call("sampler.load_weights")
+
+    def close(self) -> None:
+        """Closes rank 0's part. Call it after closing the engine, which ends the other ranks."""
+        self._own.close()

@@ -1,0 +1,105 @@
+"""Samples multi-turn episodes, and responses with a prefix or stop strings, with any generator.
+
+All episodes take their turns in step: the generator samples one turn of each, then the task answers them all.
+`rollout.max_response_length` covers everything after the prompt. So an episode needs no more memory than a response.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from minrl.core.seeds import derive
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.models.prompt_lengths import encode_within
+from minrl.trainer.rollout import Continuation, Problem, Rollout
+from minrl.trainer.sampling import Generator, stay_awake
+from minrl.trainer.sampling.multi_turn.context import EpisodeContext, answer_turns, open_contexts
+from minrl.trainer.sampling.multi_turn.rules import Rules
+
+if TYPE_CHECKING:
+    from torch import Tensor
+
+SharedContext = tuple[int, Sequence[EpisodeContext]]  # the index of a problem, and episodes of it with equal tokens
+
+
+@dataclass(frozen=True)
+class Episodes:
+    """A `Generator` whose responses are whole episodes. Plain single-turn problems go to `generator` unchanged.
+
+    Attributes:
+        limit: A lower limit than `rollout.max_response_length`, for evaluations.
+        max_turns: Replaces `task.max_turns`, for evaluations.
+    """
+
+    generator: Generator
+    rules: Rules
+    limit: int | None = None
+    max_turns: int | None = None
+
+    def plays(self, problems: Sequence[Problem]) -> bool:
+        """Whether these problems need more than a plain call of the generator."""
+        return self.rules.has_environment or bool(self.rules.stops) or any(len(problem.prefix) for problem in problems)
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        """Like `Generator.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
+        if not problems or not self.plays(problems):
+            return self.generator.sample(problems, n, seed, sampling)
+        prompts = encode_within(self.rules.tokenizer, self.rules.room, problems)
+        groups = [self._make_group(problem, prompt, n, seed) for problem, prompt in zip(problems, prompts, strict=True)]
+        contexts = [context for group in groups for context in group]
+        with open_contexts(self.rules, contexts), stay_awake(self.generator):
+            if not any(context.episode.turns for context in contexts):
+                self._sample_turn(list(enumerate(groups)), seed, sampling)
+            number = 1
+            while unfinished := _find_unfinished(groups):
+                self._sample_turn(unfinished, derive(seed, "turn", number), sampling)
+                number += 1
+            return [[context.to_rollout() for context in group] for group in groups]
+
+    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+        self.generator.load_weights(weights)
+
+    def close(self) -> None:
+        self.generator.close()
+
+    def _make_group(self, problem: Problem, prompt: Sequence[int], n: int, seed: int) -> list[EpisodeContext]:
+        limit = self.rules.room.response_limit(len(prompt))
+        limit = min(limit, self.limit or limit)
+        return [EpisodeContext(self.rules, problem, prompt, limit, seed, index, self.max_turns) for index in range(n)]
+
+    def _sample_turn(self, shared: Sequence[SharedContext], seed: int, sampling: Sampling | None) -> None:
+        """Samples one turn of each episode, and answers it."""
+        requests = [self._make_request(index, group[0]) for index, group in shared]
+        contexts = [context for _, group in shared for context in group]
+        sampled = self.generator.sample(requests, len(contexts) // len(requests), seed, sampling)
+        turns = [turn for group in sampled for turn in group]
+        for context, turn in zip(contexts, turns, strict=True):
+            context.append_turn(turn)
+        answer_turns(self.rules, [context for context in contexts if context.finish_reason is None])
+
+    def _make_request(self, problem_index: int, context: EpisodeContext) -> Continuation:
+        problem = context.episode.problem
+        return Continuation(
+            id=problem.id,
+            prompt="",
+            answer="",
+            split_set="",
+            difficulty="",
+            draw=f"{problem.draw}/{context.sample_index}" if context.episode.turns else problem.draw,
+            tokens=context.tokens,
+            limit=context.max_tokens - len(context.tokens),
+            turn_start=context.turn_start,
+            stop_tokens=self.rules.stop_tokens,
+            stop_strings=self.rules.stops,
+            problem_index=problem_index,
+        )
+
+
+def _find_unfinished(groups: Sequence[Sequence[EpisodeContext]]) -> list[SharedContext]:
+    return [
+        (index, [context]) for index, group in enumerate(groups) for context in group if context.finish_reason is None
+    ]

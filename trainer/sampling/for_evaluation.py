@@ -1,0 +1,91 @@
+"""Samples for evaluations with their own temperature, top-p, length limit and limit on turns."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.config.sampling import Sampling, evaluation_sampling, training_sampling
+from minrl.trainer.models.eos_tokens import decode_response
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.sampling import Generator, Sampler
+from minrl.trainer.sampling.episodes import Episodes
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+
+class _Evaluating:
+    def __init__(self, generator: Generator, sampling: Sampling) -> None:
+        self._generator, self._sampling = generator, sampling
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+        """Returns no log-probabilities, because the generator's are not those of the policy's own distribution."""
+        sampled = self._generator.sample(problems, n, seed, self._sampling)
+        return [[replace(each, logprobs=None, entropies=None) for each in group] for group in sampled]
+
+
+class _WithFewLogprobs:
+    def __init__(self, generator: Generator, sampling: Sampling) -> None:
+        self._generator = generator
+        self._sampling = sampling
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+        return self._generator.sample(problems, n, seed, self._sampling)
+
+
+class _Shortened:
+    """Cuts responses off. A token does not depend on later ones, so this equals sampling with the lower limit."""
+
+    def __init__(self, sampler: Sampler, limit: int, tokenizer: PreTrainedTokenizerBase) -> None:
+        self._sampler = sampler
+        self._limit = limit
+        self._tokenizer = tokenizer
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+        return [[self._cut(each) for each in group] for group in self._sampler.sample(problems, n, seed)]
+
+    def _cut(self, rollout: Rollout) -> Rollout:
+        if len(rollout.response_ids) <= self._limit:
+            return rollout
+        tokens = rollout.response_ids[: self._limit]
+        return replace(
+            rollout,
+            response_ids=tokens,
+            response=decode_response(self._tokenizer, tokens, ends=()),
+            finish_reason="length",
+            logprobs=None if rollout.logprobs is None else rollout.logprobs[: self._limit],
+            entropies=None if rollout.entropies is None else rollout.entropies[: self._limit],
+        )
+
+
+def evaluating(
+    generator: Generator,
+    config: TrialConfig,
+    tokenizer: PreTrainedTokenizerBase | None = None,
+    scored: Iterable[Problem] = (),
+) -> Sampler:
+    """The sampler for evaluations.
+
+    tokenizer: needed for `evaluation.max_response_length`.
+    scored: the problems whose responses the engine will score. vLLM returns log-probabilities only for these.
+    """
+    sampling = evaluation_sampling(config)
+    limit = config.evaluation.max_response_length
+    if isinstance(generator, Episodes):  # an episode cannot be shortened afterwards, because its state has moved on
+        generator = replace(generator, limit=limit, max_turns=config.evaluation.max_turns)
+    sampler: Sampler = generator
+    if sampling != training_sampling(config):
+        sampler = _Evaluating(generator, replace(sampling, logprobs_of=frozenset()))
+    elif config.rollout.backend is GeneratorBackend.vllm:
+        ids = frozenset(problem.id for problem in scored)
+        sampler = _WithFewLogprobs(generator, replace(sampling, logprobs_of=ids))
+    if limit is None or limit >= config.rollout.max_response_length:
+        return sampler
+    if tokenizer is None:
+        raise ConfigError("this trainer does not support evaluation.max_response_length: set it to null")
+    return _Shortened(sampler, limit, tokenizer)

@@ -1,0 +1,92 @@
+"""Checks before training that a model can play a task's episodes. `trainer.data.check` calls it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig, TrialConfig
+from minrl.trainer.config.schema import EPISODE_LIMITS
+from minrl.trainer.custom_code.tools import find_episode_method, has_turns, own_tools, reply_of, schemas_of
+from minrl.trainer.models.prompts import encode_prefix, offer_tools, one_of_each_kind
+from minrl.trainer.rollout import Problem
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+    from minrl.trainer.sampling.multi_turn.chat_format import Dialogue
+
+
+def notes_on_task(task: object, config: TaskConfig) -> Iterator[str]:
+    """What looks like a part of an episode, but has no effect. Raises `ConfigError` for a faulty tool or `stops`."""
+    name = type(task).__qualname__
+    if callable(getattr(task, "reply", None)) and reply_of(task) is None:
+        yield f"{name}.reply is never called, because it has no parameter episode: write reply(self, problem, episode)"
+    if getattr(task, "tools", None) and not own_tools(task):
+        yield f"the model cannot call {name}.tools, because that is not a list of functions"
+    for hook in ("start_episode", "close_episode"):
+        if hasattr(task, hook) and find_episode_method(task, hook) is None:
+            yield f"{name}.{hook} is never called, because it has no parameter episode: write {hook}(self, episode)"
+    stops_of(task, config)
+    if not _is_list_of_strings(getattr(task, "stops", None) or ()):
+        yield f"{name}.stops has no effect, because it is not a list of strings"
+    if has_turns(task, config):
+        schemas_of(task, config)
+        return
+    for setting in EPISODE_LIMITS:
+        if getattr(config, setting) != getattr(TaskConfig, setting):
+            yield f"task.{setting} has no effect, because the task has neither tools nor a reply"
+
+
+def stops_of(task: object, config: TaskConfig) -> tuple[str, ...]:
+    """The stop strings of the task and of `task.stops`. Raises `ConfigError` if they are not lists of strings.
+
+    A single-turn task may use the attribute `stops` for something else.
+    """
+    own = getattr(task, "stops", ())
+    if not _is_list_of_strings(own):
+        if has_turns(task, config):
+            raise ConfigError(f'{type(task).__qualname__}.stops must be a list of texts, such as ["</search>"]')
+        own = ()
+    if not _is_list_of_strings(config.stops or ()):
+        raise ConfigError(f'task.stops={config.stops} must have strings that are not empty, such as ["</answer>"]')
+    return tuple(dict.fromkeys([*own, *(config.stops or ())]))
+
+
+def _is_list_of_strings(value: object) -> bool:
+    return isinstance(value, list | tuple) and all(isinstance(item, str) and item for item in value)
+
+
+def dialogue_of(task: object, config: TaskConfig, tokenizer: PreTrainedTokenizerBase, ends: Sequence[int]) -> Dialogue:
+    """Also offers the task's tools in the tokenizer's prompts."""
+    from minrl.trainer.sampling.multi_turn.chat_format import (
+        Dialogue,  # only here, because tasks with one turn do not need it
+    )
+
+    schemas = schemas_of(task, config)
+    offer_tools(tokenizer, schemas)
+    return Dialogue(tokenizer, ends, schemas, getattr(task, "response_template", None))
+
+
+def notes_on_model(dialogue: Dialogue, problems: Sequence[Problem]) -> list[str]:
+    """Raises `ConfigError` if the chat template cannot take the turns of these problems."""
+    notes = [note for problem in one_of_each_kind(problems) for note in dialogue.notes(problem)]
+    return list(dict.fromkeys(notes))
+
+
+def check_prefixes(config: TrialConfig, tokenizer: PreTrainedTokenizerBase | None, problems: Sequence[Problem]) -> None:
+    """Raises `ConfigError` for a forced beginning that leaves no room. tokenizer: None for the toy model."""
+    limit = config.evaluation.max_response_length or config.rollout.max_response_length
+    for problem in problems:
+        if problem.prefix:
+            tokens = problem.prefix if tokenizer is None else encode_prefix(tokenizer, problem)
+            refuse_long_prefix(problem, len(tokens), limit)
+
+
+def refuse_long_prefix(problem: Problem, tokens: int, limit: int) -> None:
+    if tokens >= limit:
+        raise ConfigError(
+            f"the prefix of problem {problem.id} takes {tokens} tokens, and a response may have {limit}: shorten it, "
+            "or raise rollout.max_response_length"
+        )

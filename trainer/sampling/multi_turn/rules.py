@@ -1,0 +1,97 @@
+"""The rules of a task's episodes for one model: its tools, replies, stop conditions and limits."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code.tools import has_turns
+from minrl.trainer.models.build import load_shape, load_tokenizer
+from minrl.trainer.models.eos_tokens import decode_response, ends_of, find_turn_end_tokens, read_generation
+from minrl.trainer.models.prompt_lengths import PromptRoom, positions_of, prompt_room
+from minrl.trainer.sampling.multi_turn.check import dialogue_of, stops_of
+from minrl.trainer.sampling.multi_turn.stopping import StopCondition
+from minrl.trainer.sampling.multi_turn.tool_execution import Replies
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+log = logging.getLogger(__name__)
+
+
+class Rules:
+    """What an episode depends on, besides the policy. The files in `model` are read on first use.
+
+    longest: the tokens of the longest prompt. warn: gets a line about a tool that has failed.
+    """
+
+    def __init__(
+        self,
+        config: TrialConfig,
+        task: object,
+        model: Path | str,
+        longest: int = 0,
+        warn: Callable[[str], None] = lambda line: None,
+    ) -> None:
+        self._config = config
+        self._model = model
+        self._longest = longest
+        self._warn = warn
+        self.max_turns = config.task.max_turns
+        self.max_response_length = config.rollout.max_response_length
+        self.has_turns = has_turns(task, config.task)
+        self.stops = stops_of(task, config.task)
+        self.replies = Replies(task, config.task, self._report)
+        self.has_environment = self.has_turns or self.replies.has_hooks
+        if self.has_turns:
+            self.dialogue = dialogue_of(task, config.task, self.tokenizer, self.ends)
+
+    @cached_property
+    def tokenizer(self) -> PreTrainedTokenizerBase:
+        """Its prompts describe the task's tools."""
+        return load_tokenizer(self._model, self._config.model.chat_template_kwargs)
+
+    @cached_property
+    def ends(self) -> tuple[int, ...]:
+        """The model's EOS tokens."""
+        shape = load_shape(self._model)
+        return ends_of(read_generation(self._model, shape), shape, self.tokenizer)
+
+    @cached_property
+    def stop_tokens(self) -> tuple[int, ...]:
+        """The tokens that end a turn, but are no EOS tokens. Plain single-turn tasks have none, as in verl and TRL."""
+        if not (self.has_environment or self.stops):
+            return ()
+        return tuple(token for token in find_turn_end_tokens(self.tokenizer) if token not in self.ends)
+
+    @cached_property
+    def turn_end_tokens(self) -> tuple[int, ...]:
+        return self.ends + self.stop_tokens
+
+    @cached_property
+    def stop_condition(self) -> StopCondition:
+        return StopCondition(self.tokenizer, self.turn_end_tokens, self.stops)
+
+    @cached_property
+    def room(self) -> PromptRoom:
+        """The room for prompts that the sampler has."""
+        return self._make_room(self._longest)
+
+    @cached_property
+    def scoring_room(self) -> PromptRoom:
+        """The room for prompts that are only scored."""
+        return self._make_room(0)
+
+    def _make_room(self, longest: int) -> PromptRoom:
+        return prompt_room(self._config.rollout, positions_of(load_shape(self._model)), str(self._model), longest)
+
+    def decode_turn(self, tokens: Sequence[int]) -> str:
+        return decode_response(self.tokenizer, tokens, self.turn_end_tokens)
+
+    def _report(self, line: str) -> None:
+        log.warning("warning: %s", line)
+        self._warn(line)

@@ -1,0 +1,142 @@
+"""Reads calls of tools from what the model wrote, and checks their arguments.
+
+In a chat, transformers parses the text with a response template. Plain text has a form of its own: ``[add(12, 7)]``.
+Any text gives a result here. What cannot be run becomes a malformed call, whose result says why.
+"""
+
+from __future__ import annotations
+
+import ast
+import json
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any
+
+from jsonschema import Draft202012Validator
+from jsonschema.exceptions import best_match
+
+from minrl.trainer.custom_code.return_values import shortened
+from minrl.trainer.custom_code.tools import Schema
+from minrl.trainer.models.thinking import after_thinking
+from minrl.trainer.rollout import CallError, ToolCall
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+ResponseTemplate = Mapping[str, Any]
+_PLAIN_CALL = re.compile(r"(?<!\\)\[(\w+)\(")  # not LaTeX's \[f(x)
+
+
+def _template(**calls: Any) -> ResponseTemplate:
+    thinking = {"open": "<think>", "close": "</think>", "content": "text"}
+    fields = {"thinking": thinking, "tool_calls": {**calls, "repeats": True}, "content": {"content": "text"}}
+    return {"defaults": {"role": "assistant"}, "start_anchor": "assistant", "fields": fields}
+
+
+# Few tokenizers bring a response template. These are for the others.
+JSON_IN_TAGS = _template(open="<tool_call>", close="</tool_call>", content="json")  # Qwen2.5, Qwen3, Hermes
+XML_IN_TAGS = _template(  # Qwen3-Coder, Qwen3.5, Nemotron
+    open_pattern=r"<tool_call>\s*(?:<function=(?P<name>[^>\n]+)>)?",
+    close_pattern=r"(?:</function>\s*)?</tool_call>",
+    content="xml-inline",
+    content_args={"tag_pattern": r"<parameter=(?P<key>[^>\n]+)>\n?(?P<value>.*?)\n?</parameter>"},
+    transform={"name": "{name}", "arguments": "{content}"},
+)
+JSON_ALONE = _template(  # Llama 3
+    open_pattern=r'\A\s*(?:<\|python_tag\|>)?(?=\{\s*"(?:name|type)")',
+    close_pattern=r"<\|eo[tm]_id\|>|\Z",
+    content="json",
+)
+KNOWN_TEMPLATES = (JSON_IN_TAGS, XML_IN_TAGS, JSON_ALONE)
+
+
+def malformed(why: str, name: str = "") -> ToolCall:
+    return ToolCall(name, result=f"Error: {why}", error=CallError.malformed)
+
+
+def parse_calls(tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str) -> list[tuple[Any, Any]]:
+    """The name and the arguments of each call in a message of a chat. Raises `ValueError` if one cannot be read."""
+    try:
+        message = tokenizer.parse_response(text, template, prefix="")
+        calls = [call.get("function", call) for call in message.get("tool_calls") or ()]
+        return [(call["name"], call.get("arguments", call.get("parameters", {}))) for call in calls]
+    except (AttributeError, LookupError, TypeError, RecursionError) as error:  # valid JSON of another shape
+        raise ValueError(error) from error
+
+
+class CallReader:
+    """Knows the tools, so that it can tell a correct call from a malformed one."""
+
+    def __init__(self, schemas: Sequence[Schema]) -> None:
+        self._parameters = {each["function"]["name"]: each["function"]["parameters"] for each in schemas}
+        self._validators = {name: Draft202012Validator(each) for name, each in self._parameters.items()}
+
+    def in_chat(self, tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str) -> list[ToolCall]:
+        is_xml = template.get("fields", {}).get("tool_calls", {}).get("content") == "xml-inline"
+        try:
+            calls = parse_calls(tokenizer, template, text)
+            return [self._checked(name, arguments, is_xml) for name, arguments in calls]
+        except ValueError:
+            return [malformed("the call cannot be read. It needs the name of a tool and its arguments")]
+
+    def in_plain_text(self, text: str) -> list[ToolCall]:
+        """A turn has at most one call, at its end."""
+        said = (after_thinking(text) or "").rstrip()
+        starts = list(_PLAIN_CALL.finditer(said))
+        known = [start for start in starts if start[1] in self._parameters]
+        if not known and not (starts and said.endswith(")]")):
+            return []
+        start = (known or starts)[0]
+        try:
+            in_order, by_name = _literal_arguments(said[start.start() :])
+        except (SyntaxError, ValueError, TypeError, RecursionError, MemoryError):
+            return [malformed("the call cannot be read")]
+        names = list(self._parameters.get(start[1], {}).get("properties", ()))
+        arguments = dict(zip(names, in_order, strict=False)) | by_name
+        if known and len(arguments) < len(in_order) + len(by_name):
+            return [malformed("too many arguments", start[1])]
+        return [self._checked(start[1], arguments)]
+
+    def _checked(self, name: Any, arguments: Any, is_xml: bool = False) -> ToolCall:
+        if not isinstance(name, str) or name not in self._parameters:
+            return malformed(f"unknown tool {shortened(str(name))}. The tools are {', '.join(self._parameters)}")
+        properties = self._parameters[name].get("properties", {})
+        arguments = _converted(arguments, {"type": "object"})
+        if not isinstance(arguments, dict):
+            return malformed("the arguments must be an object", name)
+        for key in arguments:
+            if key not in properties:
+                return malformed(f"unknown argument {shortened(str(key))}", name)
+        values = {key: _converted(value, properties[key], is_xml) for key, value in arguments.items()}
+        validator = self._validators[name]
+        # transformers marks optional values with "nullable", which JSON Schema does not know.
+        errors = [it for it in validator.iter_errors(values) if it.instance is not None or "nullable" not in it.schema]
+        if (error := best_match(errors)) is not None:
+            where = f"{error.path[0]}: " if error.path else ""
+            return malformed(where + shortened(error.message), name)
+        return ToolCall(name, values)
+
+
+def _literal_arguments(text: str) -> tuple[list[Any], dict[str, Any]]:
+    """Those of ``[add(12, b=7)]``. Nothing is run."""
+    match ast.parse(text, mode="eval").body:
+        case ast.List(elts=[ast.Call(func=ast.Name(), args=in_order, keywords=by_name)]):
+            values = [ast.literal_eval(each) for each in in_order]
+            return values, {str(each.arg): ast.literal_eval(each.value) for each in by_name}
+    raise ValueError("not a single call")
+
+
+def _converted(value: Any, schema: Mapping[str, Any], is_xml: bool = False) -> Any:
+    """The value in the type that the schema asks for, if possible. In XML, all values are text."""
+    kinds = schema.get("type") or [each.get("type") for each in schema.get("anyOf", ())]
+    if isinstance(kinds, str):
+        kinds = [kinds]
+    if is_xml and value in ("null", "None") and (schema.get("nullable") or "null" in kinds):
+        return None
+    if isinstance(value, str) and kinds and "string" not in kinds:
+        with suppress(ValueError, RecursionError):
+            value = json.loads({"True": "true", "False": "false", "None": "null"}.get(value, value))
+    if isinstance(value, float) and value.is_integer() and "integer" in kinds and "number" not in kinds:
+        return int(value)
+    return value

@@ -1,0 +1,328 @@
+"""Runs the task's side of episodes: their start, the tools that the model calls or else `reply`, and their close.
+
+All episodes of a turn run at the same time, and the calls within one episode run in their order. An error or a hang
+ends the trial, because it is not a wrong answer. `task.tool_errors` and `task.tool_timeout_s` let the model read it
+instead. It is then counted, and the user is warned.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import time
+import traceback
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from textwrap import shorten
+from typing import Any
+
+from minrl.core.errors import ConfigError, MachineError, ServiceError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.config.choices import ToolErrors
+from minrl.trainer.custom_code.concurrent_calls import FailedCallError, answers, in_thread, is_async
+from minrl.trainer.custom_code.loading import (
+    LONGEST,
+    THREAD_ADVICE,
+    THREAD_ERROR,
+    failure,
+    is_failure,
+    is_thread_error,
+    place_of,
+)
+from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES, OpenEpisode, WorkerThread
+from minrl.trainer.custom_code.return_values import shortened
+from minrl.trainer.custom_code.task_protocols import EPISODE, takes
+from minrl.trainer.custom_code.thread_checks import watch_alarms, watch_output_capture
+from minrl.trainer.custom_code.tools import RemoteTurns, Tool, find_episode_method, reply_of, tools_of
+from minrl.trainer.rollout import CallError, Episode, PlayedTurn, ToolCall, ToolError
+from minrl.trainer.sampling.multi_turn.time_limits import SharedClock
+
+AFTER_A_CRASH = (
+    "correct the tool, or raise minrl.ToolError if the call was wrong. task.tool_errors=reply allows any error"
+)
+NETWORK_PACKAGES = frozenset({"socket", "ssl", "http", "urllib", "asyncio", "aiohttp", "anyio", "websockets"})
+
+
+class _HungError(Exception):
+    """A call has exceeded its time limit."""
+
+
+class Replies:
+    """Calls a task's code for many episodes at once.
+
+    Its methods raise `ConfigError` if that code fails, and `ServiceError` if it does not return.
+
+    Attributes:
+        has_hooks: Whether the task has `start_episode` or `close_episode`.
+        seconds: The total time of `start` and `give`.
+    """
+
+    def __init__(self, task: object, config: TaskConfig, warn: Callable[[str], None]) -> None:
+        self.task = task
+        self.seconds = 0.0
+        self._config = config
+        self._warn = warn
+        self._warned: set[object] = set()
+        self._tools = {tool.name: tool for tool in tools_of(task, config)}
+        self._reply = reply_of(task)
+        self._start = find_episode_method(task, "start_episode")
+        self._close = find_episode_method(task, "close_episode")
+        self.has_hooks = self._start is not None or self._close is not None
+        functions = [tool.function for tool in self._tools.values()]
+        if self._reply is not None:
+            functions.append(self._reply)
+        stateful = [function for function in functions if takes(function, EPISODE)]
+        self._keeps_threads = self.has_hooks or bool(stateful)
+        # The start and the close run where the functions that use their objects do.
+        self._are_hooks_threaded = any(map(self._is_threaded, stateful or functions))
+        self._clock = SharedClock(config.tool_timeout_s or config.timeout_s, config.hang_timeout_s)
+
+    def start(self, episodes: Sequence[Episode]) -> None:
+        """Opens the episodes. `trainer.custom_code.open_episodes.close_episodes` closes them."""
+        started_at = time.perf_counter()
+        self._run_for_all(self._start_episode, episodes)
+        self.seconds += time.perf_counter() - started_at
+
+    def give(self, episodes: Sequence[Episode], parent_turns: Mapping[Episode, PlayedTurn]) -> None:
+        """Adds the results of its calls, or a reply, to the last turn of each episode.
+
+        parent_turns: for branches that repeat a turn of their parent. They get the same results or reply.
+        """
+        started_at = time.perf_counter()
+        if isinstance(self.task, RemoteTurns) and self.task.has_turns:
+            self.task.continue_all(episodes)
+            self._check_remote_calls(episodes)
+        else:
+            for episode, parent_turn in parent_turns.items():
+                self._reuse_stateless_results(episode, parent_turn)
+            waiting = [episode for episode in episodes if episode.turns[-1].calls or self._reply is not None]
+            self._run_for_all(self._answer, waiting)
+        for episode, parent_turn in parent_turns.items():
+            self._restore_parent_turn(episode, parent_turn)
+        self.seconds += time.perf_counter() - started_at
+
+    def close(self, episodes: Sequence[Episode]) -> None:
+        """Calls the closing code of all episodes, and then raises its first error."""
+        errors: list[Exception] = []
+        with_code = [episode for episode in episodes if self._close is not None or episode.close_callbacks]
+        self._run_for_all(partial(self._close_episode, errors), with_code)
+        if errors:
+            raise errors[0]
+
+    def _run_for_all(self, work: Callable[[Episode], Awaitable[None]], episodes: Sequence[Episode]) -> None:
+        try:
+            with watch_alarms(), watch_output_capture():
+                answers([partial(work, episode) for episode in episodes], self._config, limited=False)
+        except FailedCallError as failed:
+            episode = None if failed.place is None else episodes[failed.place]
+            raise self._describe_failure(episode, failed.error) from failed.error
+
+    # --- one episode --------------------------------------------------------------------------------------------------
+
+    async def _start_episode(self, episode: Episode) -> None:
+        OPEN_EPISODES.setdefault(episode, OpenEpisode(episode, self, WorkerThread(), self._config.timeout_s))
+        if self._start is not None:
+            is_threaded = self._are_hooks_threaded and self._is_threaded(self._start)
+            await self._run_method("start_episode", _bind_episode(self._start, episode), episode, is_threaded)
+
+    async def _close_episode(self, errors: list[Exception], episode: Episode) -> None:
+        calls = [] if self._close is None else [_bind_episode(self._close, episode)]
+        calls += [partial(callback) for callback in reversed(episode.close_callbacks)]
+        episode.close_callbacks.clear()
+        for call in calls:
+            is_threaded = self._are_hooks_threaded and self._is_threaded(call.func)
+            try:
+                await self._run_method("close_episode", call, episode, is_threaded)
+            except (ConfigError, MachineError) as error:
+                errors.append(error)
+            except Exception as error:
+                if is_thread_error(error) and OPEN_EPISODES[episode].has_lost_thread:
+                    self._warn_once(
+                        "close", "an episode could not be closed, because a timed-out call is still running"
+                    )
+                else:
+                    advice = "closing must also work if the episode was cut off"
+                    errors.append(failure("closing an episode", error, advice, f"problem {episode.problem.id!r}"))
+
+    async def _answer(self, episode: Episode) -> None:
+        """After a network error this runs again. It then skips the calls that have their result."""
+        calls = list(episode.turns[-1].calls)
+        if not calls:
+            _update_last_turn(episode, reply=await self._call_reply(episode))
+        for index, call in enumerate(calls):
+            if call.result is None:
+                calls[index] = await self._call_tool(self._tools[call.name], call, episode)
+                _update_last_turn(episode, calls=tuple(calls))
+
+    async def _call_reply(self, episode: Episode) -> str | None:
+        assert self._reply is not None
+        call = _bind_episode(self._reply, episode)
+        reply = await self._run_method("reply", call, episode, self._is_threaded(self._reply))
+        if reply is not None and not isinstance(reply, str):
+            raise ConfigError(
+                f"{self._name_method('reply')} returned {shortened(repr(reply))} for problem {episode.problem.id!r}: "
+                "return a text, or None to end the episode"
+            )
+        self._warn_of_thread_error(self._name_method("reply"), reply or "")
+        return reply
+
+    async def _call_tool(self, tool: Tool, call: ToolCall, episode: Episode) -> ToolCall:
+        if episode.is_over:
+            return replace(call, result="Error: the episode is over", error=CallError.rejected)
+        own_limit = self._config.tool_timeout_s
+        arguments = {**call.arguments, **tool.params}
+        if takes(tool.function, EPISODE):
+            arguments[EPISODE] = episode
+        limit_s = own_limit or self._config.timeout_s
+        try:
+            result = await self._run(
+                partial(tool.function, **arguments), episode, self._is_threaded(tool.function), limit_s
+            )
+        except _HungError:
+            if own_limit is None:
+                remedy = "raise task.timeout_s, or set task.tool_timeout_s to let episodes continue"
+                raise self._describe_hang(f"the tool {_format_call(call)}", episode, remedy) from None
+            self._warn_of_tool(tool.name, f"took more than {own_limit:g} s", "tool_timeouts")
+            return replace(call, result=f"Error: no result within {own_limit:g} s", error=CallError.timed_out)
+        except (Exception, SystemExit) as error:
+            return self._handle_tool_error(call, episode, error)
+        self._warn_of_thread_error(f"the tool {tool.name}", str(result))
+        return replace(call, result=str(result))
+
+    def _handle_tool_error(self, call: ToolCall, episode: Episode, error: BaseException) -> ToolCall:
+        """Makes the error the call's result if the model may read it, and otherwise raises."""
+        if is_thread_error(error):
+            if OPEN_EPISODES[episode].has_lost_thread:
+                return replace(call, result="Error: an earlier call is still running", error=CallError.timed_out)
+            raise self._describe_failure(episode, error) from error
+        if isinstance(error, ToolError):
+            return replace(call, result=f"Error: {error}", error=CallError.rejected)
+        if self._config.tool_errors is ToolErrors.stop or not is_failure(error):
+            if _is_own_timeout(error):  # it must not be repeated like a network error
+                raise self._describe_failure(episode, error) from error
+            raise error
+        kind = type(error).__name__
+        self._warn_of_tool(call.name, f"raised {kind} at {place_of(error)}", "tool_crashes")
+        return replace(call, result=f"Error: {kind}: {shorten(str(error), LONGEST)}", error=CallError.crashed)
+
+    async def _run_method(self, name: str, call: Callable[[], Any], episode: Episode, is_threaded: bool) -> Any:
+        try:
+            return await self._run(call, episode, is_threaded, self._config.timeout_s)
+        except _HungError:
+            raise self._describe_hang(self._name_method(name), episode, "raise task.timeout_s") from None
+
+    async def _run(self, call: Callable[[], Any], episode: Episode, is_threaded: bool, limit_s: float) -> Any:
+        """The result of `call`, from the episode's thread or the main one. Raises `_HungError`."""
+        opened = OPEN_EPISODES[episode]
+        if is_threaded and opened.thread.is_busy:
+            await in_thread(opened.free_thread)
+        thread = opened.thread if self._keeps_threads else None
+        timer: asyncio.Timeout
+        try:
+            async with self._clock.timeout(limit_s) as timer:
+                result = await in_thread(call, thread) if is_threaded else call()
+                return await result if inspect.isawaitable(result) else result
+        except TimeoutError:
+            if timer.expired():
+                raise _HungError from None
+            raise
+
+    def _is_threaded(self, function: Any) -> bool:
+        """A plain function runs in a thread, unless it or its task has ``threaded = False``."""
+        return not is_async(function) and bool(getattr(function, "threaded", getattr(self.task, "threaded", True)))
+
+    # --- branches -----------------------------------------------------------------------------------------------------
+
+    def _reuse_stateless_results(self, episode: Episode, parent_turn: PlayedTurn) -> None:
+        """A tool that does not get the episode cannot change its state, so it need not run again."""
+        calls = list(episode.turns[-1].calls)
+        for index, parent_call in enumerate(parent_turn.calls[: len(calls)]):
+            if parent_call.name in self._tools and not takes(self._tools[parent_call.name].function, EPISODE):
+                calls[index] = parent_call
+        _update_last_turn(episode, calls=tuple(calls))
+
+    def _restore_parent_turn(self, episode: Episode, parent_turn: PlayedTurn) -> None:
+        turn = episode.turns[-1]
+        is_answered = bool(parent_turn.calls) or parent_turn.reply is not None
+        if is_answered and (turn.calls != parent_turn.calls or turn.reply != parent_turn.reply):
+            self._warn_once(
+                "branch",
+                f"a tool or reply answered a branch of problem {episode.problem.id!r} differently than its parent. The "
+                "model reads the parent's answer, but episode.state may differ: draw random numbers from episode.rng",
+            )
+            _update_last_turn(episode, calls=parent_turn.calls, reply=parent_turn.reply)
+
+    # --- errors and warnings ------------------------------------------------------------------------------------------
+
+    def _name_method(self, name: str) -> str:
+        return f"task {type(self.task).__qualname__}.{name}"
+
+    def _describe_hang(self, who: str, episode: Episode, remedy: str) -> ServiceError:
+        return ServiceError(
+            f"{who} has not returned within {self._config.timeout_s:g} s for problem {episode.problem.id!r}: correct "
+            f"it, or {remedy}"
+        )
+
+    def _describe_failure(self, episode: Episode | None, error: BaseException) -> ConfigError:
+        if episode is None:
+            return failure("a tool or reply", error, "correct the code")
+        where = f"problem {episode.problem.id!r}"
+        if not episode.turns:
+            return failure(self._name_method("start_episode"), error, "correct the code", where)
+        turn = episode.turns[-1]
+        for call in turn.calls:
+            if call.result is None:
+                return failure(f"the tool {_format_call(call)}", error, AFTER_A_CRASH, where)
+        advice = f"return a text or None whatever the model wrote; it wrote {shortened(turn.text)!r}"
+        return failure(self._name_method("reply"), error, advice, where)
+
+    def _check_remote_calls(self, episodes: Sequence[Episode]) -> None:
+        for episode in episodes:
+            for call in episode.turns[-1].calls:
+                if call.error is not CallError.crashed:
+                    continue
+                if self._config.tool_errors is ToolErrors.stop:
+                    raise ConfigError(
+                        f"the tool {_format_call(call)} failed for problem {episode.problem.id!r} ({call.result!r}): "
+                        "set task.tool_errors=reply to show such errors to the model"
+                    )
+                self._warn_of_tool(call.name, "raised an error", "tool_crashes")
+
+    def _warn_of_thread_error(self, who: str, text: str) -> None:
+        """Only warns, because the text may quote the model or a document."""
+        if match := THREAD_ERROR.search(text):
+            self._warn_once((who, "thread"), f"{who} returned {match[0]!r} to the model: {THREAD_ADVICE}")
+
+    def _warn_of_tool(self, tool: str, what: str, metric: str) -> None:
+        line = f"the tool {tool} {what}, and the model read that as its result. episode/{metric} counts these"
+        self._warn_once((tool, metric), line)
+
+    def _warn_once(self, kind: object, line: str) -> None:
+        if kind not in self._warned:
+            self._warned.add(kind)
+            self._warn(line)
+
+
+def _bind_episode(method: Callable[..., Any], episode: Episode) -> partial[Any]:
+    """A task's method takes the episode alone, or the problem and the episode."""
+    if next(iter(inspect.signature(method).parameters)) == EPISODE:
+        return partial(method, episode=episode)
+    return partial(method, episode.problem, episode=episode)
+
+
+def _update_last_turn(episode: Episode, **changes: Any) -> None:
+    episode.turns = (*episode.turns[:-1], replace(episode.turns[-1], **changes))
+
+
+def _is_own_timeout(error: BaseException) -> bool:
+    """Whether a tool has raised `TimeoutError` itself. Sockets raise the same class."""
+    if type(error) is not TimeoutError or error.errno is not None or str(error) == "timed out":
+        return False
+    *_, (frame, _) = traceback.walk_tb(error.__traceback__)
+    return frame.f_globals.get("__name__", "").partition(".")[0] not in NETWORK_PACKAGES
+
+
+def _format_call(call: ToolCall) -> str:
+    arguments = ", ".join(f"{name}={value!r}" for name, value in call.arguments.items())
+    return f"{call.name}({shortened(arguments)})"

@@ -1,0 +1,111 @@
+"""The built-in sampler, for decoders of the Llama family. It does not use `generate`.
+
+Responses to one prompt share a row until their tokens differ, so the network computes common text only once. When a
+response ends, a waiting one takes its place. Each response has its own random numbers, so other responses in the batch
+change it only by rounding. In float32 that almost never changes a token, in bfloat16 it sometimes does. In contrast,
+`generate` (`trainer.sampling.transformers_sampler`) computes every row until the last one has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+import torch
+from torch import Tensor
+from transformers import PreTrainedModel, PreTrainedTokenizerBase
+
+from minrl.core.seeds import derive
+from minrl.trainer.config import RolloutConfig
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.models.eos_tokens import decode_response, ends_of
+from minrl.trainer.models.lora import copy_weights
+from minrl.trainer.models.prompt_lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.sampling.decoding.network import Network
+from minrl.trainer.sampling.decoding.scheduler import Decoding, Response
+from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
+
+
+class NativeGenerator:
+    """Samples from `policy`. If that is the engine's own model (`shared`), no weights need to be copied.
+
+    It computes in `dtype`, whatever the type of the policy's weights. A response stops at any of the model's
+    end-of-sequence tokens. Raises `ConfigError` for a model without any. Do not use a model that `network.refusal`
+    rejects.
+    """
+
+    def __init__(
+        self,
+        policy: PreTrainedModel,
+        tokenizer: PreTrainedTokenizerBase,
+        config: RolloutConfig,
+        dtype: torch.dtype,
+        shared: bool = True,
+        prompt_tokens: int = 0,
+    ) -> None:
+        self._policy = policy
+        self._shared = shared
+        self._dtype = dtype
+        self._as_engine = shared and dtype is policy.dtype is torch.float32
+        self._tokenizer = tokenizer
+        self._config = config
+        self._ends = ends_of(policy.generation_config, policy.config, tokenizer)
+        self._room = prompt_room(
+            config, positions_of(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
+        )
+
+    @torch.no_grad()
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        if not problems:
+            return []
+        prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
+        problems = with_thinking_tags(self._tokenizer, problems, prompts)
+        limits = list(map(self._room.limit_of, problems, prompts))
+        longest = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
+        ends = self._ends if sampling is None or sampling.stops else ()
+        network = Network(self._policy, self._dtype, longest)
+        at_once = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // longest))
+        decoding = Decoding(
+            network,
+            ends,
+            at_once,
+            longest,
+            self._config.max_response_length,
+            self._policy.device,
+            entropies=self._as_engine and sampling is None,
+            sampling=sampling or Sampling(self._config.temperature),
+        )
+        groups = []
+        for problem, prompt, limit in zip(problems, prompts, limits, strict=True):
+            check = make_stop_check(self._tokenizer, problem, sampling)
+            seeds = [derive(seed, problem.id + problem.draw, i) for i in range(n)]
+            groups.append([Response(i, prompt, seeds[i], limit, stop_check=check) for i in range(n)])
+        decoding.run(groups)
+        return [
+            [self._rollout(problem, response) for response in group]
+            for problem, group in zip(problems, groups, strict=True)
+        ]
+
+    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+        """Copies the weights, unless generator and engine share one model."""
+        if not self._shared:
+            copy_weights(self._policy, weights)
+
+    def close(self) -> None:
+        """There is nothing to release."""
+
+    def _rollout(self, problem: Problem, response: Response) -> Rollout:
+        ended = response.is_stopped or response.tokens[-1] in self._ends
+        return Rollout(
+            problem=problem,
+            sample_index=response.index,
+            prompt_ids=response.prompt,
+            response_ids=tuple(response.tokens),
+            response=decode_response(self._tokenizer, response.tokens, self._ends),
+            finish_reason="stop" if ended else "length",
+            logprobs=tuple(response.logprobs),
+            entropies=tuple(response.entropies) or None,
+        )

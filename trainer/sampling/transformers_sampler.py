@@ -1,0 +1,196 @@
+"""Samples with Hugging Face's `generate`, on the model that the engine trains or on a copy of it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+
+import torch
+from torch import Tensor
+from transformers import (
+    GenerationConfig,
+    LogitsProcessorList,
+    PreTrainedModel,
+    PreTrainedTokenizerBase,
+    StoppingCriteriaList,
+)
+
+from minrl.core.errors import DivergedError
+from minrl.core.seeds import derive
+from minrl.trainer.config import RolloutConfig
+from minrl.trainer.config.sampling import PLAIN, Sampling
+from minrl.trainer.models.attention import attending_to_padding
+from minrl.trainer.models.eos_tokens import decode_response, ends_of
+from minrl.trainer.models.lora import adapter_autocast, copy_weights
+from minrl.trainer.models.packing import pack
+from minrl.trainer.models.prompt_lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.sampling.multi_turn.stopping import StopCheck, make_stop_check
+
+
+class TransformersGenerator:
+    """Samples from `policy`. If that is the engine's own model (`shared`), no weights need to be copied.
+
+    A response stops at any of the model's end-of-sequence tokens. Raises `ConfigError` for a model without any.
+    """
+
+    def __init__(
+        self,
+        policy: PreTrainedModel,
+        tokenizer: PreTrainedTokenizerBase,
+        config: RolloutConfig,
+        shared: bool = True,
+        prompt_tokens: int = 0,
+    ) -> None:
+        self._policy = policy
+        self._shared = shared
+        self._tokenizer = tokenizer
+        self._config = config
+        self._ends = ends_of(policy.generation_config, policy.config, tokenizer)
+        self._pad = self._ends[0] if tokenizer.pad_token_id is None else tokenizer.pad_token_id
+        self._room = prompt_room(
+            config, positions_of(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
+        )
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        how = sampling or Sampling(self._config.temperature)
+        settings = sampling_settings(self._config, self._ends, self._pad, how)
+        prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
+        problems = with_thinking_tags(self._tokenizer, problems, prompts)
+        sampled: dict[int, list[Rollout]] = {}
+        limits = list(map(self._room.limit_of, problems, prompts))
+        for number, rows in enumerate(self._chunks(prompts, limits, n)):
+            settings.max_new_tokens = limits[rows[0]]
+            if not how.stops:
+                settings.min_new_tokens = settings.max_new_tokens
+            checks = [make_stop_check(self._tokenizer, problems[row], how) for row in rows for _ in range(n)]
+            chunk_seed = derive(seed, "chunk", number)
+            responses = self._generate([prompts[row] for row in rows], n, chunk_seed, settings, checks)
+            for row in rows:
+                sampled[row] = [self._rollout(problems[row], prompts[row], i, *next(responses)) for i in range(n)]
+        return [sampled[row] for row in range(len(problems))]
+
+    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+        """Copies the weights, unless generator and engine share one model."""
+        if not self._shared:
+            copy_weights(self._policy, weights)
+
+    def close(self) -> None:
+        """There is nothing to release."""
+
+    def _chunks(self, prompts: Sequence[tuple[int, ...]], limits: Sequence[int], n: int) -> Iterator[list[int]]:
+        """The rows that are sampled together. They have the same limit on the length of responses."""
+        room = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
+        for rows in pack(room, self._config.max_tokens_in_flight):
+            by_limit: dict[int, list[int]] = {}
+            for row in sorted(rows):
+                by_limit.setdefault(limits[row], []).append(row)
+            yield from by_limit.values()
+
+    @torch.no_grad()
+    def _generate(
+        self,
+        prompts: Sequence[tuple[int, ...]],
+        n: int,
+        seed: int,
+        settings: GenerationConfig,
+        checks: Sequence[StopCheck | None],
+    ) -> Iterator[tuple[list[int], int | None]]:
+        """The new tokens of n responses to each prompt, with padding, and where its check has stopped each."""
+        criterion = _StopCriterion(checks, self._ends)
+        device = self._policy.device
+        longest = max(map(len, prompts))
+        input_ids = torch.tensor([[self._pad] * (longest - len(p)) + list(p) for p in prompts], device=device)
+        mask = torch.tensor([[0] * (longest - len(p)) + [1] * len(p) for p in prompts], device=device)
+        was_training = self._policy.training
+        self._policy.eval()
+        rng = torch.random.fork_rng(devices=[device] if device.type == "cuda" else [])
+        autocast = adapter_autocast(self._policy, device)
+        with rng, autocast, attending_to_padding(self._policy), _generating_by(self._policy, settings):
+            torch.manual_seed(seed)
+            tokens = self._policy.generate(
+                input_ids=input_ids,
+                attention_mask=mask,
+                num_return_sequences=n,
+                logits_processor=LogitsProcessorList([_finite]),
+                stopping_criteria=StoppingCriteriaList([criterion] if any(checks) else []),
+            )
+        self._policy.train(was_training)
+        yield from zip(tokens[:, longest:].tolist(), criterion.lengths, strict=True)
+
+    def _rollout(
+        self, problem: Problem, prompt_ids: tuple[int, ...], index: int, tokens: list[int], length: int | None
+    ) -> Rollout:
+        if length is None:
+            length = next((place + 1 for place, token in enumerate(tokens) if token in self._ends), None)
+        response_ids = tuple(tokens[:length])
+        return Rollout(
+            problem=problem,
+            sample_index=index,
+            prompt_ids=prompt_ids,
+            response_ids=response_ids,
+            response=decode_response(self._tokenizer, response_ids, self._ends),
+            finish_reason="length" if length is None else "stop",
+        )
+
+
+class _StopCriterion:
+    """A stopping criterion of `generate`. `lengths` has the length of each response that has ended."""
+
+    def __init__(self, checks: Sequence[StopCheck | None], ends: Sequence[int]) -> None:
+        self._checks = checks
+        self._ends = ends
+        self._sampled: list[list[int]] = [[] for _ in checks]
+        self.lengths: list[int | None] = [None] * len(checks)
+
+    def __call__(self, input_ids: Tensor, scores: object, **kwargs: object) -> Tensor:
+        """bool [R]: which responses have ended. input_ids: [R, L]."""
+        for row, token in enumerate(input_ids[:, -1].tolist()):
+            check = self._checks[row]
+            if check is not None and self.lengths[row] is None:
+                self._sampled[row].append(token)
+                if token in self._ends or check(self._sampled[row]):
+                    self.lengths[row] = len(self._sampled[row])
+        return torch.tensor([length is not None for length in self.lengths], device=input_ids.device)
+
+
+def _finite(input_ids: Tensor, logits: Tensor) -> Tensor:
+    """Returns the logits unchanged, or raises `DivergedError` if they give no probabilities.
+
+    Otherwise torch would fail to sample from them, and on a GPU the process could then compute nothing more.
+    """
+    if not logits.logsumexp(-1).isfinite().all():
+        raise DivergedError("the policy's logits are not finite")
+    return logits
+
+
+def sampling_settings(
+    config: RolloutConfig, ends: Sequence[int], pad: int, sampling: Sampling = PLAIN
+) -> GenerationConfig:
+    """Settings for sampling until one of `ends` or the maximum length."""
+    drawn = {"do_sample": True, "temperature": sampling.temperature, "top_k": 0, "top_p": sampling.top_p}
+    return GenerationConfig(
+        **({"do_sample": False} if sampling.is_greedy else drawn),
+        max_new_tokens=config.max_response_length,
+        eos_token_id=ends[0] if len(ends) == 1 else list(ends),
+        pad_token_id=pad,
+    )
+
+
+@contextmanager
+def _generating_by(policy: PreTrainedModel, settings: GenerationConfig) -> Iterator[None]:
+    """Replaces the model's generation settings during the block.
+
+    Passing `settings` to generate() is not enough. It takes missing values from the model, and a repetition penalty or
+    top-p from there would change the distribution. The model's own settings are restored, because the policy is saved
+    with them.
+    """
+    own = policy.generation_config
+    policy.generation_config = settings
+    try:
+        yield
+    finally:
+        policy.generation_config = own

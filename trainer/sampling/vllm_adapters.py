@@ -1,0 +1,100 @@
+"""Makes vLLM's linear layers compute with the trainer's `adapted_linear`. Import it only inside `OwnProcess`.
+
+verl and prime-rl use vLLM's own LoRA. That adds the adapter's output to a rounded product, and so loses small updates.
+Here, a model loader gives each linear layer an adapter before vLLM compiles the model. The adapters are updated in
+place, because CUDA graphs keep their addresses.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Mapping
+from typing import Any
+
+import torch
+from torch import Tensor
+from vllm.config import get_current_vllm_config
+from vllm.model_executor.layers.linear import LinearBase, UnquantizedLinearMethod
+from vllm.model_executor.model_loader import register_model_loader
+from vllm.model_executor.model_loader.default_loader import DefaultModelLoader
+from vllm.model_executor.models.interfaces import supports_lora
+
+from minrl.trainer.models.adapter_weights import Adapter, adapted_linear, stack_adapters
+from minrl.trainer.sampling.vllm_weights import source_names
+
+LOAD_FORMAT = "minrl_adapters"
+RANK_KEY = "minrl_adapter_rank"
+
+
+def adapter_options(rank: int) -> dict[str, Any]:
+    """The options of `vllm.LLM` for adapters of this rank. `additional_config` also keys its cache of compiled code."""
+    return {"load_format": LOAD_FORMAT, "additional_config": {RANK_KEY: rank}}
+
+
+def adaptable_weights(model: Any) -> set[str]:
+    """The weights whose adapters vLLM's `model` can apply, by their names in transformers."""
+    return {name for layer in _adapted_layers(model) for name in layer.adapter_sources}
+
+
+@torch.inference_mode()
+def set_adapters(model: Any, adapters: Mapping[str, Adapter]) -> None:
+    """Overwrites all adapters of vLLM's `model`, which sleep mode discards. A layer without one gets zeros."""
+    for layer in _adapted_layers(model):
+        if adapters.keys().isdisjoint(layer.adapter_sources):
+            layer.adapter_down.zero_()
+            layer.adapter_up.zero_()
+        else:
+            stacked = stack_adapters([adapters[name] for name in layer.adapter_sources])
+            layer.adapter_down.copy_(stacked.down)
+            layer.adapter_up.copy_(stacked.up)
+
+
+def _adapted_layers(model: Any) -> list[Any]:
+    return [module for module in model.modules() if hasattr(module, "adapter_sources")]
+
+
+# As an operator, it is opaque to torch.compile, which might split its addmm into a rounded product and a sum.
+@torch.library.custom_op("minrl::adapted_linear", mutates_args=())
+def _adapted_linear(x: Tensor, weight: Tensor, bias: Tensor | None, down: Tensor, up: Tensor) -> Tensor:
+    return adapted_linear(x, weight, bias, Adapter(down, up))
+
+
+@_adapted_linear.register_fake
+def _empty_output(x: Tensor, weight: Tensor, bias: Tensor | None, down: Tensor, up: Tensor) -> Tensor:
+    return x.new_empty(*x.shape[:-1], weight.shape[0])
+
+
+class AdaptedLinearMethod(UnquantizedLinearMethod):  # type: ignore[misc]
+    def process_weights_after_loading(self, layer: Any) -> None:
+        """Keeps the plain weight, which the CPU build would replace by a rearranged copy."""
+
+    def apply(self, layer: Any, x: Tensor, bias: Tensor | None = None) -> Any:
+        return torch.ops.minrl.adapted_linear(x, layer.weight, bias, layer.adapter_down, layer.adapter_up)
+
+
+@register_model_loader(LOAD_FORMAT)
+class AdapterModelLoader(DefaultModelLoader):  # type: ignore[misc]
+    """Loads the base model as usual, and adds adapters of zeros."""
+
+    def __init__(self, load_config: Any) -> None:
+        usual = copy.copy(load_config)
+        usual.load_format = "auto"
+        super().__init__(usual)
+
+    def load_weights(self, model: Any, model_config: Any) -> None:
+        super().load_weights(model, model_config)
+        if not supports_lora(model):  # such a model may reorder the rows of its weights
+            return
+        rank = get_current_vllm_config().additional_config[RANK_KEY]
+        for name, layer in model.named_modules():
+            if isinstance(layer, LinearBase) and isinstance(layer.quant_method, UnquantizedLinearMethod):
+                _add_adapter(layer, source_names(f"{name}.weight", model.packed_modules_mapping), rank)
+
+
+def _add_adapter(layer: Any, sources: list[str], rank: int) -> None:
+    """The matrices are plain attributes, because `reload_weights` expects values for all parameters and buffers."""
+    rows, columns = layer.weight.shape
+    layer.adapter_sources = sources
+    layer.adapter_down = torch.zeros(rank * len(sources), columns).to(layer.weight.device, layer.weight.dtype)
+    layer.adapter_up = layer.adapter_down.new_zeros(rows, rank * len(sources))
+    layer.quant_method = AdaptedLinearMethod()

@@ -1,0 +1,116 @@
+"""Checks what vLLM would reject only after minutes of loading, or of training a toy model. Does not import vLLM."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.models.config_files import has_recurrent_layers
+
+if TYPE_CHECKING:
+    import torch
+    from transformers import PretrainedConfig
+
+CPU_HEAD_SIZES = (32, 64, 80, 96, 112, 128, 160, 192, 224, 256, 512)  # CPUAttentionBackend.get_supported_head_sizes
+
+# What vLLM needs on a GPU in addition to weights and cache: activations, and the logits of 256 responses.
+WORK_BYTES = 3 * 2**29
+
+
+def left_for_cache(memory: int, shape: PretrainedConfig, dtype: torch.dtype) -> int:
+    """Bytes for the cache in vLLM's share of a GPU's `memory`. Raises `ConfigError` if nothing is left for it."""
+    # Imported here because it takes seconds, and the checks of a configuration do not need it.
+    import torch
+    from transformers import AutoModelForCausalLM
+
+    with torch.device("meta"):
+        model = AutoModelForCausalLM.from_config(shape)
+    weights = int(sum(each.numel() for each in model.parameters())) * dtype.itemsize
+    if (left := memory - weights - WORK_BYTES) <= 0:
+        raise ConfigError(
+            f"rollout.gpu_memory_utilization gives vLLM {memory / 2**30:.1f} GiB, and it needs "
+            f"{(weights + WORK_BYTES) / 2**30:.1f} GiB and a cache: set it higher, with fewer trials on a GPU"
+        )
+    return left
+
+
+def check_sleep(sleep: bool, on_cpu: bool) -> None:
+    """Raises `ConfigError` for vLLM's sleep mode without a GPU."""
+    if on_cpu and sleep:
+        raise ConfigError("rollout.sleep=true frees GPU memory, and there is no GPU: set rollout.sleep=false")
+
+
+def check_same_bits(same_bits: bool, on_cpu: bool) -> None:
+    """Raises `ConfigError` if vLLM's kernels for `same_bits` would break the training engine in the same process.
+
+    On GPUs of compute capability 8 (A100, A10, L4, RTX 30 and 40) vLLM replaces PyTorch's matrix products by ones
+    without a backward pass.
+    """
+    if not same_bits or on_cpu:
+        return
+    import torch  # here, because it takes seconds and most checks do not need it
+
+    if torch.cuda.get_device_capability()[0] == 8:
+        raise ConfigError(
+            f"trainer.deterministic=true does not work with rollout=vllm on {torch.cuda.get_device_name()}: set "
+            "rollout=native, or trainer.deterministic=false"
+        )
+
+
+def check_heads(size: int, on_cpu: bool, of_toy: bool) -> None:
+    """Raises `ConfigError` for a head `size` that vLLM's CPU build does not support."""
+    if not on_cpu or size in CPU_HEAD_SIZES:
+        return
+    remedy = "set model.num_heads so that hidden_size / num_heads is one, or" if of_toy else "take another model, or"
+    raise ConfigError(
+        f"vLLM's CPU build has no attention for heads of {size}, only of {', '.join(map(str, CPU_HEAD_SIZES))}: "
+        f"{remedy} rollout=transformers"
+    )
+
+
+def check_layout(configuration: Mapping[str, Any], on_cpu: bool) -> None:
+    """Raises `ConfigError` for a model whose weights or cache minrl cannot hand to vLLM. Takes its config.json."""
+    remedy = "set rollout=transformers and rollout.sleep=false"
+    if isinstance(configuration.get("text_config"), dict):
+        raise ConfigError(f"rollout=vllm does not support models that also read images, such as this one: {remedy}")
+    if configuration.get("quantization_config"):
+        raise ConfigError(f"rollout=vllm does not support quantized models: use the unquantized one, or {remedy}")
+    if on_cpu and has_recurrent_layers(configuration):
+        raise ConfigError(f"rollout=vllm does not support linear attention or convolutions on a CPU: {remedy}")
+
+
+def check_architecture(names: Sequence[str]) -> None:
+    """Raises `ConfigError` if vLLM supports none of the `architectures` of a model, and cannot use transformers' class.
+
+    `names` are from config.json. Without names or without vLLM, nothing can be checked.
+    """
+    known = _registry()
+    if not names or known is None or any(f'"{name}"' in known for name in names):
+        return
+    # Imported here because it takes seconds, and nearly every model is in vLLM's own list.
+    import transformers
+
+    classes = [getattr(transformers, name, None) for name in names]
+    if not any(each is not None and _runs_as_it_is(each) for each in classes):
+        raise ConfigError(f"vLLM has no model {' or '.join(names)}: set rollout=transformers, or take another model")
+
+
+def _runs_as_it_is(model: type) -> bool:
+    """Whether vLLM can run transformers' own class. It decides this in ``_try_resolve_transformers``."""
+    return any(
+        getattr(model, name, lambda: False)() for name in ("is_backend_compatible", "_can_set_attn_implementation")
+    )
+
+
+@cache
+def _registry() -> str | None:
+    """The source file in which vLLM lists its models, because importing it takes ten seconds."""
+    spec = find_spec("vllm")
+    file = (
+        None if spec is None or spec.origin is None else Path(spec.origin).parent / "model_executor/models/registry.py"
+    )
+    return file.read_text() if file is not None and file.is_file() else None

@@ -1,0 +1,339 @@
+"""Samples with vLLM in the trial's own process. Weights are copied in memory after every update.
+
+This code supports the CUDA and CPU builds of vLLM 0.26 to 0.33. The GPU path and sleep mode have not been run on a GPU.
+Version 0.33 has no CPU build, so it was checked only by reading its source: the options of ``LLM``, ``generate``,
+``collective_rpc("reload_weights")``, ``reset_prefix_cache``, ``sleep``, ``wake_up`` and ``SamplingParams`` still exist,
+and generation_config.json still ends responses in the same way.
+
+vLLM is imported in functions and isolated (`own_process`), because it changes the process that imports it.
+"""
+
+from __future__ import annotations
+
+import gc
+import logging
+import math
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import torch
+from torch import Tensor
+from transformers import PretrainedConfig, PreTrainedTokenizerBase
+
+from minrl.core.errors import ConfigError, SyncError
+from minrl.core.seeds import derive
+from minrl.core.values import few
+from minrl.trainer.config import RolloutConfig
+from minrl.trainer.config.device import note_gpu_memory
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.models.adapter_weights import Adapter, Weights, pair_with_adapters
+from minrl.trainer.models.build import load_shape
+from minrl.trainer.models.eos_tokens import decode_response, ends_of, read_generation
+from minrl.trainer.models.prompt_lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.rollout import Continuation, Problem, Rollout
+from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
+from minrl.trainer.sampling.vllm_isolation import OwnProcess, load_vllm
+from minrl.trainer.sampling.vllm_limits import (
+    check_architecture,
+    check_heads,
+    check_layout,
+    check_same_bits,
+    check_sleep,
+    left_for_cache,
+)
+from minrl.trainer.sampling.vllm_stopping import generate_until_stop
+from minrl.trainer.sampling.vllm_weights import CHECKED_TYPES, WeightSample
+from minrl.trainer.sampling.vllm_workarounds import protect_transformers_classes, reset_expert_kernels
+
+if TYPE_CHECKING:
+    from vllm import SamplingParams
+
+log = logging.getLogger(__name__)
+
+SLEEPING = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
+# Defaults of the CPU build, written out because the size of the cache depends on them: responses that are sampled at
+# once, and prompt tokens that are processed at once.
+SEQUENCES, BATCHED_TOKENS = 256, 4096
+BLOCK = 32  # tokens in a block of the CPU's cache. Responses share only whole blocks of a prompt, so 128 is too many.
+
+
+class VllmGenerator:
+    """Holds its own copy of the policy in `dtype`, loaded from `base` and replaced by `load_weights`.
+
+    Every response has its own seed, derived from the call's seed, its problem's id and its sample index. So a response
+    does not depend on the other problems in the batch, and variants with the same seed are paired response by response.
+
+    On a CPU, the cache holds `tokens` tokens of prompts and responses, for prompts of `prompt_tokens`. More or longer
+    responses wait until others have ended. On a GPU, vLLM takes rollout.gpu_memory_utilization of the memory. If other
+    trials use the GPU (`shared`), the size of the cache is calculated: vLLM would measure the free memory, and fail if
+    another process frees some meanwhile. With `same_bits`, a response on a GPU does not depend on the others in its
+    batch even in rounding, which costs time.
+
+    With an `adapter_rank`, it applies LoRA adapters of that rank without merging them (`vllm_adapters`).
+
+    With `config.sleep`, it has no weights after its start and after `sample`. Wrap it in `Reloading`.
+
+    Raises `ConfigError` if vLLM cannot run the model. `close` ends the engine, and then the process can start another.
+    """
+
+    def __init__(
+        self,
+        base: Path | str,
+        tokenizer: PreTrainedTokenizerBase,
+        config: RolloutConfig,
+        dtype: torch.dtype,
+        device: torch.device,
+        tokens: int,
+        prompt_tokens: int,
+        same_bits: bool = False,
+        shared: bool = False,
+        adapter_rank: int = 0,
+    ) -> None:
+        self._tokenizer = tokenizer
+        self._config = config
+        self._on_cpu = on_cpu = device.type == "cpu"
+        check_same_bits(same_bits, on_cpu)
+        self._guest = OwnProcess(on_cpu, same_bits)
+        self._asleep: set[str] = set()
+        self._adaptable: set[str] = set()  # names of weights
+        self._has_warned = False
+        self._is_kept_awake = False
+        self._keeps_cache = False
+        shape = load_shape(base)
+        self._dtype = dtype
+        self._vocab_size = shape.get_text_config(decoder=True).vocab_size
+        self._checks_weights = shape.model_type in CHECKED_TYPES
+        self._ends = ends_of(read_generation(base, shape), shape, tokenizer)
+        self._room = prompt_room(config, positions_of(shape), str(base), prompt_tokens)
+        length = self._room.tokens + self._room.response_limit(self._room.tokens)
+        check_sleep(config.sleep, on_cpu)
+        check_layout(shape.to_dict(), on_cpu)
+        check_heads(_head_dim(shape), on_cpu, of_toy=False)
+        check_architecture(shape.architectures or ())
+        options: dict[str, Any] = {
+            "model": str(base),
+            "runner": "generate",  # rejects a model with another head now, not at the first prompt
+            "dtype": str(dtype).removeprefix("torch."),
+            "max_model_len": length,
+            "generation_config": "vllm",  # not the model's: top-p or a penalty would bias the samples; its ends count
+            "trust_remote_code": False,
+            "skip_tokenizer_init": True,
+            "enable_sleep_mode": config.sleep,
+            "use_tqdm_on_load": False,
+        }
+        if config.temperature != 1:  # log-probabilities after temperature, not before
+            options["logprobs_mode"] = "processed_logprobs"
+        if on_cpu:
+            blocks = blocks_for(tokens, prompt_tokens + config.max_response_length, length)
+            options |= {
+                "enforce_eager": True,
+                "kv_cache_memory_bytes": blocks * BLOCK * _cache_bytes(shape, dtype),
+                "block_size": BLOCK,
+                "max_num_seqs": SEQUENCES,
+                # With a prompt in parts, a sampled token must sometimes be discarded, and only CUDA can then reset the
+                # random generator. So prompts are processed whole, and one step can take the longest.
+                "enable_chunked_prefill": False,
+                "max_num_batched_tokens": max(BATCHED_TOKENS, length),
+            }
+        else:
+            options["gpu_memory_utilization"] = config.gpu_memory_utilization
+            if shared:
+                memory = int(torch.cuda.mem_get_info(device)[1] * config.gpu_memory_utilization)
+                options |= {"kv_cache_memory_bytes": left_for_cache(memory, shape, dtype), "max_num_seqs": SEQUENCES}
+        with self._guest():
+            load_vllm()
+            if shape.model_type not in CHECKED_TYPES:  # for which vLLM has its own classes
+                protect_transformers_classes()
+            if adapter_rank:
+                from minrl.trainer.sampling.vllm_adapters import adaptable_weights, adapter_options
+
+                self._llm = _start(options | adapter_options(adapter_rank), on_cpu)
+                [self._adaptable] = self._llm.apply_model(adaptable_weights)
+            else:
+                self._llm = _start(options, on_cpu)
+            self._sleep()  # the engine is built next and needs the memory
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        if not problems:  # a rank without a share
+            with self._guest():
+                self._sleep()
+            return []
+        if "weights" in self._asleep:
+            raise SyncError("vLLM has discarded its weights in its sleep, and was not given them again")
+        prompts = encode_within(self._tokenizer, self._room, problems)
+        problems = with_thinking_tags(self._tokenizer, problems, prompts)
+        requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
+        how = sampling or Sampling(self._config.temperature)
+        params = [
+            self._params(derive(seed, problem.id + problem.draw, i), how, prompt, problem)
+            for problem, prompt in zip(problems, prompts, strict=True)
+            for i in range(n)
+        ]
+        checks = [make_stop_check(self._tokenizer, problem, how) for problem in problems for _ in range(n)]
+        with self._guest():
+            self._wake(*SLEEPING)
+            if not self._keeps_cache:
+                # Also without new weights: leftovers of an earlier call would change the last bits of a resumed trial.
+                self._llm.reset_prefix_cache()
+            self._keeps_cache = self._is_kept_awake
+            if any(isinstance(problem, Continuation) and problem.stop_strings for problem in problems):
+                outputs = iter(generate_until_stop(self._llm, requests, params, checks))
+            else:
+                outputs = (output.outputs[0] for output in self._llm.generate(requests, params, use_tqdm=False))
+            self._sleep()
+        return [
+            [self._rollout(problem, tuple(prompt), i, next(outputs)) for i in range(n)]
+            for problem, prompt in zip(problems, prompts, strict=True)
+        ]
+
+    def keep_awake(self, is_kept: bool) -> None:
+        """Keeps the weights and the prefix cache between the calls of `sample`, until it is called with False."""
+        self._is_kept_awake = is_kept
+        self._keeps_cache = False
+        with self._guest():
+            self._sleep()
+
+    def load_weights(self, weights: Weights) -> None:
+        """Copies `weights`, in layer order and with tied ones under each of their names.
+
+        vLLM treats a tied head as separate while it reloads. If it were missing, vLLM would silently keep the old one.
+        Raises `SyncError` if vLLM has other weights afterwards.
+        """
+        sample = WeightSample(self._dtype)
+        adapters: dict[str, Adapter] = {}
+        with self._guest():
+            self._wake("weights")
+            if self._on_cpu:
+                self._llm.apply_model(reset_expert_kernels)
+            # Without an iterator, this call would silently read the base model from disk again.
+            taken = {"weights_iterator": self._guest.outside(sample.noted(self._take_adapters(weights, adapters)))}
+            self._llm.collective_rpc("reload_weights", kwargs=taken)
+            if self._adaptable:
+                from minrl.trainer.sampling.vllm_adapters import set_adapters
+
+                self._llm.apply_model(partial(set_adapters, adapters=adapters))
+            self._llm.reset_prefix_cache()
+            differing = self._llm.apply_model(sample.differing)[0] if self._checks_weights else []
+        if differing:
+            raise SyncError(f"after a copy, vLLM has other weights than the trained policy: {few(differing, 3)}")
+
+    def _take_adapters(self, weights: Weights, adapters: dict[str, Adapter]) -> Iterator[tuple[str, Tensor]]:
+        """Yields the weights, and puts their adapters into `adapters`. Those that vLLM cannot apply are merged."""
+        for name, weight, adapter in pair_with_adapters(weights):
+            if adapter is None:
+                yield name, weight
+            elif name in self._adaptable:
+                adapters[name] = adapter
+                yield name, weight
+            else:
+                self._warn_of_merging(name)
+                yield name, weight + adapter.weight_change()
+
+    def _warn_of_merging(self, name: str) -> None:
+        if not self._has_warned:
+            log.warning(
+                "vLLM cannot apply the LoRA adapter of %s separately, and merging in bfloat16 loses small updates: "
+                "set rollout=transformers",
+                name,
+            )
+        self._has_warned = True
+
+    def close(self) -> None:
+        """Frees the engine's memory. A second call does nothing."""
+        if not hasattr(self, "_llm"):
+            return
+        from vllm.distributed import cleanup_dist_env_and_memory
+
+        with self._guest():
+            with suppress(RuntimeError):  # after lack of memory, which is the error to report
+                self._wake(*SLEEPING)  # CUDA's allocator would release sleeping memory a second time
+            self._llm.llm_engine.engine_core.shutdown()
+            del self._llm
+            cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
+
+    def _params(self, seed: int, how: Sampling, prompt: Sequence[int], problem: Problem) -> SamplingParams:
+        from vllm import SamplingParams
+
+        needs_logprobs = how.logprobs_of is None or problem.id in how.logprobs_of
+        stop_tokens = list(self._ends)
+        if isinstance(problem, Continuation):
+            stop_tokens += [token for token in problem.stop_tokens if token < self._vocab_size]
+        return SamplingParams(
+            temperature=how.temperature,
+            top_p=how.top_p,
+            top_k=0,
+            max_tokens=self._room.limit_of(problem, prompt),
+            stop_token_ids=stop_tokens if how.stops else [],
+            ignore_eos=not how.stops,
+            seed=seed,
+            logprobs=0 if needs_logprobs else None,  # 0 is only that of the sampled token
+            detokenize=False,
+        )
+
+    def _rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, output: Any) -> Rollout:
+        tokens = tuple(output.token_ids)
+        logprobs = None
+        if output.logprobs is not None:
+            logprobs = tuple(step[token].logprob for token, step in zip(tokens, output.logprobs, strict=True))
+        return Rollout(
+            problem=problem,
+            sample_index=index,
+            prompt_ids=prompt,
+            response_ids=tokens,
+            response=decode_response(self._tokenizer, tokens, self._ends),
+            finish_reason=output.finish_reason,
+            logprobs=logprobs,
+        )
+
+    def _sleep(self) -> None:
+        if not self._config.sleep or self._is_kept_awake:
+            return
+        note_gpu_memory()
+        self._wake(*SLEEPING)  # vLLM cannot fall asleep while a part of it sleeps
+        self._llm.sleep(level=2)  # discards the weights, too
+        self._asleep = set(SLEEPING)
+
+    def _wake(self, *parts: str) -> None:
+        if self._asleep.intersection(parts):  # older versions do not free torch's cache, which counts as used
+            note_gpu_memory()
+            gc.collect()
+            torch.cuda.empty_cache()
+        for part in parts:
+            if part in self._asleep:
+                self._llm.wake_up(tags=[part])
+                self._asleep.discard(part)
+
+
+def _start(options: dict[str, Any], on_cpu: bool) -> Any:
+    """Starts the engine. Errors of vLLM become a one-line `ConfigError`."""
+    try:
+        return load_vllm()(**options)
+    except ValueError as error:
+        reason = " ".join(str(error).split())
+        lever = "rollout.max_tokens_in_flight" if on_cpu else "rollout.gpu_memory_utilization"
+        raise ConfigError(f"vLLM cannot run this model here (see {lever}): {reason}") from error
+
+
+def _head_dim(shape: PretrainedConfig) -> int:
+    return int(getattr(shape, "head_dim", None) or shape.hidden_size // shape.num_attention_heads)
+
+
+def blocks_for(tokens: int, usual: int, longest: int) -> int:
+    """The blocks that the cache needs for `tokens` tokens, or for one response of the `longest` length.
+
+    `usual` is the length of a prompt with its response. Each response uses whole blocks. vLLM keeps one more block for
+    places where nothing is written.
+    """
+    rows = min(SEQUENCES, math.ceil(tokens / usual))
+    return max(rows * math.ceil(usual / BLOCK), math.ceil(longest / BLOCK)) + 1
+
+
+def _cache_bytes(shape: PretrainedConfig, dtype: torch.dtype) -> int:
+    """Bytes for the keys and values of one token in all layers."""
+    return 2 * int(shape.num_hidden_layers * shape.num_key_value_heads) * _head_dim(shape) * dtype.itemsize

@@ -1,0 +1,39 @@
+"""Builds task, sampler and engine from a configuration."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
+
+import torch
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.data.check import CheckedData
+from minrl.trainer.data.order import ProblemOrder
+from minrl.trainer.engines import Engine
+from minrl.trainer.engines.frozen_models import FrozenModels
+from minrl.trainer.rollout import Group
+from minrl.trainer.sampling import Generator
+from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.step.effect_tracking import Effects
+
+
+@dataclass(frozen=True)
+class Parts:
+    """Everything that a step needs except its number."""
+
+    config: TrialConfig
+    task: Task
+    order: ProblemOrder
+    generator: Generator
+    engine: Engine
+    ahead: dict[int, Any] = field(default_factory=dict)  # samples that `trainer.loop` has drawn ahead, by step
+    dtype: torch.dtype = torch.float32  # in which the generator and the engine compute
+    frozen: FrozenModels | None = None
+    state: dict[Any, Any] = field(default_factory=dict)  # of a step function
+    data: CheckedData | None = None
+    regrade: Callable[[list[Group]], list[Group]] | None = None  # a rehearsal chooses the verdicts of training with it
+    effects: Effects = field(default_factory=Effects)  # of a step function
+    rules: Rules | None = None

@@ -1,0 +1,97 @@
+"""With `rollout.score_problems`, a step scores only what its metrics and its loss need
+(`trainer.config.required_passes`).
+
+Metrics need both models on a random sample of the problems. The loss needs scores only for responses with a gradient,
+and the first update computes its own old log-probabilities. An empty tensor stands for a score that is left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+
+import torch
+
+from minrl.core import keys
+from minrl.core.seeds import derive
+from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample, with_gradient
+from minrl.trainer.config import AlgorithmConfig, TrialConfig
+from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference
+from minrl.trainer.engines import Engine
+from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, is_scored
+
+OF_RATIOS = (keys.ACTOR_PPO_KL, keys.ACTOR_RATIO_MAX, keys.ACTOR_RATIO_MIN)
+OF_ALL_KEPT = (keys.TRAINED_ENTROPY, keys.ACTOR_TIS_CLIPFRAC)  # they also cover responses without a gradient
+
+
+def sampled_problems(problems: Sequence[Problem], config: TrialConfig, step: int) -> frozenset[str]:
+    """The ids of the problems for entropy and KL. The choice depends only on the seed, the step and the ids."""
+    ids = {problem.id for problem in problems}
+    in_random_order = sorted(ids, key=lambda name: derive(config.seed, "measure", step, name))
+    return frozenset(in_random_order[: config.rollout.score_problems])
+
+
+def score_sample(engine: Engine, groups: Sequence[Group], sample: Collection[str]) -> Scores:
+    """A row for each response, with scores for those of the `sample`. Others have what the sampler has computed."""
+    rollouts = [rollout for group in groups for rollout in group.rollouts]
+    rows = [row for row, rollout in enumerate(rollouts) if rollout.problem.id in sample]
+    logprobs = [_from_sampler(rollout, rollout.logprobs) for rollout in rollouts]
+    entropies = [_from_sampler(rollout, rollout.entropies) for rollout in rollouts]
+    references = [torch.empty(0) for _ in rollouts]
+    told = set(range(len(rollouts))) - set(rows)
+    if rows:
+        scored = engine.score([rollouts[row] for row in rows])
+        told |= {rows[place] for place in scored.told}
+        for place, row in enumerate(rows):
+            logprobs[row] = scored.logprobs[place]
+            entropies[row] = scored.entropies[place]
+            references[row] = scored.ref_logprobs[place]
+    return Scores(logprobs, entropies, references, told=frozenset(told))
+
+
+def _from_sampler(rollout: Rollout, values: tuple[float, ...] | None) -> torch.Tensor:
+    """Only a sampler that computes exactly like the engine returns entropies."""
+    return torch.empty(0) if rollout.entropies is None else torch.tensor(values)
+
+
+def completed(engine: Engine, batches: Sequence[MiniBatch], scores: Scores, algorithm: AlgorithmConfig) -> Scores:
+    """Adds the scores that the updates on these mini-batches need. Call it before the first of them."""
+    by_update = [_learning(mini, algorithm) for mini in batches if mini.samples]
+    logprobs = list(scores.logprobs)
+    references = list(scores.ref_logprobs)
+    if needs_old_logprobs(algorithm):
+        later = [sample for samples in by_update[1:] for sample in samples]
+        _fill(logprobs, later, engine, Scoring.policy)
+    if needs_reference(algorithm):
+        _fill(references, [sample for samples in by_update for sample in samples], engine, Scoring.reference)
+    return replace(scores, logprobs=logprobs, ref_logprobs=references)
+
+
+def _learning(mini: MiniBatch, algorithm: AlgorithmConfig) -> list[Sample]:
+    return [mini.samples[row] for row in with_gradient(mini.samples, algorithm)]
+
+
+def _fill(rows: list[torch.Tensor], samples: Sequence[Sample], engine: Engine, model: Scoring) -> None:
+    lacking = [sample for sample in samples if not is_scored(rows[sample.index])]
+    if not lacking:
+        return
+    scores = engine.score([sample.rollout for sample in lacking], model)
+    found = scores.logprobs if model is Scoring.policy else scores.ref_logprobs
+    for sample, row in zip(lacking, found, strict=True):
+        rows[sample.index] = row
+
+
+def measured_only(
+    metrics: Mapping[str, float], mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, updates: int
+) -> dict[str, float]:
+    """The metrics of an update, without those that would need scores which were left out."""
+    unmeasured: list[str] = []
+    if not needs_reference(algorithm):
+        unmeasured.append(keys.ACTOR_KL_LOSS)
+    if updates > 1 and not needs_old_logprobs(algorithm):
+        unmeasured += OF_RATIOS
+    learning = set(with_gradient(mini.samples, algorithm))
+    spared = [sample for row, sample in enumerate(mini.samples) if row not in learning]
+    if not all(is_scored(scores.entropies[sample.index]) for sample in spared):
+        unmeasured += OF_ALL_KEPT
+    return {key: value for key, value in metrics.items() if key not in unmeasured}

@@ -1,0 +1,233 @@
+"""Metrics of a step's samples before any filter: rollout/*, reward/*, group/*, response_length/*, verify/*, critic/*.
+
+They cover all samples, because each variant trains on another selection. For the same policy, the entropy over correct
+responses is a fraction of that over all. So metrics over the kept samples would differ between variants even without
+training.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+import torch
+
+from minrl.core import keys
+from minrl.trainer.algorithm.advantage import Credit
+from minrl.trainer.algorithm.gae import explained_variance
+from minrl.trainer.algorithm.loss import kl_terms
+from minrl.trainer.config.choices import KlLossType
+from minrl.trainer.records.samples import SampleRow, earlier_messages
+from minrl.trainer.rewards.accuracy import mean_scores, unclosed_thinking
+from minrl.trainer.rollout import Group, Scores, Verdict, is_scored
+from minrl.trainer.sampling.multi_turn.metrics import episode_metrics, recorded_turns
+from minrl.trainer.step.reward_variance import varied_shares
+
+Pieces = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
+
+
+@dataclass(frozen=True, slots=True)
+class Divergence:
+    """Means over all tokens of the scored responses, in nats."""
+
+    entropy: float
+    kl_k1: float
+    kl_k3: float
+
+
+def divergence(scores: Scores, rows: Sequence[int] | None = None) -> Divergence:
+    """Entropy of the policy and its divergence from the base model, over all responses or those in `rows`."""
+    chosen = range(len(scores.logprobs)) if rows is None else rows
+    logprobs, entropies, references = (
+        torch.cat([values[row] for row in chosen]).double()
+        for values in (scores.logprobs, scores.entropies, scores.ref_logprobs)
+    )
+    return Divergence(
+        entropy=entropies.mean().item(),
+        kl_k1=kl_terms(logprobs, references, KlLossType.k1).mean().item(),
+        kl_k3=kl_terms(logprobs, references, KlLossType.k3).mean().item(),
+    )
+
+
+def measure(
+    groups: Sequence[Group], credits: Sequence[Credit], scores: Scores, max_response_length: int
+) -> Mapping[str, float]:
+    """The metrics of one step's samples. In means, all problems weigh the same, whatever the sizes of their groups."""
+    metrics = _over_responses(groups, credits, scores)
+    if len({len(group.rollouts) for group in groups}) == 1:
+        return metrics
+    totals = defaultdict[str, float](float)
+    weights = defaultdict[str, float](float)
+    start = 0
+    for group, credit in zip(groups, credits, strict=True):
+        own = _over_responses([group], [credit], scores.of_rows(range(start, start + len(group.rollouts))))
+        own.setdefault(keys.VERIFY_UNCLOSED_THINKING, 0.0)
+        start += len(group.rollouts)
+        for key, weight in _weights(own).items():
+            totals[key] += weight * own.get(key, 0.0)
+            weights[key] += weight
+    return metrics | {key: totals[key] / weights[key] for key in metrics if weights[key]}
+
+
+def _weights(of_group: Mapping[str, float]) -> dict[str, float]:
+    """The weight of a group in each mean over responses or tokens, as if it had one response."""
+    length = of_group[keys.RESPONSE_LENGTH_MEAN]
+    accuracy = of_group[keys.REWARD_ACCURACY]
+    return {
+        **{key: 1.0 for key in of_group if key.startswith(("reward/", "verify/", "episode/"))},
+        **{key: length for key in of_group if key.startswith("rollout/")},
+        keys.RESPONSE_LENGTH_MEAN: 1.0,
+        keys.RESPONSE_LENGTH_CLIP_RATIO: 1.0,
+        f"{keys.RESPONSE_LENGTH_CORRECT}/mean": accuracy,
+        f"{keys.RESPONSE_LENGTH_WRONG}/mean": 1 - accuracy,
+    }
+
+
+def _over_responses(groups: Sequence[Group], credits: Sequence[Credit], scores: Scores) -> dict[str, float]:
+    rollouts = [rollout for group in groups for rollout in group.rollouts]
+    verdicts = [verdict for group in groups for verdict in group.verdicts]
+    lengths = [len(rollout.response_ids) for rollout in rollouts]
+    lost = [penalty for credit in credits for penalty in credit.penalties]
+    right = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
+    unclosed = unclosed_thinking(groups)
+    worth = list(_advantages(credits))
+    wrong = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct]
+    return {
+        **{keys.reward(name): score for name, score in mean_scores(groups).items()},
+        **_divergence_metrics(scores),
+        keys.REWARD_MEAN: _mean([reward for credit in credits for reward in credit.rewards]),
+        **({keys.REWARD_KL_PENALTY: _mean(lost)} if lost else {}),
+        keys.REWARD_ACCURACY: _mean([verdict is Verdict.correct for verdict in verdicts]),
+        keys.GROUP_ALL_CORRECT: _mean([group.all_correct for group in groups]),
+        keys.GROUP_ALL_WRONG: _mean([group.all_wrong for group in groups]),
+        keys.GROUP_MIXED: _mean([group.mixed for group in groups]),
+        **varied_shares(groups, credits),
+        keys.VERIFY_UNPARSABLE: _mean([verdict is Verdict.unparsable for verdict in verdicts]),
+        **({} if unclosed is None else {keys.VERIFY_UNCLOSED_THINKING: unclosed}),
+        keys.VERIFY_TIMEOUT: _mean([verdict is Verdict.timed_out for verdict in verdicts]),
+        keys.RESPONSE_LENGTH_MEAN: _mean(lengths),
+        keys.RESPONSE_LENGTH_MAX: float(max(lengths)),
+        keys.RESPONSE_LENGTH_CLIP_RATIO: _mean([rollout.finish_reason == "length" for rollout in rollouts]),
+        **_spread(keys.RESPONSE_LENGTH_CORRECT, right),
+        **_spread(keys.RESPONSE_LENGTH_WRONG, wrong),
+        **episode_metrics(groups),
+        keys.BATCH_KEPT: _mean([kept for credit in credits for kept in credit.kept]),
+        **({keys.BATCH_ADVANTAGE_MAX: max(worth), keys.BATCH_ADVANTAGE_MIN: min(worth)} if worth else {}),
+    }
+
+
+def _divergence_metrics(scores: Scores) -> dict[str, float]:
+    if not any(map(is_scored, scores.ref_logprobs)):
+        return {}
+    diverged = divergence(scores)
+    return {
+        keys.ROLLOUT_ENTROPY: diverged.entropy,
+        keys.ROLLOUT_KL_K1: diverged.kl_k1,
+        keys.ROLLOUT_KL_K3: diverged.kl_k3,
+    }
+
+
+def only_of(sample: Collection[str], groups: Sequence[Group], scores: Scores) -> Scores:
+    """Leaves out the scores of problems that are not in the sample, so that all variants measure the same ones."""
+    in_sample = [group.problem.id in sample for group in groups for _ in group.rollouts]
+
+    def chosen(rows: Sequence[torch.Tensor]) -> list[torch.Tensor]:
+        return [row if is_in else torch.empty(0) for row, is_in in zip(rows, in_sample, strict=True)]
+
+    return Scores(chosen(scores.logprobs), chosen(scores.entropies), chosen(scores.ref_logprobs))
+
+
+def sampling_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]:
+    """The standard errors of entropy and KL over the scored groups, as estimates of those over all groups.
+
+    Each is a ratio of two sums over a sample of groups without replacement (Cochran, Sampling Techniques, 6.3).
+    """
+    tokens, entropies, kls = [], [], []
+    start = 0
+    for group in groups:
+        rows = range(start, start + len(group.rollouts))
+        start = rows.stop
+        if is_scored(scores.ref_logprobs[rows[0]]):
+            diverged = divergence(scores, rows)
+            tokens.append(sum(len(rollout.response_ids) for rollout in group.rollouts) / len(rows))
+            entropies.append(diverged.entropy)
+            kls.append(diverged.kl_k3)
+    if len(tokens) < 2:
+        return {}
+    weights = torch.tensor(tokens, dtype=torch.float64) / _mean(tokens)
+    left_out = 1 - len(tokens) / len(groups)
+
+    def error(means: list[float]) -> float:
+        values = torch.tensor(means, dtype=torch.float64)
+        residuals = weights * (values - (weights * values).mean())
+        return math.sqrt(left_out * residuals.var().item() / len(tokens))
+
+    return {keys.ROLLOUT_ENTROPY_ERROR: error(entropies), keys.ROLLOUT_KL_K3_ERROR: error(kls)}
+
+
+def credit_metrics(credits: Sequence[Credit], values: Sequence[torch.Tensor] | None) -> dict[str, float]:
+    """A critic's explained variance, and the mean of a custom advantage's metrics over the groups that have them."""
+    variance = explained_variance(credits, values) if values else None
+    names = dict.fromkeys(name for credit in credits for name in credit.metrics)
+    custom = {keys.batch(name): _mean([c.metrics[name] for c in credits if name in c.metrics]) for name in names}
+    return custom if variance is None else {keys.CRITIC_EXPLAINED_VARIANCE: variance, **custom}
+
+
+def _advantages(credits: Sequence[Credit]) -> Iterator[float]:
+    """The advantages in the update. For a response with one per token, these are the largest and the smallest."""
+    for credit in credits:
+        for place, kept in enumerate(credit.kept):
+            if kept:
+                own = credit.tokens[place].advantages.aminmax() if credit.tokens else [credit.advantages[place]]
+                yield from map(float, own)
+
+
+def sample_rows(
+    step: int, groups: Sequence[Group], credits: Sequence[Credit], scores: Scores, pieces: Pieces
+) -> list[SampleRow]:
+    """One row per response of `groups`.
+
+    `scores` begin with theirs, group by group. `pieces` turns token ids into texts.
+    """
+    rows: list[SampleRow] = []
+    for group, credit in zip(groups, credits, strict=True):
+        for i, rollout in enumerate(group.rollouts):
+            rows.append(
+                SampleRow(
+                    step=step,
+                    problem_id=group.problem.id,
+                    sample_index=rollout.sample_index,
+                    prompt=group.problem.prompt,
+                    earlier_messages=earlier_messages(group.problem),
+                    response=rollout.response,
+                    turns=recorded_turns(rollout),
+                    answer=group.problem.answer,
+                    verdict=group.verdicts[i],
+                    score=None if group.scores is None else group.scores[i],
+                    reward=credit.rewards[i],
+                    advantage=credit.advantages[i] if credit.kept[i] else None,
+                    kept=credit.kept[i],
+                    token_ids=rollout.response_ids,
+                    logprobs=tuple(scores.logprobs[len(rows)].tolist()),
+                    entropies=tuple(scores.entropies[len(rows)].tolist()),
+                    ref_logprobs=tuple(scores.ref_logprobs[len(rows)].tolist()),
+                    finish_reason=rollout.finish_reason,
+                    pieces=pieces(rollout.response_ids),
+                    parts=group.parts[i] if group.parts else {},
+                )
+            )
+    return rows
+
+
+def _spread(key: str, lengths: Sequence[int]) -> dict[str, float]:
+    """Mean, 10th and 90th percentile of lengths. Empty without any response."""
+    if not lengths:
+        return {}
+    low, high = torch.tensor(lengths).double().quantile(torch.tensor([0.1, 0.9]).double()).tolist()
+    return {f"{key}/mean": _mean(lengths), f"{key}/p10": low, f"{key}/p90": high}
+
+
+def _mean(values: Sequence[float]) -> float:
+    return sum(values) / len(values)

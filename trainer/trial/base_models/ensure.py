@@ -1,0 +1,221 @@
+"""Provides the base model that a trial starts from: a given one, or one that is trained once and kept.
+
+Toy models and fine-tuned models are kept under the hash of everything that shapes them.
+"""
+
+from __future__ import annotations
+
+import itertools
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import torch
+from transformers import PreTrainedModel, PreTrainedTokenizerBase
+
+from minrl.core.allocator import keep_freed_memory
+from minrl.core.errors import ConfigError
+from minrl.core.files import as_made_here, disk_errors, write_json
+from minrl.core.seeds import derive
+from minrl.trainer.config import EngineConfig, SftRecipe, TrialConfig, is_trained_first
+from minrl.trainer.config.choices import Attention
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.custom_code.task_loading import close, load_task
+from minrl.trainer.custom_code.task_protocols import DemonstratedTask, SupervisedTask, Task
+from minrl.trainer.data.heldout_sample import evaluated_in_training
+from minrl.trainer.models.attention import resolved
+from minrl.trainer.models.build import character_tokenizer, load_policy, load_trained
+from minrl.trainer.models.packing import pack
+from minrl.trainer.models.pretrained import given_model
+from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.records.cached_folders import made_once
+from minrl.trainer.records.trial_ids import base_hash
+from minrl.trainer.rewards.accuracy import accuracy
+from minrl.trainer.rewards.grading import verify
+from minrl.trainer.rollout import Group, Problem
+from minrl.trainer.sampling import Generator
+from minrl.trainer.sampling.decoding.network import refusal
+from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling.native_sampler import NativeGenerator
+from minrl.trainer.sampling.transformers_sampler import TransformersGenerator, sampling_settings
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
+from minrl.trainer.trial.base_models.reuse import TRAINING, find_twin, training_key
+from minrl.trainer.trial.base_models.sft_loss import differentiate, encode_with_prefixes, lengths
+from minrl.trainer.trial.base_models.toy_training import OnStep, train_toy_base
+
+REPORT_PROBLEMS = 32  # for given models, whose responses are long; toy models answer all problems
+
+
+def ensure_base(
+    config: TrialConfig,
+    bases_dir: Path,
+    on_step: OnStep = lambda step, steps, loss: None,
+    base: str | None = None,
+) -> Path:
+    """The folder (or hub name) of the base model in Hugging Face format, which is trained if necessary.
+
+    Concurrent callers wait for each other. `on_step` is called after every training step. `base` is the base's id, if
+    the caller knows it (`ids_of`). The folder of a trained base also holds report.json: accuracy by difficulty and the
+    shares of groups that are all wrong, mixed and all correct. Raises `ConfigError` like `given_model`, and for a task
+    without training examples.
+    """
+    given = given_model(config.model, bases_dir.parent)
+    if given is not None and not is_trained_first(config.model):
+        return given
+    folder = bases_dir / (base or base_hash(config))
+    return made_once(folder, "the base model", lambda made: _train(config, given, made, on_step))
+
+
+def _train(config: TrialConfig, given: Path | None, folder: Path, on_step: OnStep) -> None:
+    keep_freed_memory()
+    threads = torch.get_num_threads()
+    torch.set_num_threads(config.model.base.threads if given is None else config.model.sft.threads)
+    task = load_task(config.task)
+    try:
+        report = (
+            _train_toy(config, task, folder, on_step)
+            if given is None
+            else _fine_tune(config, given, task, folder, on_step)
+        )
+    finally:
+        torch.set_num_threads(threads)
+        close(task)
+    as_made_here(folder)
+    write_json(folder / "report.json", report)
+
+
+def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -> Report:
+    if not isinstance(task, DemonstratedTask):
+        raise ConfigError(
+            f"task {config.task.name} has no demonstrations to train a toy base on: "
+            "set model.path to a Hugging Face model, or give the task a demonstrations() method"
+        )
+    key = training_key(config, task) if type(task) is ArithmeticTask else None
+    twin = None if key is None else find_twin(folder.parent, key)
+    if twin is None:
+        model, tokenizer = train_toy_base(config, task, on_step)
+    else:
+        model = load_policy(twin, torch.float32).to(pick_device(config))
+        tokenizer = character_tokenizer()
+    # These settings are only for sampling here, because a toy model has no others.
+    model.generation_config = sampling_settings(config.rollout, [tokenizer.eos_token_id], tokenizer.pad_token_id)
+    save_model(model, folder)
+    with disk_errors(folder):
+        tokenizer.save_pretrained(folder)
+    report = base_report(model, tokenizer, folder, task, task.heldout(), config)
+    if key is not None:
+        report[TRAINING] = key
+    return report
+
+
+def _fine_tune(config: TrialConfig, given: Path, task: Task, folder: Path, on_step: OnStep) -> Report:
+    """Fine-tunes a given model. Its settings, tokenizer and chat template are copied unchanged."""
+    shown = examples(task, config.task.name, config.model.base_seed)
+    device = pick_device(config)
+    # Variants with different limits on turns share the base model.
+    rules = Rules(replace(config, task=replace(config.task, max_turns=sys.maxsize)), task, given)
+    model = load_trained(given, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(device)
+    fine_tune(model, rules, shown, config.model.sft, on_step)
+    save_model(model, folder)
+    copy_settings(given, folder)
+    return base_report(model, rules.tokenizer, folder, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
+
+
+# --- sft --------------------------------------------------------------------------------------------------------------
+# Supervised fine-tuning of a given model, before trials start from it.
+#
+# Prompts are encoded exactly as for sampling later, and each response ends with the end-of-sequence token. So the model
+# learns to stop, and the form that the answer checker reads.
+
+
+def examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
+    """An endless stream of problems with responses to learn. Raises `ConfigError` for a task without any."""
+    if isinstance(task, SupervisedTask):
+        return task.supervision(derive(seed, "sft"))
+    if isinstance(task, DemonstratedTask):
+        shown = task.demonstrations(derive(seed, "sft"), 0.0)
+        return ((Problem(prompt, prompt, "", "", ""), response) for prompt, response in shown)
+    raise ConfigError(
+        f"task {name} has nothing to fine-tune on: set model.sft.steps=0, or give the task a supervision() method"
+    )
+
+
+def fine_tune(
+    model: PreTrainedModel,
+    rules: Rules,
+    shown: Iterator[tuple[Problem, str]],
+    recipe: SftRecipe,
+    on_step: OnStep,
+) -> None:
+    """Trains with AdamW, linear warm-up and linear decay. The loss is the mean over a batch's response tokens.
+
+    The weights stay in float32. It runs in evaluation mode, because dropout would use a random state that no seed
+    holds.
+    """
+    optimizer = torch.optim.AdamW(model.parameters(), lr=recipe.lr, betas=(0.9, 0.95), weight_decay=0.01, fused=True)
+    model.eval()
+    dtype = resolved(recipe.dtype, model.device)
+    for step in range(recipe.steps):
+        batch = encode_with_prefixes(rules, list(itertools.islice(shown, recipe.batch_size)), seed=step)
+        optimizer.zero_grad(set_to_none=True)
+        loss = differentiate(model, batch, pack(lengths(batch), recipe.micro_batch_tokens), dtype)
+        torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
+        for group in optimizer.param_groups:
+            group["lr"] = recipe.lr * min(1.0, (step + 1) / recipe.warmup_steps) * max(0.05, 1 - step / recipe.steps)
+        optimizer.step()
+        on_step(step + 1, recipe.steps, loss)
+
+
+# --- report -----------------------------------------------------------------------------------------------------------
+# Reports what a base model can do: accuracy by difficulty, and the share of groups with right and wrong answers.
+
+
+REPORT_N = 4  # the group size of the report
+
+Report = dict[str, object]
+
+
+def base_report(
+    model: PreTrainedModel,
+    tokenizer: PreTrainedTokenizerBase,
+    folder: Path,
+    task: Task,
+    problems: Sequence[Problem],
+    config: TrialConfig,
+) -> Report:
+    """The content of report.json: the number of parameters, and a summary of "all" problems and of each difficulty.
+
+    folder: where the model is saved.
+    """
+    generator = Episodes(_generator(model, tokenizer, config), Rules(config, task, folder))
+    sampled = generator.sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
+    groups = verify(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
+    by_difficulty: dict[str, list[Group]] = {}
+    for group in groups:
+        by_difficulty.setdefault(group.problem.difficulty, []).append(group)
+    return {
+        "parameters": sum(parameter.numel() for parameter in model.parameters()),
+        "all": _summary(groups),
+        **{difficulty: _summary(members) for difficulty, members in sorted(by_difficulty.items())},
+    }
+
+
+def _generator(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, config: TrialConfig) -> Generator:
+    """The faster of the samplers that run everywhere. So the report does not depend on how trials sample."""
+    rollout = replace(config.rollout, temperature=1.0)
+    if refusal(model) is None:
+        dtype = resolved(config.model.sft.dtype, model.device) if config.model.sft.steps else torch.float32
+        return NativeGenerator(model, tokenizer, rollout, dtype)
+    return TransformersGenerator(model, tokenizer, rollout)
+
+
+def _summary(groups: Sequence[Group]) -> dict[str, float]:
+    return {
+        "problems": len(groups),
+        **accuracy(groups, REPORT_N),
+        "all_wrong_frac": sum(group.all_wrong for group in groups) / len(groups),
+        "mixed_frac": sum(group.mixed for group in groups) / len(groups),
+        "all_correct_frac": sum(group.all_correct for group in groups) / len(groups),
+    }

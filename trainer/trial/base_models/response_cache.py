@@ -1,0 +1,104 @@
+"""A base model's responses to the held-out problems, sampled once for all trials that start from it.
+
+Variants differ only after step 0. So a trial's first evaluation takes seconds, and all variants share one measurement
+of their base.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.config.compose import to_dict
+from minrl.trainer.config.sampling import evaluation_sampling
+from minrl.trainer.records.cached_folders import ANSWERS, made_once
+from minrl.trainer.records.directory import BASE_WEIGHTS, TrialRecord
+from minrl.trainer.records.environment import environment, with_commit
+from minrl.trainer.records.trial_ids import base_hash, digest
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.sampling import Sampler
+
+_FILE = "rollouts.parquet"
+_TAG = "thinking_tag"  # a field of the problem; the other columns are fields of the rollout
+_NUMBERS = pa.list_(pa.float64())
+_TOKENS = pa.list_(pa.int32())
+SCHEMA = pa.schema(
+    [
+        ("sample_index", pa.int32()),
+        ("prompt_ids", _TOKENS),
+        ("response_ids", _TOKENS),
+        ("response", pa.string()),
+        ("finish_reason", pa.string()),
+        ("logprobs", _NUMBERS),
+        ("entropies", _NUMBERS),
+        (_TAG, pa.string()),
+    ]
+)
+
+
+class BaseAnswers:
+    """A sampler that caches the responses of another one, which has the base's weights, in `bases_dir`."""
+
+    def __init__(
+        self, asked: Sampler, config: TrialConfig, trial: TrialRecord, bases_dir: Path, base: str | None = None
+    ) -> None:
+        self._asked = asked
+        self._config = config
+        self._base = base or base_hash(config)
+        self._trial = trial
+        self._folder = bases_dir / ANSWERS
+
+    def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
+        what = {"problems": [asdict(problem) for problem in problems], "n": n, "seed": seed, **self._how()}
+        folder = made_once(
+            self._folder / digest(what),
+            "what the base model answered, in",
+            lambda made: _write(made / _FILE, self._asked.sample(problems, n, seed)),
+        )
+        return _read(folder / _FILE, problems, n)
+
+    def _how(self) -> dict[str, Any]:
+        """Everything that can change a response: weights, sampling and arithmetic settings, code, packages and machine.
+
+        For a base that was trained first, the weights count too: the same seed gives other weights on another
+        processor.
+        """
+        settings = to_dict(self._config)
+        is_vllm = self._config.rollout.backend is GeneratorBackend.vllm
+        here = with_commit(environment(), self._config)
+        return {
+            **{"base": self._base, "weights": self._trial.environment().get(BASE_WEIGHTS)},
+            **{section: settings[section] for section in ("rollout", "engine")},
+            "template": self._config.model.chat_template_kwargs,
+            "limit": self._config.evaluation.max_response_length,
+            "scored": self._config.evaluation.score_problems if is_vllm else None,  # others have no log-probabilities
+            "sampling": asdict(evaluation_sampling(self._config)),
+            **{"deterministic": self._config.trainer.deterministic, "gpu": self._config.resources.gpus > 0},
+            **{name: here.get(name) for name in ("code_hash", "versions", "python", "hardware", "model_commits")},
+        }
+
+
+def _write(path: Path, groups: Sequence[Sequence[Rollout]]) -> None:
+    rollouts = [rollout for group in groups for rollout in group]
+    columns = {
+        name: [getattr(each.problem if name == _TAG else each, name) for each in rollouts] for name in SCHEMA.names
+    }
+    pq.write_table(pa.table(columns, schema=SCHEMA), path, compression="zstd")
+
+
+def _read(path: Path, problems: Sequence[Problem], n: int) -> list[list[Rollout]]:
+    rows: list[dict[str, Any]] = pq.read_table(path, partitioning=None).to_pylist()
+    asked = [replace(problems[number // n], thinking_tag=row.pop(_TAG)) for number, row in enumerate(rows)]
+    rollouts = [Rollout(problem, **_with_tuples(row)) for problem, row in zip(asked, rows, strict=True)]
+    return [rollouts[start : start + n] for start in range(0, len(rollouts), n)]
+
+
+def _with_tuples(row: dict[str, Any]) -> dict[str, Any]:
+    return {name: tuple(value) if isinstance(value, list) else value for name, value in row.items()}

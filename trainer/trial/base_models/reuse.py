@@ -1,0 +1,46 @@
+"""Finds a toy base model that was trained exactly as a new one would be, so that its weights can be copied.
+
+A base model's id covers all of its task's settings. Many of them, such as the number of problems, change no
+demonstration and so no weight.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from contextlib import suppress
+from dataclasses import asdict
+from itertools import islice
+from pathlib import Path
+
+from minrl.core.errors import DamagedError
+from minrl.core.files import read_json
+from minrl.core.seeds import derive
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.records.checksums import changed
+from minrl.trainer.records.result_versions import toy_base_hash
+from minrl.trainer.records.trial_ids import ON_THE_BASE, digest
+from minrl.trainer.tasks.arithmetic import ArithmeticTask
+
+TRAINING = "training"  # key in report.json
+
+
+def training_key(config: TrialConfig, task: ArithmeticTask) -> str:
+    """A hash of the model's settings, the device, the version of the training, and all demonstrations it may read."""
+    recipe, seed = config.model.base, config.model.base_seed
+    skill = islice(task.demonstrations(derive(seed, "skill"), 0.0), recipe.skill_steps * recipe.batch_size)
+    habit = task.demonstrations(derive(seed, "habit"), recipe.direct_share)
+    shown = hashlib.sha256()
+    for example in (*skill, *islice(habit, recipe.habit_steps * recipe.batch_size)):
+        shown.update(repr(example).encode())
+    model = {name: value for name, value in asdict(config.model).items() if name not in ON_THE_BASE}
+    version = toy_base_hash(ArithmeticTask.__module__)
+    return digest([model, config.resources.gpus > 0, version, shown.hexdigest()])
+
+
+def find_twin(bases_dir: Path, key: str) -> Path | None:
+    """An intact base model with this `training_key`."""
+    for report in sorted(bases_dir.glob("*/report.json")):
+        with suppress(DamagedError, OSError, ValueError):  # its own trials repair it
+            if read_json(report).get(TRAINING) == key and not list(changed(report.parent)):
+                return report.parent
+    return None

@@ -1,0 +1,84 @@
+"""The loss of supervised training, and its gradient. Examples are encoded like sampled responses."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+
+import torch
+from transformers import PreTrainedModel, PreTrainedTokenizerBase
+
+from minrl.core.former import hint
+from minrl.trainer.custom_code.open_episodes import close_episodes
+from minrl.trainer.models.collate import collate_for
+from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
+from minrl.trainer.models.logprobs import logprobs_and_entropies
+from minrl.trainer.models.prompts import encode_prompts, with_thinking_tags
+from minrl.trainer.models.thinking import closed
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.sampling.multi_turn.context import EpisodeContext, open_contexts
+from minrl.trainer.sampling.multi_turn.given_responses import finish_with_text
+from minrl.trainer.sampling.multi_turn.rules import Rules
+
+LOGIT_CHUNK_TOKENS = 1024
+
+
+def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem, str]]) -> list[Rollout]:
+    """Encodes prompts exactly as for sampling. Each response ends with the end-of-sequence token.
+
+    If the chat template opens the thinking and a response does not close it, the closing tag is put first.
+    """
+    prompts = encode_prompts(tokenizer, [problem for problem, _ in examples])
+    if tokenizer.chat_template is not None:
+        asked = with_thinking_tags(tokenizer, [problem for problem, _ in examples], prompts)
+        examples = [(each, closed(each.thinking_tag, text)) for each, (_, text) in zip(asked, examples, strict=True)]
+    said = tokenizer([response for _, response in examples], add_special_tokens=False)["input_ids"]
+    return [
+        Rollout(problem, 0, tuple(prompt), (*ids, tokenizer.eos_token_id), response, "stop")
+        for (problem, response), prompt, ids in zip(examples, prompts, said, strict=True)
+    ]
+
+
+def encode_with_prefixes(rules: Rules, examples: Sequence[tuple[Problem, str]], seed: int) -> list[Rollout]:
+    """Like `encode`, but each text continues its problem's response prefix, which is not trained on."""
+    rollouts = encode(rules.tokenizer, examples)
+    contexts = {}
+    for index, (problem, text) in enumerate(examples):
+        if isinstance(problem.prefix, str) and problem.prefix and text.startswith(problem.prefix):
+            hint("examples for fine-tuning that begin with their problem's prefix are trained on as they are")
+        elif problem.prefix:
+            contexts[index] = EpisodeContext(rules, problem, rollouts[index].prompt_ids, sys.maxsize, seed)
+    with open_contexts(rules, list(contexts.values())):
+        for index, context in contexts.items():
+            _, text = examples[index]
+            rollouts[index] = finish_with_text(rules, context, text)
+    close_episodes(context.episode for context in contexts.values())
+    return rollouts
+
+
+def lengths(batch: Sequence[Rollout]) -> list[int]:
+    """The length of each example in tokens, including its prompt."""
+    return [rollout.num_tokens for rollout in batch]
+
+
+def differentiate(
+    model: PreTrainedModel,
+    batch: Sequence[Rollout],
+    passes: Sequence[Sequence[int]],
+    dtype: torch.dtype = torch.float32,
+) -> float:
+    """Adds the gradient of the mean loss over the batch's response tokens, and returns that loss, in nats.
+
+    The rows of `batch` are processed in `passes`, which changes results only by rounding.
+    """
+    tokens = sum(len(rollout.response_ids) for rollout in batch)
+    total = 0.0
+    speed_up_bfloat16(dtype, model.device)
+    for rows in passes:
+        micro = collate_for(model, [batch[row] for row in rows], model.device)
+        with torch.autocast(model.device.type, torch.bfloat16, enabled=dtype is torch.bfloat16):
+            logprobs, _ = logprobs_and_entropies(model, micro, LOGIT_CHUNK_TOKENS)
+        loss = -logprobs.sum() / tokens
+        loss.backward()
+        total += loss.item()
+    return total

@@ -1,0 +1,175 @@
+"""Builds the parts of a trial from its configuration: engine, generator, task, and the order of its problems."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+import torch
+
+from minrl.core.seeds import derive
+from minrl.trainer.config import TrialConfig, every_rank_samples, is_given
+from minrl.trainer.config.choices import Baseline, EngineBackend, GeneratorBackend
+from minrl.trainer.config.device import ask_for_same_bits, pick_device
+from minrl.trainer.config.machine import check_installed, other_model
+from minrl.trainer.config.schema import sleeps
+from minrl.trainer.custom_code.task_loading import close as close_task
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.custom_code.task_protocols import Task
+from minrl.trainer.data.check import check_data
+from minrl.trainer.data.order import ProblemOrder
+from minrl.trainer.engines.distributed.controller import Controller
+from minrl.trainer.engines.distributed.launch import Launcher, Seat
+from minrl.trainer.engines.frozen_models import FrozenModels
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.build import load_policy
+from minrl.trainer.models.gradient_checkpointing import enable_recompute
+from minrl.trainer.models.lora import add_adapters, load_models
+from minrl.trainer.models.lora_files import saved_adapter_rank
+from minrl.trainer.models.model_check import check_pretrained_model
+from minrl.trainer.models.saving import home_of
+from minrl.trainer.models.value_model import Critic
+from minrl.trainer.sampling.build import build_generator
+from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling.weight_reloading import Reloading
+from minrl.trainer.step.components import Parts
+from minrl.trainer.trial.unread_settings import unread_settings
+
+log = logging.getLogger(__name__)
+
+
+def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Mapping[str, Path] | None = None) -> Parts:
+    """The parts of a trial that starts from the model in the folder `base`. `launcher` starts the other ranks.
+
+    trunks: the folders of those of `model.others` that are policies of other variants.
+    """
+    others = {name: (trunks or {}).get(name) or other_model(name, path) for name, path in config.model.others.items()}
+    parts = _of_policy(config, base, launcher)
+    try:  # last, because vLLM measures the free memory of the GPU
+        for line in unread_settings(config):
+            parts.effects.warn(line)
+        if isinstance(parts.engine, TorchEngine):
+            for line in parts.engine.warnings:
+                parts.effects.warn(line)
+        if saved_adapter_rank(base, parts.dtype):
+            parts.effects.warn(
+                "model.path is a policy with a merged LoRA adapter, and bfloat16 loses its small updates: "
+                "continue its own trial, or set engine.dtype=float32"
+            )
+        frozen = _frozen_models(parts, base, others)
+        assert parts.data is not None
+        assert parts.data.prompts is not None
+        rules = Rules(config, parts.task, base, parts.data.prompts.longest, parts.effects.warn)
+        if rules.has_turns:
+            frozen.tokenizer = rules.tokenizer  # so that its prompts describe the tools, too
+        return replace(parts, generator=Episodes(parts.generator, rules), frozen=frozen, rules=rules)
+    except BaseException:
+        close_parts(parts)
+        raise
+
+
+def _frozen_models(parts: Parts, base: Path, others: Mapping[str, Path]) -> FrozenModels:
+    device = pick_device(parts.config)
+    if parts.config.engine.backend is not EngineBackend.deepspeed:
+        return FrozenModels(parts.config, base, others, device)
+    from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine  # only here, because it takes seconds
+
+    assert isinstance(parts.engine, DeepSpeedEngine)
+    return parts.engine.frozen_models(base, others, device)
+
+
+def close_parts(parts: Parts) -> None:
+    """Closes all parts, including processes of the answer checker, so that this process can run another trial."""
+    with ExitStack() as last_first:  # closes each of them, even if another fails
+        last_first.callback(close_task, parts.task)
+        last_first.callback(parts.generator.close)
+        last_first.callback(parts.engine.close)
+
+
+def _of_policy(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
+    torch.set_num_threads(config.engine.threads)
+    ask_for_same_bits(config)
+    device = pick_device(config)
+    task = load_task(config.task)
+    data = check_data(config, task, base)  # before anything large is loaded
+    for note in data.notes:
+        log.info("%s", note)
+    if is_given(config.model):
+        for note in check_pretrained_model(home_of(base), config, is_download=not base.is_dir()):
+            log.info("%s", note)
+    order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
+    assert data.prompts is not None  # the base model has a tokenizer
+    parts = _with_models(config, base, launcher, task, order, device, data.prompts.longest)
+    if config.rollout.backend is GeneratorBackend.vllm and sleeps(config):
+        parts = replace(parts, generator=Reloading(parts.generator, parts.engine.weights))
+    return replace(parts, data=data)
+
+
+def _with_models(
+    config: TrialConfig,
+    base: Path,
+    launcher: Launcher,
+    task: Task,
+    order: ProblemOrder,
+    device: torch.device,
+    longest: int,
+) -> Parts:
+    """longest: the tokens of the longest prompt."""
+    dtype = compute_dtype(config.engine, device)
+    if config.engine.backend is EngineBackend.deepspeed:
+        return _with_deepspeed(config, base, launcher, task, order, device, longest)
+    if config.rollout.backend is GeneratorBackend.vllm:  # first, because it measures the free memory of the GPU
+        generator = build_generator(config, base, None, device, longest)
+        try:
+            return Parts(config, task, order, generator, _torch_engine(config, base, device), dtype=dtype)
+        except BaseException:
+            generator.close()
+            raise
+    engine = _torch_engine(config, base, device)
+    generator = build_generator(config, base, engine.policy, device, longest)
+    return Parts(config, task, order, generator, engine, dtype=dtype)
+
+
+def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> TorchEngine:
+    # Frozen weights need no higher precision than the computation.
+    dtype = compute_dtype(config.engine, device) if config.model.lora_rank else torch.float32
+    policy, reference = load_models(base, dtype, config, device)
+    critic = None
+    if config.algorithm.baseline is Baseline.critic:
+        values = load_policy(base, dtype)
+        if config.engine.gradient_checkpointing:
+            enable_recompute(values)
+        if config.model.lora_rank:
+            add_adapters(values, config.model, derive(config.seed, "lora of the critic"))
+        critic = Critic(values)
+    limit = config.rollout.max_response_length
+    temperature = config.rollout.temperature
+    return TorchEngine(policy, reference, config.engine, config.optim, limit, device, critic, temperature)
+
+
+def _with_deepspeed(
+    config: TrialConfig,
+    base: Path,
+    launcher: Launcher,
+    task: Task,
+    order: ProblemOrder,
+    device: torch.device,
+    prompt_tokens: int,
+) -> Parts:
+    check_installed(config)
+    # Imported here because most runs do not need it and it takes seconds.
+    from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
+    from minrl.trainer.sampling.distributed import RankedGenerator
+    from minrl.trainer.trial.rank_worker import build_member
+
+    alone = None if every_rank_samples(config) else build_generator(config, base, None, device, prompt_tokens)
+    seat = Seat(config, base, 0, config.engine.ranks, prompt_tokens)
+    controller = Controller(seat, launcher, lambda world: build_member(seat, world))
+    generator = alone or RankedGenerator(controller, controller.served.sampler)
+    dtype = compute_dtype(config.engine, device)
+    return Parts(config, task, order, generator, DeepSpeedEngine(config, controller), dtype=dtype)

@@ -1,0 +1,82 @@
+"""Runs edited custom modules again, in a process that opens several steps."""
+
+from __future__ import annotations
+
+import importlib
+import linecache
+from collections.abc import Mapping
+from pathlib import Path
+from types import ModuleType
+
+import psutil
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code.dependencies import modules_from, modules_in
+from minrl.trainer.custom_code.loading import custom_file, import_name, import_root, reported_at_line
+from minrl.trainer.custom_code.trial_hashes import custom_settings, imported_by, is_installed
+from minrl.trainer.records.input_hashes import forget_hashes
+
+Texts = dict[Path, bytes]
+
+_ran_with: dict[Path, Texts] = {}  # for each module, its text and those of its local imports when it last ran
+
+
+def reload_edited(config: TrialConfig) -> None:
+    """Reloads each of the trial's modules that was edited, or that imports an edited one. Raises `ConfigError`.
+
+    The modules stay the same objects, as with `importlib.reload`, so the caller's own imports of them stay valid.
+    """
+    importlib.invalidate_caches()
+    linecache.checkcache()
+    forget_hashes()
+    files = _files(config)
+    for name in _in_order(files, list(files), set()):
+        file = files[name].resolve()
+        texts = {each.resolve(): each.read_bytes() for each in modules_from(name, file).values()}
+        if _is_outdated(file, texts):
+            _ran_with[file] = {}  # if it fails now, it runs again even after the edit is undone
+            for module in modules_in([file]).values():
+                if module.__name__ != "__main__":
+                    _run_again(module, file)
+        _ran_with[file] = texts
+
+
+def _files(config: TrialConfig) -> dict[str, Path]:
+    found: dict[str, Path] = {}
+    for _, name in custom_settings(config):
+        try:
+            module, file = custom_file(name)
+        except (ConfigError, ValueError):  # it has no file, like a notebook's __main__, or loading reports it
+            continue
+        if not is_installed(import_root(import_name(module, file), file)):
+            found |= modules_from(module, file)
+    return found
+
+
+def _in_order(files: Mapping[str, Path], names: list[str], visited: set[str]) -> list[str]:
+    """These modules, each after those that it imports."""
+    order = []
+    for name in names:
+        if name in files and name not in visited:
+            visited.add(name)
+            order += _in_order(files, list(imported_by(name, files[name])), visited)
+            order.append(name)
+    return order
+
+
+def _is_outdated(file: Path, texts: Texts) -> bool:
+    if file in _ran_with:
+        return _ran_with[file] != texts
+    started = psutil.Process().create_time()  # the caller may have imported it at any time since
+    return any(each.stat().st_mtime > started for each in texts)
+
+
+def _run_again(module: ModuleType, file: Path) -> None:
+    """Compiles the source, because Python's cached code misses an edit of equal length within a second."""
+    names = vars(module)
+    for name, value in names.copy().items():
+        if not name.startswith("__") and not isinstance(value, ModuleType):
+            del names[name]
+    with reported_at_line(f"module {module.__name__}"):
+        exec(compile(file.read_bytes(), module.__file__ or file, "exec", dont_inherit=True), names)

@@ -1,0 +1,219 @@
+"""Finds out from a trial's metrics that its rewards give no signal to learn from, and names the likely cause.
+
+Every command and the dashboard show these warnings. Their texts hold no measured numbers, so that equal ones can be
+shown once. A warning needs the problem in all steps since the start, or in the newest `LASTING` steps.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import lru_cache
+from pathlib import Path
+from statistics import fmean
+from typing import Any
+
+from minrl.core import keys
+from minrl.core.errors import DamagedError
+from minrl.trainer.config.compose import flatten_written
+from minrl.trainer.records.directory import CODE_WARNINGS, Status, TrialRecord
+
+Metrics = Mapping[str, float]
+
+NEARLY_ALL = 0.9  # share of responses that causes a warning
+MOST = 0.5  # share of responses that explains a constant reward
+RESPONSES, GROUPS = 32, 20  # least samples for a share of responses, and for a reward that does not vary
+UNKNOWN_SIZE = 3  # least steps if their samples are not known: of custom trainers, and of parts, which may abstain
+LASTING = 10  # least steps for a problem that began later
+
+REWARD = "reward"
+NO_THINKING = "model.chat_template_kwargs.enable_thinking=false"
+_UNCLOSED = keys.VERIFY_UNCLOSED_THINKING
+_CUT_OFF = keys.RESPONSE_LENGTH_CLIP_RATIO
+_FAILURES = (_UNCLOSED, _CUT_OFF, keys.VERIFY_TIMEOUT, keys.VERIFY_UNPARSABLE)  # a cause comes before its effects
+_VARIED = keys.varied("")
+_TRL_GROUPS = ("frac_reward_zero_std", "train/frac_reward_zero_std")
+_TRL_PART = re.compile(r"(?:train/)?rewards/(.+)/std")
+_VERL_SCORES = ("critic/score/min", "critic/score/max")
+_OTHERS = (keys.GROUP_MIXED, keys.REWARD_ACCURACY, keys.BATCH_KEPT, *_TRL_GROUPS, *_VERL_SCORES)
+
+
+def no_signal(steps: Sequence[Metrics], settings: Mapping[str, Any], is_over: bool = False) -> list[str]:
+    """The warnings for a trial, after these steps. `settings` have dotted names, and may be those of another trainer.
+
+    is_over: no more steps will follow, so a short trial is assessed on the samples that it has.
+    """
+    trial = _Trial([step for step in steps if any(map(is_read, step))], settings, is_over)
+    if not trial.steps or not is_suspect(trial.steps[-1]):
+        return []
+    failure, constant = trial.failure(), trial.constant_reward()
+    if constant is not None:
+        return [failure or constant]  # all other problems follow from it
+    return [line for line in (failure or trial.nothing_kept(), *trial.constant_parts()) if line is not None]
+
+
+def is_read(key: str) -> bool:
+    """Whether `no_signal` needs this metric."""
+    return key in _FAILURES or key in _OTHERS or key.startswith(_VARIED) or bool(_TRL_PART.fullmatch(key))
+
+
+def is_suspect(newest: Metrics) -> bool:
+    """Whether a trial with these newest values may have a warning. Otherwise its steps need not be read."""
+    fails = any(newest.get(key, 0.0) > MOST for key in _FAILURES)
+    varied = {REWARD: newest.get(keys.GROUP_MIXED), **_varied(newest)}
+    return fails or 0 in (*varied.values(), newest.get(keys.BATCH_KEPT))
+
+
+def trial_warnings(record: TrialRecord, status: Status) -> tuple[str, ...]:
+    """`no_signal` for a trial's folder. Empty if the folder is corrupted, which is reported elsewhere."""
+    if is_suspect(status.metrics):
+        with suppress(DamagedError, FileNotFoundError, ValueError):
+            is_over = status.state.final or 0 < status.steps <= status.step
+            return _read(record.path, status.step, is_over, status.updated_at)
+    return ()
+
+
+def code_warnings(record: TrialRecord) -> list[str]:
+    """What a trial has noticed about its custom code (`trainer.custom_code.isolation`)."""
+    with suppress(DamagedError, FileNotFoundError):
+        return list(record.environment().get(CODE_WARNINGS, ()))
+    return []
+
+
+@lru_cache(maxsize=1024)  # live views ask every second
+def _read(path: Path, step: int, is_over: bool, updated_at: float) -> tuple[str, ...]:
+    record = TrialRecord(path)
+    steps = [line.metrics for line in record.metric_lines() if line.step <= step]
+    return tuple(no_signal(steps, flatten_written(record.written_config()), is_over))
+
+
+def _varied(step: Metrics) -> dict[str, float]:
+    """For the reward, the score and each of its parts, a number that is 0 if it varied in no group of the step."""
+    found = {key.removeprefix(_VARIED): value for key, value in step.items() if key.startswith(_VARIED)}
+    found |= {keys.PART + match[1]: value for key, value in step.items() if (match := _TRL_PART.fullmatch(key))}
+    for key in step.keys() & _TRL_GROUPS:
+        found[REWARD] = 1 - step[key]
+    if all(key in step for key in _VERL_SCORES):
+        found[REWARD] = step[_VERL_SCORES[1]] - step[_VERL_SCORES[0]]
+    return {name: value for name, value in found.items() if not math.isnan(value)}
+
+
+@dataclass(frozen=True)
+class _Trial:
+    steps: Sequence[Metrics]
+    settings: Mapping[str, Any]
+    is_over: bool
+
+    @property
+    def is_own(self) -> bool:
+        """Whether minrl's trainer runs it, so that its settings apply."""
+        needed = ("task.name", "rollout.n", "rollout.prompts_per_step")
+        return self.settings.get("program.command") is None and all(name in self.settings for name in needed)
+
+    def failure(self) -> str | None:
+        """Nearly all responses have no answer that could be graded."""
+        steps = self._newest(RESPONSES, self.settings.get("rollout.n", 1))
+        if not any(_mean(steps, key) >= NEARLY_ALL for key in _FAILURES):
+            return None
+        return self._cause(steps, "(nearly) all", NEARLY_ALL)
+
+    def constant_reward(self) -> str | None:
+        steps = self._newest(GROUPS)
+        if not steps or any(self._reward_varied(step) != 0 for step in steps):
+            return None
+        accuracies = {step.get(keys.REWARD_ACCURACY) for step in steps}
+        if self.is_own and any(_varied(step).get(keys.SCORE) for step in steps):
+            cause = "scores vary, but their verdicts do not: set algorithm.reward=score, or change the task's threshold"
+        elif failure := self._cause(steps, "most", MOST):
+            cause = failure
+        elif not self.is_own or self.settings.get("algorithm.reward") == "score":
+            cause = "the responses to a problem get one score: check that the reward function can read them"
+        elif accuracies == {0}:
+            cause = "all responses are wrong: compare some with their reference answers, or use easier problems"
+        elif accuracies == {1}:
+            cause = "all responses are correct: use harder problems"
+        else:
+            cause = "each problem is solved always or never: raise rollout.temperature or rollout.n"
+        return f"the reward never varies within a group, so there is no signal to learn from. Likely cause: {cause}"
+
+    def nothing_kept(self) -> str | None:
+        steps = self._newest(GROUPS)
+        if not steps or any(step.get(keys.BATCH_KEPT) != 0 for step in steps):
+            return None
+        if self.settings.get("algorithm.step"):
+            return (
+                "no response is trained on: the step function must set advantages (step.assign), and call step.update"
+            )
+        return (
+            "no response is trained on, because the algorithm rejects them all by their verdicts: "
+            "check the task's threshold, or use an algorithm without a filter, such as grpo"
+        )
+
+    def constant_parts(self) -> Iterator[str]:
+        """Only parts that have never varied. It is normal that one stops, for example once a format is learned."""
+        if not self._newest(GROUPS):
+            return
+        varied = [_varied(step) for step in self.steps]
+        for name in sorted({name for step in varied for name in step if name.startswith(keys.PART)}):
+            values = [step[name] for step in varied if name in step]
+            if not any(values) and (self.is_over or len(values) >= UNKNOWN_SIZE):
+                yield (
+                    f"the part {name.removeprefix(keys.PART)!r} of the reward has never varied within a group, so "
+                    "nothing is learned from it. Check that its function can read the responses, and hides no errors"
+                )
+
+    def _newest(self, samples: int, per_group: int = 1) -> Sequence[Metrics]:
+        """The steps that must show a problem: all of a young trial, later the newest. Empty if there are too few."""
+        size = self.settings["rollout.prompts_per_step"] * per_group if self.is_own else None
+        needed = UNKNOWN_SIZE if size is None else math.ceil(samples / size)
+        return self.steps[-max(needed, LASTING) :] if self.is_over or len(self.steps) >= needed else ()
+
+    def _reward_varied(self, step: Metrics) -> float | None:
+        """None if unknown. Runs of earlier releases have only verdicts, which decide any reward but the score."""
+        by_verdict = self.is_own and self.settings.get("algorithm.reward") != "score" and self.settings["rollout.n"] > 1
+        return _varied(step).get(REWARD, step.get(keys.GROUP_MIXED) if by_verdict else None)
+
+    def _cause(self, steps: Sequence[Metrics], many: str, share: float) -> str | None:
+        """The first of `_FAILURES` that has this share of responses, with advice."""
+        key = next((key for key in _FAILURES if _mean(steps, key) >= share), None)
+        if key is None:
+            return None
+        said = {
+            _UNCLOSED: "never close their thinking, and so have no answer",
+            _CUT_OFF: "are cut off",
+            keys.VERIFY_TIMEOUT: "time out in the answer checker",
+            keys.VERIFY_UNPARSABLE: "are unparsable",
+        }[key]
+        if self.is_own:
+            return f"{many} responses {said}: {self._advice(key, steps)}"
+        return f"{many} responses {said}" + (": raise their maximum length in your trainer" if key == _CUT_OFF else "")
+
+    def _advice(self, key: str, steps: Sequence[Metrics]) -> str:
+        longer = f"raise rollout.max_response_length (now {self.settings.get('rollout.max_response_length')})"
+        is_cut_off = _mean(steps, _CUT_OFF) >= MOST
+        if key == keys.VERIFY_TIMEOUT:
+            limit = "task.params.time_limit_s" if "task.params.time_limit_s" in self.settings else "task.timeout_s"
+            return f"raise {limit}, or check what the task waits for"
+        if key == keys.VERIFY_UNPARSABLE and self.settings.get("task.reward"):
+            return "the reward function returns None for them. Check that it can read the responses"
+        if key == _UNCLOSED or (is_cut_off and _mean(steps, _UNCLOSED) >= MOST):
+            no_thinking = f"turn thinking off, for example with {NO_THINKING}"
+            return f"{longer}, or {no_thinking}" if is_cut_off else f"the model ends too early, so {no_thinking}"
+        if self.settings.get("task.params.chat") is False:
+            template = "the chat template is off. For an instruct model, set task.params.chat=true"
+            return f"{template}; otherwise {longer if is_cut_off else self._answer_form()}"
+        return f"{longer}, and check that the model ends its responses" if is_cut_off else self._answer_form()
+
+    def _answer_form(self) -> str:
+        form = {"last_box": "\\boxed{}", "last_tag": "<answer> tag"}.get(self.settings.get("task.params.take", ""))
+        if form is None:
+            return "check that the prompt asks for the form of answer that the task reads"
+        return f"ask for the {form} that the task reads (task.params.instruction), or set task.params.take=last_number"
+
+
+def _mean(steps: Sequence[Metrics], key: str) -> float:
+    """The mean share. A step without the metric counts as 0: no response thought in it, for example."""
+    return fmean(step.get(key, 0.0) for step in steps) if steps else 0.0

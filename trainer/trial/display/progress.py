@@ -1,0 +1,249 @@
+"""Shows the progress of one trial: a line per step in a log, or one updated line on a terminal."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Protocol
+
+from rich.console import Console
+from rich.progress import BarColumn, Progress, ProgressColumn, Task, TextColumn
+from rich.text import Text
+
+from minrl.core import keys
+from minrl.core.durations import clock
+from minrl.core.nonfatal import open_display, warn_on_error
+from minrl.trainer.records.directory import MetricLine, Status
+
+SHOWN = (  # heading, metric, format
+    ("reward", keys.REWARD_MEAN, "+.3f"),
+    ("accuracy", keys.REWARD_ACCURACY, ".3f"),
+    ("entropy", keys.ROLLOUT_ENTROPY, ".3f"),
+    ("KL", keys.ROLLOUT_KL_K1, ".4f"),
+    ("tokens/s", keys.PERF_TOKENS_PER_S, ",.0f"),
+)
+
+EVALUATED = (  # shown for step 0
+    ("entropy", keys.val(keys.VAL_ALL, "entropy"), ".3f"),
+    ("KL (k3)", keys.val(keys.VAL_ALL, "kl_k3"), ".4f"),
+)
+PROGRESS_DISPLAY = "the progress display"
+LINE_EVERY_S = 60.0  # in a log, within a long step
+BASE_LINE_EVERY, BASE_LINE_EVERY_S = 100, 30.0  # in a log, for base models: steps or seconds between lines
+
+
+class Show(Protocol):
+    """Shows a trial's status after each step. Within a step, `doing` shows the current phase."""
+
+    def __call__(self, status: Status) -> None: ...
+
+    def doing(self, step: int, what: str) -> None: ...
+
+
+@contextmanager
+def shown_progress(console: Console) -> Iterator[Show]:
+    """The object that shows a trial's progress within the block. Its errors are only warnings."""
+    with open_display(PROGRESS_DISPLAY, lambda: _open_progress(console)) as show:
+        yield _NonfatalShow(show)
+
+
+class _NonfatalShow:
+    def __init__(self, show: Show | None) -> None:
+        self._show = show
+
+    def __call__(self, status: Status) -> None:
+        if self._show is not None:
+            with warn_on_error(PROGRESS_DISPLAY):
+                self._show(status)
+
+    def doing(self, step: int, what: str) -> None:
+        if self._show is not None:
+            with warn_on_error(PROGRESS_DISPLAY):
+                self._show.doing(step, what)
+
+
+@contextmanager
+def _open_progress(console: Console) -> Iterator[Show]:
+    if not console.is_terminal:
+        yield _Lines()
+        return
+    columns = (BarColumn(bar_width=24), TextColumn("{task.description}", markup=False), _DoingColumn())
+    with Progress(*columns, console=console) as progress:
+        yield _Bar(progress)
+
+
+class _Lines:
+    """Prints a line per step, and one per minute within a long step."""
+
+    def __init__(self) -> None:
+        self._remaining = RemainingTime()
+        self._began = self._told = time.monotonic()
+
+    def __call__(self, status: Status) -> None:
+        self._began = self._told = time.monotonic()
+        print(step_line(status, self._remaining.seconds_left(status)), flush=True)
+
+    def doing(self, step: int, what: str) -> None:
+        now = time.monotonic()
+        if now - self._told >= LINE_EVERY_S:
+            self._told = now
+            print(f"  step {step}: {what} after {clock(now - self._began)}", flush=True)
+
+
+class _Bar:
+    """Shows the line of the last step, and the current phase with its duration."""
+
+    def __init__(self, progress: Progress) -> None:
+        self._remaining = RemainingTime()
+        self._progress = progress
+        self._bar = progress.add_task("starting", total=None, doing="", since=0.0)
+
+    def __call__(self, status: Status) -> None:
+        line = step_line(status, self._remaining.seconds_left(status))
+        self._progress.update(self._bar, total=status.steps, completed=status.step, description=line, doing="")
+
+    def doing(self, step: int, what: str) -> None:
+        self._progress.update(self._bar, doing=what, since=time.monotonic())
+
+
+class _DoingColumn(ProgressColumn):
+    """The phase and its duration, like ``sampling 0:42``, updated every second. Empty in the first second."""
+
+    def render(self, task: Task) -> Text:
+        seconds = time.monotonic() - task.fields["since"]
+        return Text(f"{task.fields['doing']} {clock(seconds)}" if task.fields["doing"] and seconds >= 1 else "")
+
+
+@contextmanager
+def shown_base_training(console: Console) -> Iterator[Callable[[int, int, float], None]]:
+    """A function to call after each step of a base model's training. Without a call, nothing is shown."""
+    with open_display(PROGRESS_DISPLAY, lambda: _open_base_progress(console)) as show:
+
+        def show_step(step: int, steps: int, loss: float) -> None:
+            if show is not None:
+                with warn_on_error(PROGRESS_DISPLAY):
+                    show(step, steps, loss)
+
+        yield show_step
+
+
+@contextmanager
+def _open_base_progress(console: Console) -> Iterator[Callable[[int, int, float], None]]:
+    if not console.is_terminal:
+        told_at = time.monotonic()
+
+        def tell(step: int, steps: int, loss: float) -> None:
+            nonlocal told_at
+            long_ago = time.monotonic() - told_at > BASE_LINE_EVERY_S  # a real model takes seconds per step
+            if step % BASE_LINE_EVERY == 0 or step == steps or long_ago:
+                told_at = time.monotonic()
+                print(f"training the base model: step {step}/{steps}  loss {loss:.3f}", flush=True)
+
+        yield tell
+        return
+    with Progress(console=console, transient=True) as progress:
+        bar = progress.add_task("training the base model", total=None, visible=False)
+
+        def show(step: int, steps: int, loss: float) -> None:
+            text = f"training the base model, loss {loss:.3f}"
+            progress.update(bar, total=steps, completed=step, description=text, visible=True)
+
+        yield show
+
+
+def step_line(status: Status, seconds_left: float | None) -> str:
+    """``step 12/80  reward +0.016  accuracy 0.508  entropy 0.412  KL 0.0031  tokens/s 9,100  1:10 left``.
+
+    A missing metric is a dash. After the first evaluation, the line includes the newest accuracy, ``held-out 0.398``.
+    Step 0 is only an evaluation, and shows its metrics. A step without any update is marked.
+    """
+    accuracy = held_out_accuracy(status.metrics)
+    shown = SHOWN if status.step or accuracy is None else EVALUATED
+    heading = "held-out" if shown is SHOWN else "held-out accuracy"
+    held_out = [] if accuracy is None else [f"{heading} {accuracy:.3f}"]
+    values = [f"{heading} {_value(status.metrics, key, form)}" for heading, key, form in shown]
+    place = 2 if shown is SHOWN else 0
+    left = [] if seconds_left is None else [f"{clock(seconds_left)} left"]
+    parts = [*values[:place], *held_out, *values[place:], *_not_trained(status.metrics), *left]
+    return "  ".join([f"step {status.step}/{status.steps}", *parts])
+
+
+def held_out_accuracy(metrics: Mapping[str, float]) -> float | None:
+    """Average@k over all held-out problems, for any k: of the final evaluation if there is one, else of the newest."""
+    names = (keys.final(keys.VAL_ALL, "average_at_"), keys.val(keys.VAL_ALL, "average_at_"))
+    return next((value for name in names for key, value in metrics.items() if key.startswith(name)), None)
+
+
+def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
+    """The metrics at a trial's beginning and end, and how long it took::
+
+                     beginning     end
+    held-out accuracy    0.312   0.398
+    entropy              0.812   0.431
+    KL (k3)                  0  0.0120
+    final evaluation: held-out accuracy 0.391 (256 problems, 32 responses each)
+    averaged weights: held-out accuracy 0.402
+    base model in the same evaluation: held-out accuracy 0.305
+    in 0:42, evaluations included
+    """
+    during = keys.val(keys.VAL_ALL, "average_at_")
+    evaluated = [line.metrics for line in lines if any(key.startswith(during) for key in line.metrics)]
+    if evaluated:
+        first, last = evaluated[0], evaluated[-1]
+        rows = [("held-out accuracy", *(f"{held_out_accuracy(each):.3f}" for each in (first, last)))]
+        rows += [(heading, *(_value(each, key, form) for each in (first, last))) for heading, key, form in EVALUATED]
+        for heading, before, after in (("", "beginning", "end"), *rows):
+            yield f"{heading:17}  {before:>9}  {after:>7}"
+    newest = {key: value for line in lines for key, value in line.metrics.items()}
+    for key, accuracy in newest.items():
+        if key.startswith(final := keys.final(keys.VAL_ALL, "average_at_")):
+            size = (
+                f"{newest[keys.final(keys.VAL_ALL, keys.PROBLEMS)]:.0f} problems, {key.removeprefix(final)} responses"
+            )
+            yield f"final evaluation: held-out accuracy {accuracy:.3f} ({size} each)"
+        elif key.startswith(keys.averaged(keys.VAL_ALL, keys.AVERAGE_AT)):
+            yield f"averaged weights: held-out accuracy {accuracy:.3f}"
+        elif key.startswith(keys.base_final(keys.VAL_ALL, keys.AVERAGE_AT)):
+            yield f"base model in the same evaluation: held-out accuracy {accuracy:.3f}"
+    phases = [keys.timing(phase) for phase in ("step", "evaluate", "final")]
+    spent = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
+    yield f"in {clock(spent)}, evaluations included"
+
+
+def _not_trained(metrics: Mapping[str, float]) -> list[str]:
+    """A note on mini-batches without kept samples, which cause no update. No other number shows that."""
+    if metrics.get(keys.BATCH_KEPT) == 0:
+        return ["no update: nothing was kept"]
+    empty = round(metrics.get(keys.BATCH_EMPTY_UPDATES, 0))
+    if not empty:
+        return []
+    updates = "updates" if empty > 1 else "update"
+    return [f"{empty} {updates} left out: nothing was kept"]
+
+
+class RemainingTime:
+    """Estimates the remaining time from the steps of this process. Earlier steps of a resumed trial do not count."""
+
+    def __init__(self) -> None:
+        self._first: tuple[int, float] | None = None
+
+    def seconds_left(self, status: Status) -> float | None:
+        """Seconds until the last step; None before the second step."""
+        now = time.monotonic()
+        if self._first is None:
+            self._first = (status.step, now)
+        first_step, first_time = self._first
+        if status.step <= first_step:
+            return None
+        return (now - first_time) / (status.step - first_step) * (status.steps - status.step)
+
+
+def _value(metrics: Mapping[str, float], key: str, form: str) -> str:
+    return number(metrics[key], form) if key in metrics else "-"
+
+
+def number(value: float, form: str) -> str:
+    """The number in the format `form`, or with one digit if that would show only zeros: 0.0031, but 2e-05."""
+    text = format(value, form)
+    return format(value, ".1g") if value and not text.strip("+-0.,") else text

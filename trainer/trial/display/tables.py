@@ -1,0 +1,116 @@
+"""Tables on the terminal: a base model's accuracy, and the estimated needs of a trial."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from minrl.core.machine_check import format_bytes
+from minrl.core.text_table import TextTable
+from minrl.trainer.trial.forecast.estimate import RESERVED_GIB, TrialEstimate
+
+HEADINGS = {"all_wrong_frac": "all wrong", "mixed_frac": "mixed", "all_correct_frac": "all correct"}
+
+_REUSED = "reuses the memory of updates"
+_PARTS = {  # parts of a trial's memory, with remarks
+    "process": "Python and libraries",
+    "checkpoint": "a copy, while it is written",
+    "average": "of the weights, over the steps",
+    "weights": "",
+    "optimizer": "",
+    "reference": "",
+    "others": "the frozen models of model.others",
+    "copy": "of the weights, for sampling",
+    "gradients": "",
+    "activations": "",
+    "logits": "of one chunk, with the head's gradient",
+    "casts": "of the weights, to bfloat16",
+    "scoring": _REUSED,
+    "generator": "",
+}
+
+_WRITTEN = {  # parts of what a trial writes, with remarks
+    "checkpoints": "two during training",
+    "policies": "",
+    "samples": "",
+    "metrics": "with MLflow's copy",
+}
+
+size = format_bytes
+
+
+def base_table(report: Mapping[str, Any]) -> TextTable:
+    """The table of a base model's report.json, with one row per difficulty."""
+    rows = {name: row for name, row in report.items() if isinstance(row, Mapping)}
+    return _table(f"base model of {report['parameters']:,} parameters", rows)
+
+
+def estimate_table(needs: TrialEstimate, title: str) -> TextTable:
+    """Memory of the fullest GPU (or of the process), and the work and time of a step.
+
+    Parts that are zero are left out.
+    """
+    memory = needs.memory
+    work = needs.work
+    seconds = needs.seconds
+    rows: list[list[str]] = []
+    reserved = f"of one {needs.accelerator}, and {RESERVED_GIB:g} GiB for the driver"
+    where = reserved if needs.accelerator else "of the process"
+    rows.append(["parameters", count(needs.parameters)])
+    source = "of the task's problems" if needs.prompt_known else "as rollout.max_prompt_length and the model allow"
+    rows.append(["longest prompt", f"{needs.prompt_tokens:,} tokens", source])
+    rows.append(["memory", size(memory.peak), where])
+    for name, remark in _PARTS.items():
+        if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
+            lent = _REUSED if name == "generator" and memory.lent else remark
+            rows.append([f"  {name}", size(getattr(memory, name)), lent])
+    if not memory.process:
+        offloaded = "a copy of a checkpoint"
+        if memory.average:
+            offloaded += ", the averaged weights and their copy"
+        if memory.host:
+            offloaded += ", and what is offloaded"
+        of_all = f"{offloaded}, all ranks" if needs.ranks > 1 else offloaded
+        host = memory.host + 2 * memory.average + memory.checkpoint * needs.ranks
+        rows.append(["host memory", size(host), of_all])
+    disk = needs.disk
+    rows.append(["disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards"])
+    for name, remark in _WRITTEN.items():
+        rows.append([f"  {name}", size(getattr(disk, name)), remark])
+    short, long = needs.response_range
+    response = f"{needs.lengths.response:,.0f} tokens ({short:,.0f} to {long:,.0f})"
+    mean = f"assumed: {response}, prompts {needs.lengths.prompt:,.0f}"
+    rows.append(["a step's responses", f"{work.responses:,}", mean])
+    for name in ("sample", "score", "update"):
+        operations = f"{count(getattr(work, f'{name}_flops'))}FLOP"
+        rows.append([f"  {name}", operations, _seconds(getattr(seconds, name)) if seconds else ""])
+    if seconds:
+        ranks = f"on {needs.ranks} x {needs.accelerator}"
+        rows.append(["a step's time", _seconds(seconds.step), ranks])
+        rows.append(["an evaluation", _seconds(seconds.evaluation), ranks])
+        if seconds.final:
+            rows.append(["the final evaluation", _seconds(seconds.final), ranks])
+        rows.append(["checkpoints and policies", _seconds(seconds.saving), "time that training waits"])
+    return TextTable(["", "estimate", ""], rows, title=title, framed=True)
+
+
+def _seconds(value: float) -> str:
+    return f"{value:,.0f} s" if value >= 10 else f"{value:.2g} s"
+
+
+def count(value: float) -> str:
+    """The number with a prefix: ``3.2 P``, ``1.024 k``, ``12 ``. A unit can follow."""
+    for unit, size in (("P", 1e15), ("T", 1e12), ("G", 1e9), ("M", 1e6), ("k", 1e3)):
+        if value >= size:
+            return f"{value / size:,.4g} {unit}"
+    return f"{value:,.0f} "
+
+
+def _table(title: str, rows: Mapping[str, Mapping[str, float]]) -> TextTable:
+    columns = list(next(iter(rows.values())))
+    head = ["difficulty", *(HEADINGS.get(column, column.replace("_at_", "@")) for column in columns)]
+    lines = [
+        [name, *(f"{row[key]:.0f}" if key == "problems" else f"{row[key]:.3f}" for key in columns)]
+        for name, row in rows.items()
+    ]
+    return TextTable(head, lines, "lr", title, framed=True)

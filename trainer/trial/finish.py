@@ -1,0 +1,130 @@
+"""Ends a trial: saves its policies, and evaluates them with more responses than during training.
+
+The base model gets the same evaluation. It comes last, so it cannot affect anything else that the trial computes.
+`minrl reevaluate` with the same size samples the same responses later, from the saved policies.
+"""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import torch
+from transformers import PreTrainedTokenizerBase
+
+from minrl.core import keys
+from minrl.core.allocator import give_back
+from minrl.core.seeds import derive
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.sampling import problems_in_a_call
+from minrl.trainer.custom_code.isolation import seed_generators
+from minrl.trainer.data.heldout_sample import evaluated, fixed_sample
+from minrl.trainer.evaluation.base_model import SEED, BaseEvaluation
+from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
+from minrl.trainer.evaluation.size import Size, final_size
+from minrl.trainer.models.build import load_policy
+from minrl.trainer.models.lora import add_adapters, trained
+from minrl.trainer.records.directory import AVERAGED_POLICY, TrialRecord
+from minrl.trainer.records.reevaluation import asked, final_metrics
+from minrl.trainer.records.tracking.background import BackgroundMirror
+from minrl.trainer.rewards.grading import TrainerState, verify
+from minrl.trainer.rollout import Group, Problem
+from minrl.trainer.sampling.for_evaluation import evaluating
+from minrl.trainer.step.components import Parts
+from minrl.trainer.trial.averaging import WeightAverage
+from minrl.trainer.trial.checkpoints import Saver
+
+
+def finish_policies(
+    parts: Parts,
+    record: TrialRecord,
+    step: int,
+    average: WeightAverage,
+    saver: Saver,
+    mirror: BackgroundMirror | None,
+    tokenizer: PreTrainedTokenizerBase,
+    base: Path,
+    base_evaluation: BaseEvaluation,
+) -> None:
+    """Saves the policy after `step` and the averaged one, and evaluates both and the model in `base`.
+
+    Afterwards the engine has the averaged weights, so it must take no more steps. Nothing is evaluated if the trial has
+    this evaluation already, because it was killed afterwards.
+    """
+    size = final_size(parts.config)
+    power = average.power if average.exists else None
+    if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.plain(), power):
+        size = None
+    saver.policy(record.path / "policy")
+    seed = final_seed(parts.config.seed)
+    groups, seconds = _evaluate(parts, size, tokenizer, seed)
+    averaged = None
+    if power is None:
+        shutil.rmtree(record.path / AVERAGED_POLICY, ignore_errors=True)  # from an earlier end of this trial
+    else:
+        _set_weights(parts, parts.engine.average())
+        saver.policy(record.path / AVERAGED_POLICY)
+        others, more = _evaluate(parts, size, tokenizer, seed)
+        averaged, seconds = Averaged(others, power), seconds + more
+    if size is None:
+        return
+    before = base_evaluation.measure_once(
+        _select_problems(parts, size), partial(_evaluate_base, parts, base, size, tokenizer)
+    )
+    line = keep_final(record, step, groups, size, seconds, averaged, before)
+    if mirror is not None:
+        mirror.log(line)
+        mirror.log_artifacts(record.final_files())
+
+
+def _evaluate_base(parts: Parts, base: Path, size: Size, tokenizer: PreTrainedTokenizerBase) -> list[Group]:
+    """The verified groups of the base model. The engine gets its weights back, because a rehearsal checks them."""
+    parts.engine.add_to_average(kept=0.0)  # the average now holds the present weights
+    _set_weights(parts, _load_untrained_weights(base, parts.config))
+    seed_generators(replace(parts.config, seed=SEED), "final")
+    groups, _ = _evaluate(parts, size, tokenizer, SEED)
+    _set_weights(parts, parts.engine.average())
+    return groups
+
+
+def _set_weights(parts: Parts, weights: Mapping[str, torch.Tensor]) -> None:
+    parts.engine.set_trained_weights(weights)
+    parts.generator.load_weights(parts.engine.weights())
+
+
+def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.Tensor]:
+    """The base model's weights in the host's memory. With LoRA, these are new adapters, which change no output."""
+    if config.model.lora_rank:
+        model = load_policy(base, torch.bfloat16)  # only its shapes are needed
+        add_adapters(model, config.model, SEED)
+    else:
+        model = load_policy(base, torch.float32)
+    return {name: parameter.detach() for name, parameter in trained(model).items()}
+
+
+def _select_problems(parts: Parts, size: Size) -> Sequence[Problem]:
+    return fixed_sample(evaluated(parts.task, parts.config.evaluation.tuning), size.problems)
+
+
+def _evaluate(
+    parts: Parts, size: Size | None, tokenizer: PreTrainedTokenizerBase, seed: int
+) -> tuple[list[Group], float]:
+    """The verified groups of the sampler's present weights, and their seconds. Empty without a `size`."""
+    if size is None:
+        return [], 0.0
+    give_back()
+    begun = time.perf_counter()
+    problems = _select_problems(parts, size)
+    seed = derive(seed, "evaluate", 0)
+    sampler = evaluating(parts.generator, parts.config, tokenizer)
+    groups: list[Group] = []
+    at_once = problems_in_a_call(parts.config, size.k)
+    for start in range(0, len(problems), at_once):
+        sampled = sampler.sample(problems[start : start + at_once], size.k, seed)
+        verified = verify(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))
+        groups += (replace(group, rollouts=()) for group in verified)  # texts and tokens can take gigabytes
+    return groups, time.perf_counter() - begun

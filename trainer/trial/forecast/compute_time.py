@@ -1,0 +1,270 @@
+"""Estimates a trial's operations and time before anything runs.
+
+The time assumes that trainers reach the shares of a GPU's published figures below, and that nothing is rejected.
+Lengths come from `scenarios`. With dynamic sampling, half of the groups are assumed to pass. A prompt counts once for
+each response, although passes may share it. Not included are transfers between host and GPU (offload) and between
+ranks, and the start. A trial logs its actual times under timing_s/*. benchmarks/studies/work.md compares the estimates
+with published runs.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass
+
+from minrl.trainer.config import TrialConfig, dynamic_sampling, every_rank_samples
+from minrl.trainer.config.accelerators import Accelerator
+from minrl.trainer.config.choices import GeneratorBackend, Rejected
+from minrl.trainer.config.evaluation import average_power
+from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference, spares_passes
+from minrl.trainer.config.sampling import problems_in_a_call
+from minrl.trainer.trial.forecast.memory import Memory, count_recomputed_layers, has_copy, in_bfloat16
+from minrl.trainer.trial.forecast.scenarios import Lengths, Scenario, assumed_lengths
+from minrl.trainer.trial.forecast.shapes import Shape
+
+# In training and scoring, matrix products reach this share of the published speed. In addition, each value that a layer
+# keeps is moved this many times through memory, which matters more for small models. Together, an H100 reaches 0.38 of
+# its published speed with a model of 7 B parameters, and 0.15 with one of 0.5 B, as in published runs.
+PRODUCTS_REACHED = 0.8
+TIMES_MOVED = 9.7
+BANDWIDTH_REACHED = 0.6  # of the published memory bandwidth, in sampling
+# vLLM's time per token for scheduling, and for sampling the token of each running response. From published runs.
+ROUND_SECONDS, DRAW_SECONDS = 5e-3, 1e-5
+LAUNCH_SECONDS = {  # per layer and token, for any number of responses: Python calls, or a recorded CUDA graph
+    GeneratorBackend.transformers: 1e-3,
+    GeneratorBackend.native: 4e-4,
+    GeneratorBackend.vllm: 1e-4,
+}
+PASS_RATE = 0.5  # of dynamic sampling
+
+
+@dataclass(frozen=True, slots=True)
+class Work:
+    """The work of one step: sampled responses, trained tokens with prompts, and floating-point operations by phase."""
+
+    responses: int
+    tokens: float
+    sample_flops: float
+    score_flops: float
+    update_flops: float
+
+    @property
+    def flops(self) -> float:
+        return self.sample_flops + self.score_flops + self.update_flops
+
+
+@dataclass(frozen=True, slots=True)
+class Seconds:
+    """The time of one training step by phase, of one evaluation, of the final one, and of the whole trial.
+
+    saving: what training waits for checkpoints and policies, in the whole trial
+    base: the final evaluation of the base model. It is not part of `trial`, because trials share it
+    """
+
+    sample: float
+    score: float
+    update: float
+    evaluation: float
+    final: float
+    saving: float
+    trial: float
+    base: float
+
+    @property
+    def step(self) -> float:
+        return self.sample + self.score + self.update
+
+
+def evaluations(config: TrialConfig) -> int:
+    """How many evaluations run during training: of the base, every `evaluation.every` steps, and after the last one."""
+    return 1 + math.ceil(config.trainer.steps / config.evaluation.every)
+
+
+def evaluated(config: TrialConfig, heldout: int | None) -> tuple[int, int]:
+    """The number of problems in an evaluation during training, and in the final one.
+
+    `heldout` is the number of the task's held-out problems, if it is known.
+    """
+    asked = config.evaluation
+    most = heldout or asked.problems
+    return min(asked.problems, most), min(asked.final_problems or most, most) if asked.final_k else 0
+
+
+def final_policies(config: TrialConfig) -> int:
+    """How many policies a trial saves and evaluates at its end: the last one, and perhaps the averaged one."""
+    return 1 if average_power(config.evaluation) is None else 2
+
+
+def trial_flops(
+    config: TrialConfig, shape: Shape, lengths: Lengths | None = None, heldout: int | None = None
+) -> tuple[float, float]:
+    """The operations of all training steps of a trial, and those of all its evaluations."""
+    work, asked = work_of(config, shape, lengths), config.evaluation
+    problems, final = evaluated(config, heldout)
+    scored = min(problems, asked.score_problems or problems)
+    one = asked.k * (problems + scored * _evaluation_passes(config))
+    last = final_policies(config) * final * (asked.final_k or 0)
+    a_response = work.sample_flops / work.responses
+    return config.trainer.steps * work.flops, (evaluations(config) * one + last) * a_response
+
+
+def evaluation_share(config: TrialConfig, heldout: int | None) -> float:
+    """The share of a trial's responses that its evaluations sample."""
+    asked = config.evaluation
+    problems, final = evaluated(config, heldout)
+    responses = evaluations(config) * problems * asked.k + final_policies(config) * final * (asked.final_k or 0)
+    trained = config.trainer.steps * sum(problems_by_call(config)) * config.rollout.n
+    return responses / (responses + trained)
+
+
+def problems_by_call(config: TrialConfig) -> list[int]:
+    """The problems in each call of the sampler in a step. Only dynamic sampling has several calls."""
+    batch = config.rollout.prompts_per_step
+    if config.algorithm.rejected is not Rejected.resample:
+        return [batch]
+    if config.rollout.resample_ahead:  # the first call falls short in half of the steps; the forecast takes those
+        first = batch + dynamic_sampling.asked_with_batch(batch, PASS_RATE)
+        shortfall = math.ceil(math.sqrt(first * PASS_RATE * (1 - PASS_RATE)))
+        return [first, dynamic_sampling.asked_for(shortfall, PASS_RATE)]
+    rounds = range((config.algorithm.resample_rounds or 0) + 1)
+    calls = [round(batch * (1 - PASS_RATE) ** number) for number in rounds]
+    return [problems for problems in calls if problems]
+
+
+def work_of(config: TrialConfig, shape: Shape, lengths: Lengths | None = None) -> Work:
+    """The work of one training step."""
+    lengths = lengths or assumed_lengths(config)
+    prompt = lengths.prompt
+    response = lengths.response
+    count = config.rollout.prompts_per_step * config.rollout.n
+    tokens = count * (prompt + response)
+    predicted = count * response
+    forward = shape.forward_flops(tokens, predicted, (prompt + response) / 2)
+    # In units of forward passes: gradients of inputs, those of trained weights (few with adapters), and recomputation.
+    backward = 1 + count_recomputed_layers(config.engine, shape) / shape.num_layers
+    if config.model.lora_rank == 0:
+        backward += 1
+    batches = sum(problems_by_call(config)) / config.rollout.prompts_per_step  # more than 1 with dynamic sampling
+    scored = _scoring_passes(config)
+    return Work(round(batches * count), tokens, batches * forward, scored * forward, (1 + backward) * forward)
+
+
+def _evaluation_passes(config: TrialConfig) -> int:
+    """The reference scores, and so does the policy unless the sampler returns its scores."""
+    return 1 if _tells(config) else 2
+
+
+def _scoring_passes(config: TrialConfig) -> float:
+    """The forward passes before a step's updates, in units of one over the whole batch."""
+    rollout, algorithm = config.rollout, config.algorithm
+    if not spares_passes(config):
+        replaced = 1 - PASS_RATE if algorithm.rejected is Rejected.resample else 0.0
+        return _evaluation_passes(config) * (1 + replaced)
+    measured = min(1.0, (rollout.score_problems or 0) / rollout.prompts_per_step)
+    for_loss = 1.0 if needs_reference(algorithm) else 0.0
+    if needs_old_logprobs(algorithm) and not _tells(config):
+        for_loss += 1 - 1 / config.trainer.updates_per_step
+    return measured * _evaluation_passes(config) + (1 - measured) * for_loss
+
+
+def _tells(config: TrialConfig) -> bool:
+    """Whether the sampler's log-probabilities equal the engine's, which then scores only a few responses."""
+    same = not (has_copy(config) or in_bfloat16(config))
+    return config.rollout.backend is GeneratorBackend.native and same
+
+
+def seconds_of(
+    config: TrialConfig,
+    shape: Shape,
+    parameters: int,
+    memory: Memory,
+    device: Accelerator,
+    scenario: Scenario,
+    heldout: int | None = None,
+) -> Seconds:
+    """The times of a trial, without `saving`. Ranks share all work, except for sampling if only rank 0 samples.
+
+    `heldout` is the number of the task's held-out problems, for a final evaluation on all of them.
+    """
+    lengths = scenario.lengths
+    work, asked = work_of(config, shape, lengths), config.evaluation
+    speed = flops_reached(device, shape) * config.engine.ranks
+    samplers = config.engine.ranks if every_rank_samples(config) else 1
+
+    def sampling(responses: int) -> float:
+        if not responses:
+            return 0.0
+        per_sampler = math.ceil(responses / samplers)
+        calculated = _sampling_seconds(config, shape, parameters, memory, device, per_sampler, lengths)
+        return scenario.sampling_slowdown * calculated
+
+    problems, last = evaluated(config, heldout)
+    scored = min(problems, asked.score_problems or problems) * asked.k * _evaluation_passes(config)
+    evaluation = sampling(problems * asked.k) + scored * work.sample_flops / work.responses / speed
+    one_policy = 0.0
+    if asked.final_k:
+        at_once = problems_in_a_call(config, asked.final_k)
+        calls_of_final = [min(at_once, last - start) for start in range(0, last, at_once)]
+        one_policy = sum(sampling(count * asked.final_k) for count in calls_of_final)
+    final = final_policies(config) * one_policy
+    sample = sum(sampling(count * config.rollout.n) for count in problems_by_call(config))
+    # With a small model, a pass takes as long as Python needs to call its layers. A backward pass takes twice as long.
+    tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks
+    passes = config.trainer.updates_per_step * math.ceil(tokens / config.engine.micro_batch_tokens)
+    calls = passes * shape.num_layers * LAUNCH_SECONDS[GeneratorBackend.transformers]
+    score = max(work.score_flops / speed, calls)
+    update = max(work.update_flops / speed, 3 * calls)
+    trial = config.trainer.steps * (sample + score + update) + evaluations(config) * evaluation + final
+    return Seconds(sample, score, update, evaluation, final, 0.0, trial, base=one_policy)
+
+
+def flops_reached(device: Accelerator, shape: Shape) -> float:
+    """Operations per second in training and scoring."""
+    moved = TIMES_MOVED * shape.num_layers * shape.activation_bytes(2, 2) / (2 * shape.body_parameters)
+    return 1 / (1 / (PRODUCTS_REACHED * device.tflops * 1e12) + moved / (device.bandwidth * 1e12))
+
+
+def _sampling_seconds(
+    config: TrialConfig,
+    shape: Shape,
+    parameters: int,
+    memory: Memory,
+    device: Accelerator,
+    responses: int,
+    lengths: Lengths,
+) -> float:
+    """The time for sampling. The slowest part of each token counts: reading weights and cache, computing, or launching.
+
+    The longest response ends alone, so there are at least as many rounds as it may have tokens.
+    """
+    own = has_copy(config) or config.rollout.backend is GeneratorBackend.native
+    width = 2 if in_bfloat16(config) and own else 4
+    context = lengths.prompt + lengths.response / 2
+    by_vllm = config.rollout.backend is GeneratorBackend.vllm
+
+    def a_round(running: float) -> float:
+        read = parameters * width + running * context * shape.cache_bytes(width)
+        seconds = max(
+            read / (device.bandwidth * 1e12 * BANDWIDTH_REACHED),
+            running * shape.forward_flops(1, 1, context) / flops_reached(device, shape),
+            LAUNCH_SECONDS[config.rollout.backend] * shape.num_layers,
+        )
+        return seconds + (ROUND_SECONDS + running * DRAW_SECONDS if by_vllm else 0.0)
+
+    together = max(1.0, min(responses, concurrent_responses(config, shape, parameters, memory, lengths.prompt)))
+    rounds = responses * lengths.response / together
+    alone = max(0.0, config.rollout.max_response_length - rounds)
+    prefill = shape.forward_flops(responses * lengths.prompt, 0, lengths.prompt / 2) / flops_reached(device, shape)
+    return rounds * a_round(together) + alone * a_round(1) + prefill
+
+
+def concurrent_responses(
+    config: TrialConfig, shape: Shape, parameters: int, memory: Memory, prompt: float | None = None
+) -> float:
+    """The number of responses of maximum length that the generator can hold at once."""
+    prompt = assumed_lengths(config).prompt if prompt is None else prompt
+    tokens: float = config.rollout.max_tokens_in_flight
+    if config.rollout.backend is GeneratorBackend.vllm:  # a share of the GPU, minus its weights
+        width = 2 if in_bfloat16(config) else 4
+        tokens = (memory.generator - parameters * width) / shape.cache_bytes(width)
+    return max(0.0, tokens / (prompt + config.rollout.max_response_length))

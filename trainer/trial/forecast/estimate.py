@@ -1,0 +1,301 @@
+"""Estimates what one trial needs, and warns about what does not fit.
+
+On a GPU, `RESERVED_GIB` is added to the estimate, for the driver and for fragmented memory.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.accelerators import ACCELERATORS, Accelerator
+from minrl.trainer.config.choices import EngineBackend, GeneratorBackend
+from minrl.trainer.trial.forecast.compute_time import (
+    Seconds,
+    Work,
+    concurrent_responses,
+    evaluations,
+    final_policies,
+    seconds_of,
+    trial_flops,
+    work_of,
+)
+from minrl.trainer.trial.forecast.fitting import fitting_settings
+from minrl.trainer.trial.forecast.memory import (
+    GIB,
+    STATE_BYTES,
+    Memory,
+    average_bytes,
+    in_bfloat16,
+    memory_of,
+    trained_parameters,
+)
+from minrl.trainer.trial.forecast.placement import share_reserved, trials_on_one_gpu
+from minrl.trainer.trial.forecast.scenarios import Lengths, Scenario, assume_scenarios
+from minrl.trainer.trial.forecast.shapes import Shape, shape_of
+
+# --- disk -------------------------------------------------------------------------------------------------------------
+# Estimates what a trial writes to the disk, and how long training waits for it.
+#
+# Not included are base models, which all trials of a seed share, and MLflow's copies of policies.
+
+
+METRICS_BYTES = 25e3  # of a step: its line, and MLflow's rows with their index
+SAMPLES_BYTES = 15e3  # of an evaluation's files, with MLflow's copies
+SAMPLED_BYTES = 12  # of a saved response, per token
+COPIED, WRITTEN = 5e9, 1e9  # bytes per second: from the GPU to the host, and to a local disk or a fast shared one
+
+
+@dataclass(frozen=True, slots=True)
+class Disk:
+    """Bytes on the disk.
+
+    - checkpoints: during training, when a new one is written next to the last
+    - state: what stays of them afterwards
+    """
+
+    checkpoints: float
+    state: float
+    policies: float
+    samples: float
+    metrics: float
+
+    @property
+    def peak(self) -> float:
+        return self.after - self.state + self.checkpoints
+
+    @property
+    def after(self) -> float:
+        """The bytes of the finished trial."""
+        return self.state + self.policies + self.samples + self.metrics
+
+
+def disk_of(config: TrialConfig, shape: Shape, parameters: int, lengths: Lengths) -> Disk:
+    """What a trial with so many parameters writes."""
+    trainer = config.trainer
+    asked = config.evaluation
+    state = STATE_BYTES * trained_parameters(config, shape, parameters) + average_bytes(config, shape, parameters)
+    saved = min(asked.record_problems, asked.problems) * asked.k * lengths.response
+    return Disk(
+        checkpoints=checkpoints_at_once(config) * state,
+        state=state if trainer.keep_state else 0.0,
+        policies=(final_policies(config) + kept_policies(config)) * policy_bytes(config, shape, parameters),
+        samples=2 * evaluations(config) * (SAMPLES_BYTES + SAMPLED_BYTES * saved),
+        metrics=(trainer.steps + 1) * METRICS_BYTES,
+    )
+
+
+def checkpoints_at_once(config: TrialConfig) -> int:
+    """A checkpoint is deleted only when the next one is complete."""
+    trainer = config.trainer
+    written = (trainer.steps - 1) // trainer.checkpoint_every + trainer.keep_state
+    return min(2, written)
+
+
+def kept_policies(config: TrialConfig) -> int:
+    """The number of policies that a trial keeps of earlier steps."""
+    every = config.trainer.keep_policy_every
+    return (config.trainer.steps - 1) // every if every else 0
+
+
+def policy_bytes(config: TrialConfig, shape: Shape, parameters: int) -> float:
+    """The size of one saved policy. Only DeepSpeed's full training saves bfloat16 weights."""
+    bf16, lora = in_bfloat16(config), config.model.lora_rank
+    width = 2 if bf16 and not lora and config.engine.backend is EngineBackend.deepspeed else 4
+    adapter = 4 * shape.adapter_parameters(lora)
+    return adapter + (parameters * width if config.model.lora_merge or not lora else 0)
+
+
+def seconds_waited(config: TrialConfig, shape: Shape, parameters: int, step: float) -> float:
+    """How long training waits for checkpoints, policies and the average of the weights, if a step takes `step` seconds.
+
+    Training waits for the copy of a checkpoint, and for its file only if the next one is due earlier.
+    """
+    trainer = config.trainer
+    state = STATE_BYTES * trained_parameters(config, shape, parameters)
+    copied = state / config.engine.ranks / COPIED  # each rank copies its part
+    average = average_bytes(config, shape, parameters)
+    state += average
+    late = max(0.0, state / WRITTEN - trainer.checkpoint_every * step)
+    checkpoints = (trainer.steps - 1) // trainer.checkpoint_every
+    last = copied + state / WRITTEN if trainer.keep_state else 0.0
+    policies = (final_policies(config) + kept_policies(config)) * policy_bytes(config, shape, parameters) / WRITTEN
+    # In each step, each rank copies its part of the weights, and adding them takes as long.
+    averaging = trainer.steps * 2 * average / config.engine.ranks / COPIED
+    return math.fsum((checkpoints * (copied + late), last, policies, averaging))
+
+
+# --- estimate ---------------------------------------------------------------------------------------------------------
+
+RESERVED_GIB = 2.0
+FEW_RESPONSES = 8  # at a time: a setting that leaves vLLM with fewer is not suggested
+
+
+@dataclass(frozen=True, slots=True)
+class TrialEstimate:
+    """The needs of one trial.
+
+    - prompt_tokens: length of the longest prompt: of the task's problems if `prompt_known`, else the longest allowed
+    - gpu_share: the share of a GPU's memory that each rank needs; None without an accelerator, like `seconds`
+    - flops: operations of the whole trial, with its evaluations
+    - response_range, seconds_range: the mean response length and the times in the fast and the slow scenario
+    - warnings: what does not fit
+    """
+
+    parameters: int
+    prompt_tokens: int
+    prompt_known: bool
+    lengths: Lengths
+    ranks: int
+    accelerator: str | None
+    gpu_share: float | None
+    memory: Memory
+    work: Work
+    flops: float
+    disk: Disk
+    seconds: Seconds | None
+    warnings: tuple[str, ...]
+    response_range: tuple[float, float]
+    seconds_range: tuple[Seconds, Seconds] | None
+
+
+@dataclass(frozen=True, slots=True)
+class _Sizes:
+    """The sizes of the model, and the length of the longest prompt if it is known."""
+
+    shape: Shape
+    parameters: int
+    longest_prompt: int | None
+
+    def prompt(self, config: TrialConfig) -> int:
+        """The length of the longest prompt in tokens."""
+        rollout = config.rollout
+        room = min(rollout.max_prompt_length, max(1, self.shape.max_positions - rollout.max_response_length))
+        return room if self.longest_prompt is None else min(self.longest_prompt, room)
+
+    def memory(self, config: TrialConfig, device: Accelerator | None) -> Memory:
+        return memory_of(config, self.shape, self.parameters, device, self.prompt(config))
+
+
+def estimate(
+    config: TrialConfig,
+    parameters: int | None = None,
+    longest_prompt: int | None = None,
+    lengths: Lengths | None = None,
+    heldout: int | None = None,
+    gpus: int | None = None,
+) -> TrialEstimate:
+    """Estimates a trial's needs.
+
+    - parameters: replaces the calculated number, for models of other families
+    - longest_prompt: in tokens. Without it, prompts are assumed to be as long as the configuration allows.
+    - lengths: mean lengths, if they are known
+    - heldout: number of the task's held-out problems
+    - gpus: number of GPUs in the machine, if it is known
+
+    Raises `ConfigError` if the model's config.json does not describe a decoder.
+    """
+    shape = shape_of(config.model)
+    sizes = _Sizes(shape, parameters or shape.parameters, longest_prompt)
+    fast, expected, slow = assume_scenarios(config, lengths)
+    lengths = expected.lengths
+    name = config.resources.accelerator
+    device = ACCELERATORS[name] if name is not None else None
+    memory = sizes.memory(config, device)
+    seconds = seconds_range = None
+    if device is not None:
+        low, seconds, high = (
+            _seconds(config, sizes, memory, device, scenario, heldout) for scenario in (fast, expected, slow)
+        )
+        seconds_range = (low, high)
+    return TrialEstimate(
+        parameters=sizes.parameters,
+        prompt_tokens=sizes.prompt(config),
+        prompt_known=longest_prompt is not None,
+        lengths=lengths,
+        ranks=config.engine.ranks,
+        accelerator=name,
+        gpu_share=_share(memory, device) if device else None,
+        memory=memory,
+        work=work_of(config, shape, lengths),
+        flops=sum(trial_flops(config, shape, lengths, heldout)),
+        disk=disk_of(config, shape, sizes.parameters, lengths),
+        seconds=seconds,
+        seconds_range=seconds_range,
+        response_range=(fast.lengths.response, slow.lengths.response),
+        warnings=tuple(_warnings(config, sizes, memory, device, gpus)),
+    )
+
+
+def _seconds(
+    config: TrialConfig, sizes: _Sizes, memory: Memory, device: Accelerator, scenario: Scenario, heldout: int | None
+) -> Seconds:
+    found = seconds_of(config, sizes.shape, sizes.parameters, memory, device, scenario, heldout)
+    waited = seconds_waited(config, sizes.shape, sizes.parameters, found.step)
+    return replace(found, saving=waited, trial=found.trial + waited)
+
+
+def share_of_gpu(config: TrialConfig, memory_gib: float, parameters: int | None, longest_prompt: int | None) -> float:
+    """The share of a GPU with `memory_gib` that each rank needs. The other arguments are those of `estimate`."""
+    shape = shape_of(config.model)
+    device = Accelerator(memory_gib, tflops=0, bandwidth=0)  # the GPU may be of a type that is not listed
+    return _share(_Sizes(shape, parameters or shape.parameters, longest_prompt).memory(config, device), device)
+
+
+def _share(memory: Memory, device: Accelerator) -> float:
+    """The share of the device's memory, rounded up to ten-thousandths, because Ray counts in these."""
+    return math.ceil((memory.peak / GIB + RESERVED_GIB) / device.memory_gib * 1e4) / 1e4
+
+
+def _warnings(
+    config: TrialConfig, sizes: _Sizes, memory: Memory, device: Accelerator | None, gpus: int | None
+) -> list[str]:
+    found: list[str] = []
+    longest = config.rollout.max_response_length
+    if longest >= sizes.shape.max_positions:
+        found.append(
+            f"rollout.max_response_length={longest} leaves no room for a prompt in the model's "
+            f"{sizes.shape.max_positions} positions: set it lower"
+        )
+    if device is None:
+        return found
+    needed, there = memory.peak / GIB + RESERVED_GIB, device.memory_gib
+    share, most = _share(memory, device), share_reserved(config)
+    if share > most:
+        together, fewer = trials_on_one_gpu(most), trials_on_one_gpu(share)
+        has = f"one {config.resources.accelerator} has {there:.0f} GiB"
+        each = f"a trial needs {needed:.{1 if needed < 10 else 0}f} GiB, and {has}"
+        few = f"{together} trials do not fit on one GPU, so minrl runs {fewer} at a time there"
+        what = f"does not fit: {each}" if share > 1 else f"{few}: {each}"
+        found.append(f"{what}. {_remedies(config, sizes, device, gpus)}".removesuffix(" "))
+    elif _running(config, sizes, memory) < 1:
+        taken = config.rollout.gpu_memory_utilization
+        found.append(
+            f"rollout.gpu_memory_utilization={taken:g} ({taken * there:.0f} GiB) has no room for vLLM's copy of the "
+            "weights and one response: set it higher"
+        )
+    return found
+
+
+def _running(config: TrialConfig, sizes: _Sizes, memory: Memory) -> float:
+    """The number of responses that vLLM can hold at once. Infinite for other samplers, which can always hold one."""
+    if config.rollout.backend is not GeneratorBackend.vllm:
+        return math.inf
+    return concurrent_responses(config, sizes.shape, sizes.parameters, memory)
+
+
+def _remedies(config: TrialConfig, sizes: _Sizes, device: Accelerator, gpus: int | None) -> str:
+    """A sentence with settings that make the trial fit, and the memory that it then needs."""
+    most = share_reserved(config)
+
+    def fits(changed: TrialConfig) -> bool:
+        memory = sizes.memory(changed, device)
+        return _share(memory, device) <= most and _running(changed, sizes, memory) >= FEW_RESPONSES
+
+    found = fitting_settings(config, fits, lambda changed: sizes.memory(changed, device).peak, gpus)
+    if not found:
+        return "No setting makes it fit: use a larger GPU, more GPUs or a smaller model" if most == 1 else ""
+    found = found if most == 1 else found[:1]  # trials also run without these settings, but fewer at a time
+    texts = [f"{text} ({peak / GIB + RESERVED_GIB:.{0 if most == 1 else 1}f} GiB)" for text, peak in found]
+    return f"{'It fits' if most == 1 else 'All fit'} with {', or with '.join(texts)}"

@@ -1,0 +1,278 @@
+"""Estimates a trial's memory from sizes alone, before anything runs.
+
+The estimate is for the fullest GPU, which is that of rank 0, because it may sample alone. It includes:
+
+- weights, gradients and optimizer state as the engine keeps them, and the reference
+- what one micro-batch stores for the backward pass
+- the logits of one chunk, and the gradient that it gives the head
+- what autocast converts, and the generator's cache
+- on a CPU, what the process needs before it has a model
+
+rollout.max_tokens_in_flight, engine.micro_batch_tokens and logit_chunk_tokens are upper limits, which a step with fewer
+tokens does not reach.
+"""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+
+from minrl.trainer.config import EngineConfig, TrialConfig
+from minrl.trainer.config.accelerators import Accelerator
+from minrl.trainer.config.choices import Baseline, Dtype, EngineBackend, GeneratorBackend, Objective, Offload
+from minrl.trainer.config.evaluation import average_power
+from minrl.trainer.config.schema import sleeps
+from minrl.trainer.config.trunks import trunks_of
+from minrl.trainer.models.prompt_lengths import tokens_at_once
+from minrl.trainer.trial.forecast.shapes import Shape, shape_of
+
+GIB = 2**30
+STATE_BYTES = 12.0  # of a checkpoint, per trained parameter: the float32 weight, and Adam's two moments
+BUCKET_VALUES = 5e8  # ZeRO's default reduce_bucket_size
+# Memory of Python, torch and everything else that a trial imports, alone or in a Ray worker. It is between the values
+# with and without vLLM and DeepSpeed installed. DeepSpeed's own memory is extra.
+PROCESS_GIB = 0.6
+DEEPSPEED_GIB = 0.1
+LOGITS_BYTES = 6  # per logit: float32, reused for log-probability and gradient, and perhaps bfloat16 before
+
+
+@dataclass(frozen=True, slots=True)
+class Memory:
+    """Bytes on the fullest GPU (or of the process, on a CPU), and in the host's memory if DeepSpeed offloads.
+
+    - others: the frozen models of `model.others`
+    - copy: the generator's own weights, if it has any. For vLLM on a GPU they are part of `generator`.
+    - casts: a bfloat16 copy of the weights, if the engine has float32 weights but computes in bfloat16.
+    - scoring: what a forward pass over a micro-batch needs
+    - generator: its cache, and for `native` also the weights during sampling. For vLLM on a GPU, the whole share that
+      it takes.
+    - process: what the process needs before it has any model
+    - checkpoint: the rank's copy of weights and moments in the host's memory, while it is written
+    - average: the averaged weights, in the host's memory of all ranks together
+    - asleep: always 0, because vLLM keeps no weights in the host's memory while it sleeps
+    - backward: the gradients of the values inside one layer. They come after the logits are freed.
+    - lent: whether updates can use the generator's memory
+    - kept: whether the gradients' memory stays reserved between updates. ZeRO-3 allocates it once, with a bucket to
+      reduce them in. DeepSpeed's plain gradients stay until the next ones. The torch engine frees them.
+    """
+
+    weights: float
+    optimizer: float
+    reference: float
+    copy: float
+    gradients: float
+    activations: float
+    logits: float
+    casts: float
+    scoring: float
+    generator: float
+    host: float
+    process: float
+    checkpoint: float
+    average: float
+    lent: bool
+    kept: bool
+    others: float = 0.0
+    asleep: float = 0.0
+    backward: float = 0.0
+
+    @property
+    def peak(self) -> float:
+        """The permanent memory, plus the largest need of updates, scoring and sampling.
+
+        If updates cannot use the generator's memory (`lent`), that is added to their need.
+        """
+        resident = self.process + self.weights + self.optimizer + self.reference + self.others + self.copy
+        resident += self.gradients if self.kept else 0
+        resident += self.checkpoint + self.average if self.process else 0  # on a GPU, they are not in the GPU's memory
+        updating = self.activations + max(self.logits, self.backward) + (0 if self.kept else self.gradients)
+        working = self.casts + max(self.scoring, updating)
+        return resident + (max(working, self.generator) if self.lent else working + self.generator)
+
+
+@dataclass(frozen=True, slots=True)
+class Pass:
+    """The size of the largest micro-batch: its tokens, including padding, and how many of them have logits at once."""
+
+    tokens: float
+    predicted: float
+
+
+def largest_pass(config: TrialConfig, shape: Shape, problems: int, n: int, prompt_tokens: int) -> Pass:
+    """The largest pass with n responses to each of `problems` prompts, split over the ranks.
+
+    `prompt_tokens` is a maximum.
+    """
+    response = config.rollout.max_response_length
+    budget = config.engine.micro_batch_tokens
+    rows = math.ceil(problems * n / config.engine.ranks)
+    behind = min(rows, _behind_a_prompt(config, n, prompt_tokens))
+    length = prompt_tokens + behind * response
+    inseparable = 2 if config.algorithm.objective is Objective.dpo else 1  # responses, which may exceed the budget
+    tokens = min(max(budget, inseparable * (prompt_tokens + response)), math.ceil(rows / behind) * length)
+    return Pass(tokens, min(config.engine.logit_chunk_tokens, rows * response, tokens))
+
+
+def _shares(config: TrialConfig) -> bool:
+    """Whether responses certainly share copies of their prompts. On a GPU, flash attention may pack them instead."""
+    return not config.resources.gpus and config.algorithm.objective is not Objective.dpo
+
+
+def _behind_a_prompt(config: TrialConfig, n: int, prompt_tokens: int) -> int:
+    """How many of n responses of maximum length share one copy of their prompt."""
+    room = config.engine.micro_batch_tokens - prompt_tokens
+    return max(1, min(n, room // config.rollout.max_response_length)) if _shares(config) else 1
+
+
+def count_recomputed_layers(engine: EngineConfig, shape: Shape) -> int:
+    return max(0, shape.num_layers - engine.stored_layers) if engine.gradient_checkpointing else 0
+
+
+def in_bfloat16(config: TrialConfig) -> bool:
+    """Whether the engine computes in bfloat16, assuming a GPU if the trial reserves one."""
+    on_gpu = config.resources.gpus > 0
+    return config.engine.dtype is Dtype.bfloat16 or (config.engine.dtype is Dtype.auto and on_gpu)
+
+
+def trained_parameters(config: TrialConfig, shape: Shape, parameters: int) -> int:
+    """The parameters with an optimizer state: all, or only the adapters."""
+    return _models(config) * (shape.adapter_parameters(config.model.lora_rank) or parameters)
+
+
+def average_bytes(config: TrialConfig, shape: Shape, parameters: int) -> float:
+    """The size of the float32 average of the policy's trained parameters; 0 without one."""
+    if average_power(config.evaluation) is None:
+        return 0.0
+    return 4.0 * (shape.adapter_parameters(config.model.lora_rank) or parameters)
+
+
+def _models(config: TrialConfig) -> int:
+    """2 with a critic (PPO), which has its own weights, gradients and optimizer. Policy and critic run in turns."""
+    return 2 if config.algorithm.baseline is Baseline.critic else 1
+
+
+def memory_of(
+    config: TrialConfig, shape: Shape, parameters: int, device: Accelerator | None, prompt_tokens: int
+) -> Memory:
+    """The memory for a model of this `shape` with so many parameters. vLLM takes a share of `device` if that is known.
+
+    `prompt_tokens` is the length of the longest prompt.
+    """
+    engine = config.engine
+    bf16 = in_bfloat16(config)
+    sharded = engine.backend is EngineBackend.deepspeed
+    bf16_weights = bf16 and sharded  # the torch engine keeps float32 weights and casts them when needed
+    width = 2 if bf16_weights else 4
+    stage = engine.zero_stage if sharded else 0
+    rank = config.model.lora_rank
+    trained = trained_parameters(config, shape, parameters)
+    frozen = _models(config) * parameters if rank else 0
+
+    weights = (trained * width + frozen * (2 if bf16 else 4)) / (engine.ranks if stage == 3 else 1)
+    gradients = trained * 4 / (engine.ranks if stage >= 2 else 1)  # summed in float32 over the micro-batches
+    masters = bf16_weights or stage >= 1  # ZeRO updates its own float32 weights, whatever the model's type
+    optimizer = trained * (12 if masters else 8) / (engine.ranks if stage >= 1 else 1)  # including the two moments
+    kept_gradients = sharded and stage in (0, 3) and engine.offload is Offload.none
+    if stage == 3 and engine.offload is Offload.none:
+        gradients += min(trained, BUCKET_VALUES) * 4  # ranks add up their gradients in float32
+    host = 0.0
+    if engine.offload is not Offload.none:
+        host = (optimizer + gradients) * engine.ranks
+        optimizer = 0.0
+        gradients = 0.0
+    if engine.offload is Offload.all:
+        host = host + weights * engine.ranks
+        weights = 0.0
+
+    compute = 2 if bf16 else 4
+    residual = 4 if rank else width  # with adapters, all engines have float32 states between the layers
+    kept = shape.activation_bytes(compute, residual, rank)
+    if _shares(config):  # attention copies prompts to each response, but also stores its result without copies
+        behind = _behind_a_prompt(config, config.rollout.n, prompt_tokens)
+        response = config.rollout.max_response_length
+        in_rows = behind * (prompt_tokens + response) / (prompt_tokens + behind * response)
+        kept += (in_rows - 1) * shape.attention_bytes(compute) + compute * shape.attention_width
+    elif config.algorithm.objective is not Objective.dpo:  # a GPU without flash-attn also stores that result twice
+        kept += compute * shape.attention_width
+    recomputed = count_recomputed_layers(engine, shape)
+    layers = max(1, shape.num_layers - recomputed)
+    stored = recomputed * shape.hidden_size * residual
+    update, scored = _passes(config, shape, prompt_tokens)
+    logit = shape.vocab_size * LOGITS_BYTES
+    cast = 0 if rank or sharded else parameters
+    process_gib = PROCESS_GIB + DEEPSPEED_GIB if sharded else PROCESS_GIB
+    return Memory(
+        weights=weights,
+        optimizer=optimizer,
+        reference=0.0 if rank else parameters * width,  # with adapters, the reference is the policy without them
+        copy=_copy(config, parameters, device, bf16),
+        gradients=gradients,
+        activations=update.tokens * (layers * kept + stored + 8 * shape.hidden_size),  # the last norm is in no layer
+        logits=update.predicted * logit + (0 if rank else shape.head_parameters * width),
+        casts=2.0 * cast if bf16 else 0.0,
+        scoring=scored.tokens * kept + scored.predicted * logit,  # a layer's values are freed after the next layer
+        generator=_generator(config, shape, parameters, device, bf16, prompt_tokens),
+        host=host,
+        process=0.0 if config.resources.gpus else process_gib * GIB,
+        checkpoint=STATE_BYTES * trained / engine.ranks,
+        average=average_bytes(config, shape, parameters),
+        lent=sleeps(config) or config.rollout.backend is not GeneratorBackend.vllm,
+        kept=kept_gradients,
+        others=_other_parameters(config) * compute,
+        backward=update.tokens * 2 * compute * shape.intermediate_size,
+    )
+
+
+def _other_parameters(config: TrialConfig) -> int:
+    """A model whose config.json is not here counts with the policy's shape."""
+    trunks = trunks_of(config) if config.trainer.trunks else {}
+    models = (
+        trunks[key].config.model if (key := f"model.others.{name}") in trunks else replace(config.model, path=path)
+        for name, path in config.model.others.items()
+    )
+    return sum(shape_of(model).parameters for model in models)
+
+
+def _passes(config: TrialConfig, shape: Shape, prompt_tokens: int) -> tuple[Pass, Pass]:
+    """The largest pass of an update, and the larger one of those that score a step or an evaluation."""
+    rollout, evaluation = config.rollout, config.evaluation
+    updates = config.trainer.updates_per_step
+    if config.trainer.shuffle_responses:  # an update has some responses to nearly every prompt
+        update = largest_pass(config, shape, rollout.prompts_per_step, math.ceil(rollout.n / updates), prompt_tokens)
+    else:
+        update = largest_pass(config, shape, rollout.prompts_per_step // updates, rollout.n, prompt_tokens)
+    evaluated = min(evaluation.problems, evaluation.score_problems or evaluation.problems)
+    step, held_out = (
+        largest_pass(config, shape, problems, n, prompt_tokens)
+        for problems, n in ((rollout.prompts_per_step, rollout.n), (evaluated, evaluation.k))
+    )
+    scored = Pass(max(step.tokens, held_out.tokens), max(step.predicted, held_out.predicted))
+    return update, scored
+
+
+def _copy(config: TrialConfig, parameters: int, device: Accelerator | None, bf16: bool) -> float:
+    if not has_copy(config) or (config.rollout.backend is GeneratorBackend.vllm and device is not None):
+        return 0.0
+    return parameters * (2 if bf16 else 4)
+
+
+def _generator(
+    config: TrialConfig, shape: Shape, parameters: int, device: Accelerator | None, bf16: bool, prompt_tokens: int
+) -> float:
+    """The generator's memory.
+
+    vLLM takes a share of the GPU for its weights and cache. Other samplers only have a cache, in the type of their
+    weights. The built-in sampler computes in the engine's type, and has a copy of the weights in it while it samples.
+    """
+    if config.rollout.backend is GeneratorBackend.vllm and device is not None:
+        return device.memory_gib * GIB * config.rollout.gpu_memory_utilization
+    tokens = tokens_at_once(config, prompt_tokens)
+    if config.rollout.backend is GeneratorBackend.native:
+        width = 2 if bf16 else 4
+        return tokens * shape.cache_bytes(width) + parameters * width
+    return tokens * shape.cache_bytes(2 if bf16 and has_copy(config) and not config.model.lora_rank else 4)
+
+
+def has_copy(config: TrialConfig) -> bool:
+    """Whether the generator has its own weights: with vLLM, and with an engine that may shard its weights."""
+    return config.rollout.backend is GeneratorBackend.vllm or config.engine.backend is EngineBackend.deepspeed

@@ -1,0 +1,70 @@
+"""Chooses the micro-batches with which a trial recomputes as little as its GPU's memory allows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.accelerators import ACCELERATORS
+from minrl.trainer.trial.forecast.estimate import RESERVED_GIB
+from minrl.trainer.trial.forecast.fitting import Settings, with_settings
+from minrl.trainer.trial.forecast.memory import GIB, count_recomputed_layers, in_bfloat16, memory_of
+from minrl.trainer.trial.forecast.shapes import has_exact_shape, shape_of
+
+MAX_MEMORY_SHARE = 0.8  # the rest is a margin, because the forecast has not been compared with a GPU
+MICRO_BATCH_SIZES = (8192, 4096, 3072, 2048)
+RECOMPUTATION_KEYS = (
+    "engine.micro_batch_tokens",
+    "engine.logit_chunk_tokens",
+    "engine.gradient_checkpointing",
+    "engine.stored_layers",
+)
+
+
+def choose_recomputation(configs: Sequence[TrialConfig]) -> Settings:
+    """The settings with the least recomputation that fit all `configs`. Empty if none fits, or if that is unknown."""
+    if not all(map(_has_reliable_forecast, configs)):
+        return {}
+    candidates = sorted(
+        _list_candidates(configs), key=lambda settings: _recomputed_parameters(with_settings(configs[0], settings))
+    )
+    for settings in candidates:
+        if all(_fits_with_margin(with_settings(config, settings)) for config in configs):
+            return settings
+    return {}
+
+
+def _has_reliable_forecast(config: TrialConfig) -> bool:
+    """In float32, attention on a GPU may store all pairs of tokens, which the forecast does not count."""
+    has_whole_gpu = config.resources.accelerator is not None and config.resources.gpus >= 1
+    return has_whole_gpu and has_exact_shape(config.model) and in_bfloat16(config)
+
+
+def _list_candidates(configs: Sequence[TrialConfig]) -> Iterator[Settings]:
+    """Large micro-batches come first. Several ranks get only those, because ZeRO communicates for each one."""
+    sizes = MICRO_BATCH_SIZES[:1] if any(config.engine.ranks > 1 for config in configs) else MICRO_BATCH_SIZES
+    longest = max(config.rollout.max_prompt_length + config.rollout.max_response_length for config in configs)
+    layers = shape_of(configs[0].model).num_layers
+    for size in sizes:
+        tokens = max(size, longest)
+        for logits in ({"engine.logit_chunk_tokens": tokens}, {}):  # a single chunk is not recomputed
+            common = {"engine.micro_batch_tokens": tokens, **logits}
+            yield {**common, "engine.gradient_checkpointing": False}
+            for stored in range(1, layers):
+                yield {**common, "engine.stored_layers": stored}
+
+
+def _recomputed_parameters(config: TrialConfig) -> float:
+    shape, engine = shape_of(config.model), config.engine
+    head = shape.head_parameters if engine.logit_chunk_tokens < engine.micro_batch_tokens else 0
+    return head + count_recomputed_layers(engine, shape) / shape.num_layers * shape.body_parameters
+
+
+def _fits_with_margin(config: TrialConfig) -> bool:
+    shape = shape_of(config.model)
+    device = ACCELERATORS[str(config.resources.accelerator)]
+    memory = memory_of(config, shape, shape.parameters, device, config.rollout.max_prompt_length)
+    if memory.lent:  # these settings do not change the peak of sampling
+        memory = replace(memory, generator=0.0)
+    return memory.peak / GIB + RESERVED_GIB <= MAX_MEMORY_SHARE * device.memory_gib

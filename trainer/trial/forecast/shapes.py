@@ -1,0 +1,243 @@
+"""A decoder's sizes, and what follows from them: parameters, operations and bytes per token.
+
+The formulas are for Qwen2 and Llama in Hugging Face's implementation, and the number of parameters is exact. Other
+families are built on torch's meta device, which needs no memory. Their parameters are counted there. Their activations
+and their cache are those of a Llama with as many operations for each token, and so only approximate.
+"""
+
+from __future__ import annotations
+
+import atexit
+import json
+import tempfile
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import cache
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.core.values import read_yaml
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.config.hub import download_config
+from minrl.trainer.config.preset_files import PRESETS_DIR
+from minrl.trainer.config.run_names import TOY_VOCABULARY
+
+_fetched: dict[str, Path] = {}  # the config.json of each model
+
+
+@dataclass(frozen=True, slots=True)
+class Shape:
+    """The sizes of a decoder.
+
+    - attention_width: query heads * head size
+    - kv_width: key (or value) heads * head size
+    - tied: the head shares the weights of the embedding
+    - counted_parameters, counted_adapter: of another family, all parameters and those of an adapter of rank 1
+    """
+
+    hidden_size: int
+    intermediate_size: int
+    num_layers: int
+    attention_width: int
+    kv_width: int
+    vocab_size: int
+    max_positions: int
+    tied: bool
+    qkv_bias: bool
+    counted_parameters: int | None = None
+    counted_adapter: int | None = None
+
+    @property
+    def head_parameters(self) -> int:
+        """Parameters of the matrix that turns a hidden state into logits."""
+        return self.vocab_size * self.hidden_size
+
+    @property
+    def body_parameters(self) -> int:
+        """Parameters of the matrices that every token is multiplied with, in all layers."""
+        attention = 2 * self.hidden_size * (self.attention_width + self.kv_width)
+        return self.num_layers * (attention + 3 * self.hidden_size * self.intermediate_size)
+
+    @property
+    def parameters(self) -> int:
+        if self.counted_parameters is not None:
+            return self.counted_parameters
+        bias = self.num_layers * (self.attention_width + 2 * self.kv_width) if self.qkv_bias else 0
+        norms = (2 * self.num_layers + 1) * self.hidden_size
+        return self.body_parameters + bias + norms + self.head_parameters * (1 if self.tied else 2)
+
+    def adapter_parameters(self, rank: int) -> int:
+        """Parameters of LoRA's two matrices next to each linear layer except the head; 0 for rank 0."""
+        if self.counted_adapter is not None:
+            return rank * self.counted_adapter
+        attention = 2 * (2 * self.hidden_size + self.attention_width + self.kv_width)
+        return self.num_layers * rank * (attention + 3 * (self.hidden_size + self.intermediate_size))
+
+    def forward_flops(self, tokens: float, predicted: float, context: float) -> float:
+        """Operations for `tokens` tokens that attend to `context` others on average. `predicted` of them need logits.
+
+        There is one multiplication and one addition for each weight of a matrix. For each pair of tokens, there are
+        those of queries * keys and of scores * values.
+        """
+        pairs = 4 * self.num_layers * self.attention_width * context
+        return tokens * (2 * self.body_parameters + pairs) + predicted * 2 * self.head_parameters
+
+    def cache_bytes(self, width: int) -> int:
+        """Bytes for a token's keys and values in all layers, at `width` bytes per value."""
+        return 2 * self.num_layers * self.kv_width * width
+
+    def activation_bytes(self, compute: int, residual: int, rank: int = 0) -> float:
+        """Bytes that a token stores in one layer for the backward pass, in Hugging Face's modules with fused attention.
+
+        compute: bytes per value in matrix products. residual: bytes per value between the layers. With autocast these
+        are 2 and 4: normalised values stay in float32, and each projection stores a bfloat16 copy of its input. With
+        adapters of a `rank`, frozen norms store less. In float32, each of the seven adapters also stores its small
+        intermediate values.
+        """
+        full, frozen = {(4, 4): (32, 24), (2, 4): (30, 22), (2, 2): (20, 16)}[compute, residual]
+        stream = (frozen if rank else full) * self.hidden_size + (7 * compute * rank if compute == 4 else 0)
+        return stream + 2 * compute * self.kv_width + 4 * compute * self.intermediate_size
+
+    def attention_bytes(self, compute: int) -> int:
+        """The part of `activation_bytes` that fused attention stores: queries, keys, values and its result."""
+        return 2 * compute * (self.attention_width + self.kv_width)
+
+
+def shape_of(model: ModelConfig) -> Shape:
+    """The shape of a model, from its config.json if available (locally or in the hub's cache), else from `model`.
+
+    Raises `ConfigError` for a config.json that does not describe a decoder in the usual settings.
+    """
+    file = config_file(model.path)
+    if file is None:
+        return _from_preset(model)
+    try:
+        content = json.loads(file.read_text())
+        if content.get("model_type") in (*Architecture, None):
+            return _from_json(content)
+        return _from_meta_model(file, file.stat().st_mtime_ns)
+    except ConfigError:
+        raise
+    except (KeyError, ValueError, AttributeError) as error:
+        raise ConfigError(f"{file} does not give the shape of a decoder: {error} is missing or no number") from error
+
+
+def config_file(path: str | None) -> Path | None:
+    """The config.json of a local model or of one in the hub's cache; None if there is none."""
+    if path is None:
+        return None
+    local = local_path(path, "model.path") / "config.json"
+    if local.is_file():
+        return local
+    from huggingface_hub import try_to_load_from_cache
+    from huggingface_hub.errors import HFValidationError
+
+    try:
+        cached = try_to_load_from_cache(path, "config.json")
+    except HFValidationError:  # not a hub name either, which is reported when the model is loaded
+        return None
+    return Path(cached) if isinstance(cached, str) else _fetched.get(path)
+
+
+def fetch_config(path: str) -> None:
+    """Downloads the config.json of a model that is not here. `config_file` finds it until this process ends."""
+    if config_file(path) is not None:
+        return
+    folder = tempfile.TemporaryDirectory(prefix="minrl-config-", ignore_cleanup_errors=True)
+    atexit.register(folder.cleanup)
+    if (file := download_config(path, Path(folder.name))) is not None:
+        _fetched[path] = file
+
+
+def has_known_shape(path: str) -> bool:
+    """Whether the model's shape is known without a download: from its config.json, or from a preset."""
+    return config_file(path) is not None or path in _in_presets()
+
+
+def has_exact_shape(model: ModelConfig) -> bool:
+    """Whether `shape_of` gives the sizes of this pretrained model, and the formulas cover its family."""
+    file = config_file(model.path)
+    if file is not None:
+        return json.loads(file.read_text()).get("model_type") in list(Architecture)
+    preset = _in_presets().get(model.path or "", {})
+    return all(preset.get(key) == getattr(model, key) for key in ("hidden_size", "intermediate_size", "num_layers"))
+
+
+@cache
+def _in_presets() -> dict[str, Mapping[str, Any]]:
+    """The presets of models, by their paths."""
+    files = (PRESETS_DIR / "model").rglob("*.yaml")
+    return {str(preset.get("path")): preset for preset in map(read_yaml, files)}
+
+
+def parameters_on_meta(model: ModelConfig) -> int:
+    """The number of parameters, from building the model without weights. Imports torch and transformers."""
+    from minrl.trainer.models.build import architecture
+    from minrl.trainer.models.loading import build_meta_model, load_shape
+
+    file = config_file(model.path)
+    shape = architecture(model, model.vocab_size or TOY_VOCABULARY) if file is None else load_shape(file)
+    return sum(parameter.numel() for parameter in build_meta_model(shape).parameters())
+
+
+@cache
+def _from_meta_model(file: Path, modified_ns: int) -> Shape:
+    """transformers knows where each family keeps its sizes, and the defaults of those that config.json leaves out."""
+    from minrl.trainer.models.loading import build_meta_model, language_model, load_shape
+    from minrl.trainer.models.lora import list_linear_layers
+    from minrl.trainer.models.prompt_lengths import positions_of
+
+    model = build_meta_model(load_shape(file))
+    decoder = language_model(model)
+    text = decoder.config
+    # Not by attributes, because transformers rejects those that differ between layers.
+    sizes = text.to_dict()
+    sizes |= {usual: sizes.get(own) for usual, own in text.attribute_map.items() if sizes.get(usual) is None}
+    sizes |= {"intermediate_size": 0, "max_position_embeddings": positions_of(model.config) or 2**20}
+    without_mlp = _from_json(sizes)
+    matrices = [layer.get_parameter("weight") for layer in list_linear_layers(decoder).values()]
+    experts = [weight for name, weight in decoder.named_parameters() if ".experts." in name and weight.dim() == 3]
+    experts_per_token = sizes.get("num_experts_per_tok") or sizes.get("top_k_experts") or 1
+    active = sum(matrix.numel() for matrix in matrices) + experts_per_token * sum(stack[0].numel() for stack in experts)
+    mlp_width = (active - without_mlp.body_parameters) / (3 * without_mlp.hidden_size * without_mlp.num_layers)
+    return replace(
+        without_mlp,
+        intermediate_size=max(0, round(mlp_width)),
+        tied=model.get_output_embeddings().weight is model.get_input_embeddings().weight,
+        counted_parameters=sum(parameter.numel() for parameter in model.parameters()),
+        counted_adapter=sum(sum(matrix.shape) for matrix in matrices),
+    )
+
+
+def _from_preset(model: ModelConfig) -> Shape:
+    head_size = model.hidden_size // model.num_heads
+    return Shape(
+        hidden_size=model.hidden_size,
+        intermediate_size=model.intermediate_size,
+        num_layers=model.num_layers,
+        attention_width=model.hidden_size,
+        kv_width=(model.num_kv_heads or model.num_heads) * head_size,
+        vocab_size=model.vocab_size or TOY_VOCABULARY,
+        max_positions=model.max_positions,
+        tied=model.tie_embeddings,
+        qkv_bias=model.architecture is Architecture.qwen2,
+    )
+
+
+def _from_json(content: Mapping[str, Any]) -> Shape:
+    heads = int(content["num_attention_heads"])
+    head_size = int(content.get("head_dim") or content["hidden_size"] // heads)
+    return Shape(
+        hidden_size=int(content["hidden_size"]),
+        intermediate_size=int(content["intermediate_size"]),
+        num_layers=int(content["num_hidden_layers"]),
+        attention_width=heads * head_size,
+        kv_width=int(content.get("num_key_value_heads") or heads) * head_size,
+        vocab_size=int(content["vocab_size"]),
+        max_positions=int(content["max_position_embeddings"]),
+        tied=bool(content.get("tie_word_embeddings", False)),
+        qkv_bias=bool(content.get("attention_bias", content.get("model_type") == "qwen2")),
+    )

@@ -1,0 +1,67 @@
+"""The part of a DeepSpeed trial on each rank: a shard of the engine and, with vLLM, a generator.
+
+Rank 0's part is in the trial's process. The others run as `python -m minrl.trainer.trial.rank_worker`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+import torch
+
+from minrl.core.nonfatal import protect_output
+from minrl.trainer.config import every_rank_samples
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.engines.deepspeed_frozen import FrozenShare
+from minrl.trainer.engines.deepspeed_shard import Shard
+from minrl.trainer.engines.distributed.controller import follow_commands
+from minrl.trainer.engines.distributed.launch import Seat, read_seat
+from minrl.trainer.engines.distributed.process_group import World
+from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.lora import load_models
+from minrl.trainer.sampling.build import build_generator
+from minrl.trainer.sampling.distributed import RankSampler
+
+
+@dataclass(frozen=True)
+class Member:
+    """The object that runs rank 0's commands. `sampler` is None if only rank 0 samples."""
+
+    shard: Shard
+    sampler: RankSampler | None
+    frozen: FrozenShare
+
+
+def build_member(seat: Seat, world: World) -> Member:
+    """Builds the part of the rank in `seat`. Policy, reference and generator start from the model in seat.base."""
+    config = seat.config
+    torch.set_num_threads(config.engine.threads)
+    device = pick_device(config)
+    # The generator comes first: vLLM takes a share of the GPU's memory, and measures how much is free.
+    every = every_rank_samples(config)
+    generator = build_generator(config, seat.base, None, device, seat.prompt_tokens) if every else None
+    try:
+        dtype = compute_dtype(config.engine, device)
+        policy, reference = load_models(seat.base, dtype, config, device)
+        shard = Shard(policy, reference, config, device, world)
+    except BaseException:
+        if generator is not None:
+            generator.close()
+        raise
+    sampler = None if generator is None else RankSampler(generator, shard.weights, world)
+    return Member(shard, sampler, FrozenShare(config, shard, device, world))
+
+
+def follow(seat: Seat) -> None:
+    """Runs a rank other than 0. Returns when rank 0 ends the trial, and raises an error if rank 0 is gone."""
+    with World(seat) as world:
+        member = build_member(seat, world)
+        follow_commands(member, world)
+        member.shard.close()
+        if member.sampler is not None:
+            member.sampler.close()
+
+
+if __name__ == "__main__":
+    with protect_output():
+        follow(read_seat())

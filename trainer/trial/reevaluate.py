@@ -1,0 +1,107 @@
+"""Evaluates the policies that a finished trial has saved and its base model, and stores the result with the trial."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import is_trained_first
+from minrl.trainer.config.machine import check_model
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.evaluation.base_model import SEED, BaseEvaluation
+from minrl.trainer.evaluation.evaluated_model import saved_policy
+from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
+from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationRequest, plan, run_evaluation
+from minrl.trainer.evaluation.size import Size
+from minrl.trainer.records.base_model import kept_base
+from minrl.trainer.records.directory import AVERAGED_POLICY, BASE_WEIGHTS, MODEL_CONTENTS, TrialRecord
+from minrl.trainer.records.reevaluation import final_metrics
+from minrl.trainer.records.trial_ids import base_hash, weights_hash
+from minrl.trainer.rollout import Group
+from minrl.trainer.trial.base_models.ensure import ensure_base
+
+
+def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequence[str] = ()) -> list[str]:
+    """Evaluates the trial in `path`; returns warnings. Raises `ConfigError` for a trial without a policy."""
+    record = TrialRecord(path)
+    status = record.status()
+    seed = final_seed(record.identity().seed)
+    if status is None:
+        raise ConfigError(f"{path} has not begun")
+    given = EvaluationRequest(
+        model=str(path),
+        overrides=size.overrides,
+        data=(),
+        against=None,
+        k=size.k,
+        problems=size.problems,
+        seed=seed,
+        runs_dir=runs_dir,
+        allowed_code=allowed_code,
+    )
+    planned = plan(given)
+    power = final_metrics(record).get(keys.AVERAGE_POWER)
+    if power is not None:
+        both = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
+        planned = replace(
+            planned, subjects=both, prompts=[*planned.prompts, *planned.prompts], rules=list(planned.rules) * 2
+        )
+    begun = time.perf_counter()
+    result = run_evaluation(planned, lambda subject: lambda standing: None)
+    averaged = None if power is None else Averaged(result.groups[1], power)
+    seconds = time.perf_counter() - begun
+    warnings = [*planned.trained_on, *planned.rules[0].warnings]
+    before = _measure_base(record, planned, runs_dir / ".bases")
+    if before is None:
+        warnings.append("a base model is missing or has changed since training, so it was not evaluated")
+    keep_final(record, status.step, result.groups[0], size, seconds, averaged, before)
+    return warnings
+
+
+def _measure_base(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path) -> dict[str, float] | None:
+    """The metrics of the trial's base model in the `planned` evaluation; None if that model is not here."""
+    base = _find_base(record, bases_dir)
+    if base is None:
+        return None
+    base_id, place = base
+
+    def evaluate() -> Sequence[Group]:
+        task = load_task(planned.config.task)  # the policies' evaluation has closed its own
+        base_plan = replace(
+            planned,
+            asked=replace(planned.asked, seed=SEED),
+            subjects=[replace(planned.subjects[0], place=str(place), trial=None)],
+            prompts=planned.prompts[:1],
+            task=task,
+            rules=[replace(planned.rules[0], task=task)],
+        )
+        return run_evaluation(base_plan, lambda subject: lambda standing: None).groups[0]
+
+    settings = replace(
+        planned.config.evaluation,
+        final_k=planned.asked.k,
+        final_problems=planned.asked.problems,
+        mean_of_sets=record.config().evaluation.mean_of_sets,
+    )
+    evaluation = BaseEvaluation(replace(planned.config, evaluation=settings), record, bases_dir, base_id)
+    return evaluation.measure_once(planned.problems, evaluate)
+
+
+def _find_base(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] | None:
+    """The id and the folder or Hub name of the model that the trial began with; None if it is missing or changed."""
+    config, recorded = record.config(), record.environment()
+    if is_trained_first(config.model):
+        kept = kept_base(record, config, bases_dir)
+        if kept is None or recorded.get(BASE_WEIGHTS) not in (None, weights_hash(bases_dir / kept)):
+            return None
+        return kept, bases_dir / kept
+    try:
+        check_model(config)
+        base_id, place = base_hash(config), ensure_base(config, bases_dir)
+    except ConfigError:
+        return None
+    return (base_id, place) if recorded.get(MODEL_CONTENTS) in (None, base_id) else None

@@ -1,0 +1,291 @@
+"""Tries the cases that a trial meets rarely or late, with the real engine, sampler, grader and step function."""
+
+from __future__ import annotations
+
+import math
+import shutil
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import GeneratorBackend
+from minrl.trainer.config.sampling import PROBLEMS, training_sampling
+from minrl.trainer.custom_code.isolation import seed_generators
+from minrl.trainer.custom_code.open_episodes import close_episodes
+from minrl.trainer.custom_code.task_loading import foreign_modules
+from minrl.trainer.custom_code.trial_hashes import custom_settings, has_custom_code
+from minrl.trainer.data.order import ProblemOrder
+from minrl.trainer.loop import train_step
+from minrl.trainer.models.build import load_shape
+from minrl.trainer.models.prompt_lengths import positions_of, prompt_room
+from minrl.trainer.models.prompts import encode_prompt
+from minrl.trainer.records.checkpoint import TrialProgress
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.rewards.grading import TrainerState, verify
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.sampling import Generator
+from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.step.components import Parts
+from minrl.trainer.step.state import load_method_state, method_state
+from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.trial import memory
+from minrl.trainer.trial.averaging import WeightAverage
+from minrl.trainer.trial.checkpoints import Saver
+from minrl.trainer.trial.display.tables import size
+from minrl.trainer.trial.forecast.compute_time import evaluated
+from minrl.trainer.trial.rehearsal.fake_samplers import (
+    SHORT,
+    FixedSampler,
+    Regrade,
+    StagedSampler,
+    all_correct,
+    all_wrong,
+    mixed,
+)
+from minrl.trainer.trial.rehearsal.job import Events, RehearsalJob
+from minrl.trainer.trial.rehearsal.meters import GrowthMeter
+
+TIME_LIMIT_S = 60.0  # for grading all problems, and for taking all steps
+GRADED_AT_ONCE = 64  # problems
+CUSTOM_RESPONSES = 256  # custom code may rely on the size of the batch, so it keeps one of up to this size
+LR_SCALE = 1e-3  # staged responses teach nonsense, which must not make the model diverge
+ODD_RESPONSES = (
+    "",
+    " ",
+    "\n\n",
+    "\\boxed{}",
+    "\\boxed{",
+    "\\boxed{1/0}",
+    "\\boxed{x}",
+    "-",
+    "0",
+    "nan",
+    "答え \ufffd ²",
+)
+# Code that evaluates an answer never finishes these.
+POWER_TOWERS = (
+    "\\boxed{9^{9^{9^{9}}}}",
+    "\\boxed{9**9**9**9}",
+    "<answer>9**9**9**9</answer>",
+    "#### 9**9**9**9",
+    "9**9**9**9",
+)
+
+
+def with_small_batch(parts: Parts, problems: Sequence[Problem] | None = None, at_least: int = 2) -> Parts:
+    """The parts for steps with few problems, by default of all training problems."""
+    config = parts.config
+    problems = parts.order.problems if problems is None else problems
+    if has_custom_code(config):
+        at_least = max(at_least, CUSTOM_RESPONSES // config.rollout.n)
+    count = min(at_least, config.rollout.prompts_per_step, len(problems))
+    updates = config.trainer.updates_per_step if count == config.rollout.prompts_per_step else 1
+    rollout = replace(config.rollout, prompts_per_step=count)
+    trainer = replace(config.trainer, updates_per_step=updates)
+    order = ProblemOrder(problems, count, config.seed)
+    return replace(parts, config=replace(config, rollout=rollout, trainer=trainer), order=order)
+
+
+class Drills:
+    """Further steps with the `parts` of a trial that has ended. `samples` are ordinary responses of its policy."""
+
+    def __init__(self, job: RehearsalJob, parts: Parts, base: Path, samples: Sequence[Rollout], events: Events) -> None:
+        assert parts.data is not None
+        assert parts.data.prompts is not None
+        self._job = job
+        self._events = events
+        self._samples = samples
+        self._base = base
+        self._data, self._prompts = parts.data, parts.data.prompts
+        self._parts = replace(parts, config=_for_drills(parts.config, job.real_steps), ahead={})
+        self._small = with_small_batch(self._parts)
+        self._number = job.config.trainer.steps
+        assert isinstance(parts.generator, Episodes)
+        self._rules = parts.generator.rules
+        self._tokenizer = self._rules.tokenizer
+        shape = load_shape(base)
+        ends = self._rules.ends
+        tokens = [token for sample in samples for token in sample.response_ids if token not in ends]
+        room = prompt_room(parts.config.rollout, positions_of(shape), str(job.config.model.path or "the model"))
+        self._staged = partial(
+            StagedSampler, tokenizer=self._tokenizer, room=room, tokens=tokens or samples[0].prompt_ids, end=ends[0]
+        )
+
+    def update_on_longest(self) -> None:
+        """Fills a micro-batch of each rank with the longest prompts and responses."""
+        config, problems = self._parts.config, self._prompts.longest_training
+        tokens = len(encode_prompt(self._tokenizer, problems[0])) + config.rollout.max_response_length
+        responses = 2
+        if not self._job.is_shrunk:  # twice as many as fit, because a method may reject half of them
+            fitting = math.ceil(config.engine.micro_batch_tokens / config.rollout.max_response_length)
+            responses = 2 * fitting * config.engine.ranks
+        sized = with_small_batch(self._parts, problems, math.ceil(responses / config.rollout.n))
+        count = sized.config.rollout.prompts_per_step
+        parts = replace(sized, order=_LongestFirst(self._parts.order.problems, problems[:count]))
+        self._step(parts, self._staged(parts, longest=responses), mixed)
+        self._events.measured(longest_trained_tokens=tokens)
+
+    def sample_longest(self) -> None:
+        """Wakes the sampler next to the optimizer's state, and samples up to the length limit."""
+        parts = self._parts
+        problems = [self._prompts.longest_training[0], self._prompts.longest_heldout[0]]
+        parts.generator.load_weights(parts.engine.weights())
+        groups = parts.generator.sample(problems, 1, 0, replace(training_sampling(parts.config), stops=False))
+        rollouts = [rollout for group in groups for rollout in group]
+        check_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
+        verify(parts.task, groups, parts.config.task, TrainerState.at_end(parts.config))
+        longest = max(rollout.num_tokens for rollout in rollouts)
+        self._events.measured(longest_sampled_tokens=longest)
+
+    def fill_sampler(self) -> None:
+        """Samples as many responses at once as the largest evaluation will, if a step has fewer.
+
+        vLLM needs no such test, because its memory is fixed at its start.
+        """
+        config = self._parts.config
+        rollout = config.rollout
+        evaluation = config.evaluation
+        problems = self._data.evaluated
+        if self._job.is_shrunk or rollout.backend is GeneratorBackend.vllm:
+            return
+        during, final = evaluated(config, len(problems))
+        calls = [(during, evaluation.k), (min(final, PROBLEMS), evaluation.final_k or 0)]
+        count, k = max(calls, key=math.prod)
+        fitting = rollout.max_tokens_in_flight // (self._prompts.longest + rollout.max_response_length)
+        if min(count * k, fitting) > rollout.prompts_per_step * rollout.n:
+            self._events.send("doing", "the largest batch of an evaluation")
+            batch = [self._prompts.longest_heldout[0], *problems[1 : min(count, math.ceil(fitting / k))]]
+            groups = self._parts.generator.sample(batch, k, 0)
+            close_episodes(rollout.episode for group in groups for rollout in group)
+
+    def rare_batches(self) -> None:
+        """Each variant gets a batch of mixed groups, of all-wrong ones, of all-correct ones, and of empty responses."""
+        cases = (
+            ("mixed groups", mixed, SHORT),
+            ("all responses wrong", all_wrong, SHORT),
+            ("all responses correct", all_correct, SHORT),
+            ("empty responses", mixed, 0),
+        )
+        for label, real in self._job.variants.items():
+            parts = replace(self._small, config=replace(self._small.config, algorithm=real.algorithm))
+            for case, regrade, length in cases:
+                self._events.send("doing", f"{label}, {case}")
+                self._step(parts, self._staged(parts, short=length), regrade)
+
+    def later_steps(self) -> None:
+        """Custom code takes all remaining steps. If that takes too long, it takes ten that lead to the last."""
+        parts, last = self._small, self._job.real_steps
+        deadline = time.monotonic() + TIME_LIMIT_S
+        growth = GrowthMeter()
+        while self._number < last and time.monotonic() < deadline:
+            self._events.send("doing", f"step {self._number + 1}")
+            self._step(parts, self._staged(parts), mixed)
+            growth.count_step()
+        reached = self._number
+        numbers = sorted({last * tenth // 10 for tenth in range(1, 11)})
+        for number in numbers:
+            if number > reached:
+                self._events.send("doing", f"step {number}, after skipping most steps since {reached}")
+                self._number = number - 1
+                self._step(parts, self._staged(parts), mixed)
+                growth.count_step()
+        self._report_growth(growth)
+        if reached < last:
+            self._events.send("not_checked", f"most steps of {self._job.identity.variant} after step {reached}")
+
+    def _report_growth(self, growth: GrowthMeter) -> None:
+        steps = self._job.real_steps
+        batch_ratio = self._parts.config.rollout.prompts_per_step / self._small.config.rollout.prompts_per_step
+        for kind, per_step in growth.growth_per_step().items():
+            if not per_step:
+                continue
+            self._events.measured(**{f"{kind}_step_growth_bytes": per_step})
+            if kind == "host":
+                self._events.measured(host_later_growth_bytes=per_step * (steps - growth.steps))
+            total = f"{size(per_step * steps)} in {steps:,} steps"
+            if batch_ratio > 1:
+                total += f", or {size(per_step * steps * batch_ratio)} if it grows with each response"
+            name = "GPU" if kind == "gpu" else kind
+            self._events.send("warning", f"{name} memory grows by {size(per_step)} a step. That is {total}")
+
+    def last_checkpoint(self) -> Path:
+        """Writes a checkpoint with all the state that custom code has gathered. Returns the folder of checkpoints."""
+        record = TrialRecord(self._job.trial_path)
+        shutil.rmtree(record.path / "checkpoints", ignore_errors=True)
+        self._events.send("doing", f"checkpoint at step {self._number}")
+        saver = Saver(self._parts, record, self._base, WeightAverage(None))
+        saver.checkpoint(TrialProgress(step=self._number))
+        saver.wait()
+        return record.path / "checkpoints"
+
+    def grade(self) -> None:
+        """Grades odd responses, and two ordinary ones to each held-out problem. Custom code gets all problems."""
+        problems = list(self._data.evaluated)
+        self._grade([problems[0], self._data.training[0]], ODD_RESPONSES)
+        if has_custom_code(self._parts.config):
+            problems += self._data.training
+        deadline = time.monotonic() + TIME_LIMIT_S
+        for start in range(0, len(problems), GRADED_AT_ONCE):
+            if time.monotonic() > deadline:
+                self._events.send("not_checked", f"grading {len(problems) - start:,} of {len(problems):,} problems")
+                return
+            self._grade(problems[start : start + GRADED_AT_ONCE], [self._samples[0].response])
+
+    def grade_power_towers(self) -> None:
+        """Only for custom tasks and rewards. The built-in answer checker has its own time limit."""
+        config = self._parts.config
+        if not (foreign_modules(config.task) or any(key.startswith("task.") for key, _ in custom_settings(config))):
+            return
+        for text in POWER_TOWERS:
+            self._events.send("doing", f"grading the response {text}")
+            with self._events.time_limit(2 * config.task.timeout_s):  # `_grade` adds a second response
+                self._grade(self._data.training[:1], [text])
+
+    def _grade(self, problems: Sequence[Problem], texts: Sequence[str]) -> None:
+        groups = []
+        for problem in problems:
+            group = []
+            for index, text in enumerate([*texts, f"\\boxed{{{problem.answer}}}"]):
+                group.append(replace(self._with_text(problem, text), sample_index=index))
+            groups.append(group)
+        verify(self._parts.task, groups, self._parts.config.task, TrainerState.at_end(self._parts.config))
+
+    def _with_text(self, problem: Problem, text: str) -> Rollout:
+        """A response with this text. If the task has turns, it is a real episode with this text in each of them."""
+        if not self._rules.has_turns:
+            return replace(self._samples[0], problem=problem, response=text, episode=None)
+        tokens = self._tokenizer(text, add_special_tokens=False)["input_ids"]
+        [[rollout]] = Episodes(FixedSampler(tokens, self._rules.ends[0]), self._rules).sample([problem], 1, seed=0)
+        return rollout
+
+    def _step(self, parts: Parts, sampler: Generator, regrade: Regrade) -> None:
+        """Takes the next step. A step function's state must then survive a checkpoint."""
+        self._number = min(self._number + 1, self._job.real_steps)
+        seed_generators(parts.config, "step", self._number)
+        staged = replace(parts, generator=Episodes(sampler, self._rules), regrade=regrade)
+        train_step(self._number, staged, TrialProgress(step=self._number - 1), lambda phase: None)
+        load_method_state(parts, method_state(parts))
+        memory.peak(parts.config)  # a GPU's peak is the largest of these readings
+
+
+class _LongestFirst(ProblemOrder):
+    """Has the same batch in every step."""
+
+    def __init__(self, problems: Sequence[Problem], batch: Sequence[Problem]) -> None:
+        super().__init__(problems, len(batch), seed=0)
+        self._batch = batch
+
+    def batch(self, step: int) -> list[Problem]:
+        return list(self._batch)
+
+
+def _for_drills(config: TrialConfig, steps: int) -> TrialConfig:
+    return replace(
+        config,
+        trainer=replace(config.trainer, steps=steps),
+        rollout=replace(config.rollout, refresh_every=1),
+        optim=replace(config.optim, lr_scale=config.optim.lr_scale * LR_SCALE),
+    )

@@ -1,0 +1,120 @@
+"""Chosen responses and verdicts, with which a training step meets cases that are rare or come late."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from itertools import cycle, islice
+
+from torch import Tensor
+from transformers import PreTrainedTokenizerBase
+
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.models.eos_tokens import decode_response
+from minrl.trainer.models.prompt_lengths import PromptRoom, encode_within
+from minrl.trainer.models.prompts import with_thinking_tags
+from minrl.trainer.rollout import Continuation, Group, Problem, Rollout, Verdict
+from minrl.trainer.step.components import Parts
+
+Regrade = Callable[[list[Group]], list[Group]]
+SHORT = 8  # tokens of a response whose length does not matter
+
+
+def mixed(groups: list[Group]) -> list[Group]:
+    """Every second response counts as correct, so that each method has something to learn from."""
+    is_correct = cycle((True, False))
+    return [_graded(group, [next(is_correct) for _ in group.verdicts]) for group in groups]
+
+
+def all_wrong(groups: list[Group]) -> list[Group]:
+    return [_graded(group, [False] * len(group.verdicts)) for group in groups]
+
+
+def all_correct(groups: list[Group]) -> list[Group]:
+    return [_graded(group, [True] * len(group.verdicts)) for group in groups]
+
+
+def _graded(group: Group, correct: Sequence[bool]) -> Group:
+    verdicts = tuple(Verdict.correct if each else Verdict.wrong for each in correct)
+    scores = None if group.scores is None else tuple(map(float, correct))
+    return replace(group, verdicts=verdicts, scores=scores, unscored=frozenset(), undecided=frozenset())
+
+
+class FixedSampler:
+    """A `Generator` for the turns of episodes, which always writes the same tokens."""
+
+    def __init__(self, tokens: Sequence[int], end: int) -> None:
+        self._tokens = tokens
+        self._end = end
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        groups = []
+        for problem in problems:
+            assert isinstance(problem, Continuation)
+            tokens = (*self._tokens[: problem.limit - 1], self._end)
+            groups.append([Rollout(problem, index, problem.tokens, tokens, "", "stop") for index in range(n)])
+        return groups
+
+    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+        """It has no weights."""
+
+    def close(self) -> None:
+        """There is nothing to release."""
+
+
+class StagedSampler:
+    """A `Generator` that takes no time, because it cuts its responses from tokens that were sampled before.
+
+    The first `longest` responses of a call reach the length limit. The others end after at most `short` tokens.
+    """
+
+    def __init__(
+        self,
+        parts: Parts,
+        tokenizer: PreTrainedTokenizerBase,
+        room: PromptRoom,
+        tokens: Sequence[int],
+        end: int,
+        longest: int = 0,
+        short: int = SHORT,
+    ) -> None:
+        self._parts = parts
+        self._tokenizer = tokenizer
+        self._room = room
+        self._tokens, self._end = tokens, end
+        self._longest, self._short = longest, min(short, room.response - 1)
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        prompts = encode_within(self._tokenizer, self._room, problems)
+        rollouts: list[Rollout] = []
+        for problem, prompt in zip(with_thinking_tags(self._tokenizer, problems, prompts), prompts, strict=True):
+            for index in range(n):
+                rollouts.append(self._rollout(problem, tuple(prompt), index, place=len(rollouts)))
+        algorithm = self._parts.config.algorithm
+        if algorithm.tis_clip is not None or algorithm.step is not None:  # these read the sampler's log-probabilities
+            scored = zip(rollouts, self._parts.engine.score(rollouts).logprobs, strict=True)
+            rollouts = [replace(rollout, logprobs=tuple(logprobs.tolist())) for rollout, logprobs in scored]
+        return [rollouts[start : start + n] for start in range(0, len(rollouts), n)]
+
+    def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
+        """It has no weights."""
+
+    def close(self) -> None:
+        """There is nothing to release."""
+
+    def _rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, place: int) -> Rollout:
+        tokens = islice(cycle(self._tokens), place, None)  # the engine would compute equal beginnings only once
+        limit = self._room.limit_of(problem, prompt)
+        if place < self._longest:
+            response = tuple(islice(tokens, limit))
+            reason = "length"
+        else:
+            length = max(0, min(self._short, limit - 1) - place % 3)
+            response, reason = (*islice(tokens, length), self._end), "stop"
+        return Rollout(
+            problem, index, prompt, response, decode_response(self._tokenizer, response, [self._end]), reason
+        )

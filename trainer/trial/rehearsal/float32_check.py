@@ -1,0 +1,109 @@
+"""Compares what the engine has computed (`probe`) with the saved policy in plain float32 (`plain_model`)."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import torch
+from torch import Tensor
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.device import pick_device
+from minrl.trainer.config.machine import ADAPTER
+from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.trial.rehearsal.float32_model import PlainModel, load_plain_model
+from minrl.trainer.trial.rehearsal.gradients import ALL, Deviation, Gradient, compare_gradients
+from minrl.trainer.trial.rehearsal.job import RehearsalError
+from minrl.trainer.trial.rehearsal.probe import Probe, repeat_in_float32
+from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE
+
+FLOAT32_LOGPROB_LIMIT = 1e-3  # mean difference in nats
+LOGPROB_ROUNDING_FACTOR = 4.0  # what bfloat16 adds to that limit, in multiples of the plain model's rounding error
+ROUNDING_GRIDS = (1.0, 1.19, 1.41, 1.68)
+WIDE_LIMIT = 0.5  # a limit from here on lets gross errors pass
+
+
+@dataclass(frozen=True)
+class PlainComparison:
+    logprob_difference: float
+    logprob_limit: float
+    deviations: Sequence[Deviation]
+
+    @property
+    def worst(self) -> Deviation:
+        return max(self.deviations, key=lambda deviation: deviation.share_of_limit)
+
+    def whole_gradient(self, aspect: str) -> Deviation:
+        of_all = [each for each in self.deviations if (each.parameters, each.aspect) == (ALL, aspect)]
+        return max(of_all, key=lambda deviation: deviation.error)
+
+    def measurements(self) -> dict[str, float]:
+        return {
+            "float32_logprob_difference": self.logprob_difference,
+            "float32_gradient_difference": self.whole_gradient("size").error,
+            "float32_direction_difference": self.whole_gradient("direction").error,
+            "float32_gradient_limit_share": self.worst.share_of_limit,
+        }
+
+    def list_unchecked(self) -> list[str]:
+        """The parameters whose gradient is too much affected by rounding."""
+        return list(dict.fromkeys(each.parameters for each in self.deviations if each.limit >= WIDE_LIMIT))
+
+    def check(self) -> None:
+        """Raises `RehearsalError` if a difference exceeds its limit."""
+        if not self.logprob_difference <= self.logprob_limit:  # also true for NaN
+            raise RehearsalError(
+                f"the engine's log-probabilities differ from plain float32 by {self.logprob_difference:.2g} nats a "
+                f"token (limit {self.logprob_limit:.2g}). Please send us the report"
+            )
+        worst = self.worst
+        if worst.share_of_limit > 1:
+            failed = sum(deviation.share_of_limit > 1 for deviation in self.deviations)
+            raise RehearsalError(
+                f"the engine's gradient differs from plain float32: for {worst.parameters}, its {worst.aspect} is "
+                f"wrong by {worst.error:.1%} of its norm (limit {worst.limit:.1%}). {failed} of {len(self.deviations)} "
+                "comparisons fail. Please send us the report"
+            )
+
+
+def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConfig) -> PlainComparison:
+    """Only one plain model is in memory at a time."""
+
+    def compare_first_group(folder: Path, logprobs: Sequence[Tensor]) -> float:
+        plain = PlainModel(load_plain_model(folder), config).score(probe.batch.rollouts[:GROUP_SIZE])
+        return _mean_difference(plain, logprobs[:GROUP_SIZE])
+
+    differences = [compare_first_group(base, probe.scores.ref_logprobs)]
+    if probe.adapter and (policy / "config.json").is_file():
+        differences.append(compare_first_group(policy, probe.saved_logprobs))
+    model = load_plain_model(base, policy / ADAPTER) if probe.adapter else load_plain_model(policy)
+    for name, weight in probe.adapter.items():
+        model.get_parameter(name).data.copy_(weight)
+    plain = PlainModel(model, config)
+    logprobs, exact = plain.differentiate(probe.batch)
+    differences.append(_mean_difference(logprobs, probe.scores.logprobs))
+    difference = torch.tensor(differences).max().item()  # Python's max would drop a NaN
+    if compute_dtype(config.engine, pick_device(config)) is torch.float32:
+        return PlainComparison(difference, FLOAT32_LOGPROB_LIMIT, compare_gradients(probe.gradient, exact, []))
+    rounded: list[Gradient] = []
+    for grid in ROUNDING_GRIDS:  # one rounding error can be small by chance, so a failure needs several
+        with plain.rounding_to_bfloat16(grid):
+            rounded_logprobs, gradient = plain.differentiate(probe.batch)
+        rounded.append(gradient)
+        limit = FLOAT32_LOGPROB_LIMIT + LOGPROB_ROUNDING_FACTOR * _mean_difference(logprobs, rounded_logprobs)
+        comparison = PlainComparison(difference, limit, compare_gradients(probe.gradient, exact, rounded))
+        if len(rounded) == 1 and comparison.worst.share_of_limit <= 1:
+            break
+    device = pick_device(config) if plain.device == "cuda" else torch.device("cpu")
+    del plain, model
+    gc.collect()
+    repeated = repeat_in_float32(probe, base if probe.adapter else policy, config, device)
+    precise = [replace(each, aspect=f"{each.aspect} in float32") for each in compare_gradients(repeated, exact, [])]
+    return replace(comparison, deviations=[*comparison.deviations, *precise])
+
+
+def _mean_difference(first: Sequence[Tensor], second: Sequence[Tensor]) -> float:
+    return (torch.cat(list(first)) - torch.cat(list(second))).abs().mean().item()

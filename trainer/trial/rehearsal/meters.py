@@ -1,0 +1,76 @@
+"""Measures what one step cannot show by its metrics: compilation, growing memory, and tools that never ran."""
+
+from __future__ import annotations
+
+import gc
+import os
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
+
+import torch
+from torch._dynamo.utils import calculate_time_spent
+
+from minrl.core.allocator import give_back
+from minrl.trainer.rollout import CallError, Group
+from minrl.trainer.step.timer import DOING
+from minrl.trainer.trial.rehearsal.job import resident_bytes
+
+MIN_GROWTH_BYTES = 4 * 2**20  # between two readings; less may come from the allocator
+
+
+class CompileMeter:
+    """Splits the time of `torch.compile` in this process by the phases of a trial."""
+
+    def __init__(self) -> None:
+        self.seconds: dict[str, float] = defaultdict(float)
+        self._phase = "start"
+        self._counted_s = calculate_time_spent()["total_wall_time"]
+
+    def begin_phase(self, doing: str) -> None:
+        """doing: the text that the trial shows. A text that names no phase of a step continues the current phase."""
+        total_s = calculate_time_spent()["total_wall_time"]
+        self.seconds[self._phase] += total_s - self._counted_s
+        self._counted_s = total_s
+        self._phase = next((phase for phase, text in DOING.items() if doing.startswith(text)), self._phase)
+
+    def seconds_in(self, phase: str) -> float:
+        """A "step" has all phases but the evaluation."""
+        phases = DOING.keys() - {"evaluate"} if phase == "step" else {phase}
+        return sum(self.seconds[each] for each in phases)
+
+
+class GrowthMeter:
+    """Reads the memory in use after 1, 2, 4, 8, ... steps. Each reading needs a slow garbage collection."""
+
+    def __init__(self) -> None:
+        self.steps = 0
+        self._readings: dict[str, dict[int, int]] = {"host": {}, "gpu": {}}
+
+    def count_step(self) -> None:
+        self.steps += 1
+        if self.steps.bit_count() == 1:
+            gc.collect()
+            give_back()
+            self._readings["host"][self.steps] = resident_bytes(os.getpid())
+            self._readings["gpu"][self.steps] = torch.cuda.memory_allocated() if torch.cuda.is_initialized() else 0
+
+    def growth_per_step(self) -> dict[str, float]:
+        """Bytes, for "host" and "gpu"."""
+        return {kind: steady_growth(readings) for kind, readings in self._readings.items()}
+
+
+def steady_growth(bytes_by_step: Mapping[int, int]) -> float:
+    """The lower slope of the last two intervals. So a single jump, or a cache that has filled up, counts as zero."""
+    intervals = list(pairwise(bytes_by_step.items()))[-2:]
+    changes = [(after - before, last - first) for (first, before), (last, after) in intervals]
+    if len(changes) < 2 or any(grown < MIN_GROWTH_BYTES for grown, _ in changes):
+        return 0.0
+    return min(grown / steps for grown, steps in changes)
+
+
+def list_called_tools(groups: Sequence[Group]) -> set[str]:
+    """The tools whose code has run in these episodes."""
+    episodes = [rollout.episode for group in groups for rollout in group.rollouts if rollout.episode is not None]
+    calls = [call for episode in episodes for turn in episode.turns for call in turn.calls]
+    return {call.name for call in calls if call.result is not None and call.error is not CallError.malformed}

@@ -1,0 +1,182 @@
+"""Records what the trial's engine computes for a `ProbeBatch`. Another process compares that with `plain`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeAlias
+
+import torch
+from torch import Tensor
+from torch.optim.optimizer import register_optimizer_step_pre_hook
+from transformers import PreTrainedModel
+
+from minrl.core import keys
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.choices import Attention, Baseline, Dtype
+from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.optimizers import BUILT_IN
+from minrl.trainer.engines.torch_engine import TorchEngine
+from minrl.trainer.models.attention import takes_packed, takes_shared
+from minrl.trainer.models.build import load_trained
+from minrl.trainer.models.lora import add_adapters, load_own_state, trained
+from minrl.trainer.models.prompt_sharing import shared_tokens
+from minrl.trainer.rollout import Scores, Scoring
+from minrl.trainer.trial.rehearsal.gradients import Gradient, sketch_gradient
+from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE, ProbeBatch
+
+if TYPE_CHECKING:
+    from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
+
+ProbedEngine: TypeAlias = "TorchEngine | DeepSpeedEngine"
+
+LOGIT_CHUNK_TOKENS = 40
+ADAPTER_SIZE = 0.2  # the norm of an adapter's change, as a share of its weight's norm
+MAX_CLIPPED_NORM = 100.0  # a larger optim.grad_clip is meant to switch clipping off
+
+
+@dataclass(frozen=True)
+class Probe:
+    """The engine's results.
+
+    - saved_logprobs: of the batch's first group, under the weights that the trial has saved
+    - adapter: with LoRA, the parameters with which `scores` and `gradient` were computed
+    """
+
+    batch: ProbeBatch
+    saved_logprobs: Sequence[Tensor]
+    adapter: Mapping[str, Tensor]
+    scores: Scores
+    gradient: Gradient
+
+
+def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> Probe:
+    """Changes the optimizer's moments, but no weights. `config.engine` must be the engine's own object."""
+    saved_logprobs = engine.score(batch.rollouts[:GROUP_SIZE]).logprobs
+    with _large_adapter(engine, config) as adapter, _small_passes(engine, config, batch):
+        scores = engine.score(batch.rollouts)
+        shifted = _shift_scores(scores, batch)
+        if config.algorithm.baseline is Baseline.critic or config.optim.optimizer not in BUILT_IN:
+            # An update would need the critic's returns, and a custom optimizer may move weights at a rate of zero.
+            gradient = sketch_gradient(engine.gradient(batch.mini, shifted, batch.algorithm).items())
+        else:
+            # The second update gets twice the norm at which it is clipped. It also shows what the first left behind.
+            norm = engine.update(batch.mini, shifted, batch.algorithm, lr=0.0)[keys.ACTOR_GRAD_NORM]
+            batch = batch.scale_loss(2 * min(config.optim.grad_clip, MAX_CLIPPED_NORM) / (norm or 1.0))
+            gradient = _read_update(engine, batch, shifted, config.optim.grad_clip)
+    return Probe(batch, saved_logprobs, adapter, scores, gradient)
+
+
+def repeat_in_float32(probe: Probe, folder: Path, config: TrialConfig, device: torch.device) -> Gradient:
+    """The gradient of the trainer's own passes in float32, on one rank. Here rounding hides no small error of theirs.
+
+    folder: the saved policy, or with LoRA the base model.
+    """
+    attention = Attention.auto if config.engine.attention is Attention.flash else config.engine.attention
+    settings = replace(config.engine, dtype=Dtype.float32, attention=attention, fused=False)
+    policy = load_trained(folder, torch.float32, settings, device)
+    if probe.adapter:
+        add_adapters(policy, config.model, seed=0)
+        load_own_state(policy, probe.adapter)
+    policy.to(device).eval()
+    batch, rollout = probe.batch, config.rollout
+    settings.micro_batch_tokens = _choose_token_budget(policy, config, batch)
+    settings.logit_chunk_tokens = LOGIT_CHUNK_TOKENS
+    passes = Passes(settings, rollout.max_response_length, device, temperature=rollout.temperature)
+    _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
+    passes.differentiate(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
+    return sketch_gradient((name, parameter.grad) for name, parameter in trained(policy).items())
+
+
+def _shift_scores(scores: Scores, batch: ProbeBatch) -> Scores:
+    """The old policy's and the reference's log-probabilities, from the policy's own `scores`."""
+    return replace(
+        scores,
+        logprobs=list(map(torch.sub, scores.logprobs, batch.log_ratios)),
+        ref_logprobs=list(map(torch.sub, scores.logprobs, batch.reference_log_ratios)),
+    )
+
+
+def describe_attention(policy: PreTrainedModel) -> str:
+    """The kernel and the layout of sequences with which the engine trains."""
+    if takes_packed(policy):
+        return "flash-attn, with packed sequences"
+    if takes_shared(policy):
+        return "sdpa, with shared prompts"
+    return f"{policy.config._attn_implementation}, with padded sequences"
+
+
+def _read_update(engine: ProbedEngine, batch: ProbeBatch, scores: Scores, clip: float) -> Gradient:
+    """The gradient that reaches the optimizer, divided by the factor with which it should have been clipped."""
+    if isinstance(engine, TorchEngine):
+        parameters = trained(engine.policy)
+        seen: list[Gradient] = []
+
+        def record_gradient(*_: object) -> None:
+            if not seen:  # Muon has two optimizers
+                seen.append(sketch_gradient((name, parameter.grad) for name, parameter in parameters.items()))
+
+        with register_optimizer_step_pre_hook(record_gradient):
+            metrics = engine.update(batch.mini, scores, batch.algorithm, lr=0.0)
+        clipped = seen[0] if seen else Gradient({}, 0.0)
+    else:
+        metrics, tensors = engine.probe_gradient(batch.mini, scores, batch.algorithm)
+        clipped = sketch_gradient(tensors)
+    norm = metrics[keys.ACTOR_GRAD_NORM]
+    factor = max(1.0, (norm + 1e-6) / clip)  # torch and DeepSpeed both add this epsilon
+    return Gradient({name: factor * sketch for name, sketch in clipped.sketches.items()}, norm)
+
+
+@contextmanager
+def _large_adapter(engine: ProbedEngine, config: TrialConfig) -> Iterator[dict[str, Tensor]]:
+    """Gives LoRA a random B within the block. After two steps, B is so small that errors in its terms would hide."""
+    if not config.model.lora_rank:
+        yield {}
+        return
+    original = engine.state()["policy"]
+    norms = {name: weight.float().norm().item() for name, weight in engine.weights()}
+    scaling = config.model.lora_alpha / config.model.lora_rank
+    generator = torch.Generator().manual_seed(0)
+    adapter = dict(original)
+    for name, up in original.items():
+        layer, is_up, suffix = name.partition(".lora_B.")
+        if is_up:
+            unit_change = scaling * len(up) ** 0.5 * original[f"{layer}.lora_A.{suffix}"].norm().item()
+            deviation = ADAPTER_SIZE * norms[f"{layer}.weight"] / unit_change
+            adapter[name] = deviation * torch.randn(up.shape, generator=generator)
+    engine.set_trained_weights(adapter)
+    yield adapter
+    engine.set_trained_weights(original)  # not after an error, when ranks take no more commands
+
+
+@contextmanager
+def _small_passes(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> Iterator[None]:
+    """Within the block, each rank takes several micro-batches, with several chunks of logits."""
+    settings = config.engine
+
+    def resize_passes(micro_batch_tokens: int, logit_chunk_tokens: int) -> None:
+        if isinstance(engine, TorchEngine):  # it reads this object in each pass
+            settings.micro_batch_tokens, settings.logit_chunk_tokens = micro_batch_tokens, logit_chunk_tokens
+        else:
+            engine.resize_passes(micro_batch_tokens, logit_chunk_tokens)
+
+    original = settings.micro_batch_tokens, settings.logit_chunk_tokens
+    resize_passes(_choose_token_budget(engine.policy, config, batch), LOGIT_CHUNK_TOKENS)
+    yield
+    resize_passes(*original)
+
+
+def _choose_token_budget(policy: PreTrainedModel, config: TrialConfig, batch: ProbeBatch) -> int:
+    """At most half of a rank's tokens. If possible, one rank gets a pass that only keeps it in step with the others."""
+    rollouts, ranks = batch.rollouts, config.engine.ranks
+    groups = [range(start, start + GROUP_SIZE) for start in range(0, len(rollouts), GROUP_SIZE)]
+    half = sum(shared_tokens(rollouts, group) for group in groups) // (2 * ranks)
+    for budget in range(half, 3 * half // 4, -1):
+        settings = replace(config.engine, micro_batch_tokens=budget)
+        for rank in range(ranks):
+            passes = Passes(settings, config.rollout.max_response_length, torch.device("cpu"), rank, ranks)
+            if not passes.share(policy, batch.mini, batch.algorithm)[-1].counts:
+                return budget
+    return half

@@ -1,0 +1,306 @@
+"""The three stages of a trial's rehearsal. Each runs in a new process, as a resumed trial would.
+
+1. `start` takes the first step at its real size, and stops with a checkpoint.
+2. `resume` takes one more step, and ends the trial. Then it tries rare and late cases (`drills`).
+3. `reload` loads the saved model, and compares it with the engine (`saved_weights`, `plain`).
+
+The first two use `trainer.trial.run`, like any trial. Only the evaluations and the later batches are smaller.
+"""
+
+from __future__ import annotations
+
+import pickle
+import shutil
+import sys
+import threading
+import time
+import traceback
+from collections.abc import Generator, Sequence
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import cast
+
+from minrl.core import keys
+from minrl.core.errors import ConfigError, DivergedError, MachineError
+from minrl.core.values import few
+from minrl.trainer.config import is_given
+from minrl.trainer.config.device import on_gpu
+from minrl.trainer.custom_code.isolation import fresh_code
+from minrl.trainer.custom_code.loading import make_importable
+from minrl.trainer.custom_code.open_episodes import close_episodes
+from minrl.trainer.custom_code.tools import schemas_of
+from minrl.trainer.custom_code.trial_hashes import has_custom_code
+from minrl.trainer.engines.distributed.launch import die_with
+from minrl.trainer.models.build import load_tokenizer
+from minrl.trainer.records.directory import AVERAGED_POLICY, CODE_WARNINGS, State, Status, TrialRecord
+from minrl.trainer.records.owner import owned
+from minrl.trainer.rollout import Group, Rollout
+from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.step.components import Parts
+from minrl.trainer.trial import memory
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.determinism_check import weights_digest
+from minrl.trainer.trial.rehearsal.edge_cases import Drills, with_small_batch
+from minrl.trainer.trial.rehearsal.fake_samplers import mixed
+from minrl.trainer.trial.rehearsal.float32_check import compare_with_plain
+from minrl.trainer.trial.rehearsal.fused_check import compare_fused
+from minrl.trainer.trial.rehearsal.job import Events, FullMemory, RehearsalError, RehearsalJob, find_full_memory
+from minrl.trainer.trial.rehearsal.meters import CompileMeter, list_called_tools
+from minrl.trainer.trial.rehearsal.probe import ProbedEngine, describe_attention, probe_engine
+from minrl.trainer.trial.rehearsal.probe_batch import build_probe_batch
+from minrl.trainer.trial.rehearsal.saved_weights import WeightChecksums, check_saved_weights, checksum_engine
+from minrl.trainer.trial.run import run_owned
+
+EVALUATED, RESPONSES = 2, 2  # problems of an evaluation, and responses to each
+# What one process leaves for the next.
+DIGEST, CALLED_TOOLS, CHECKSUMS, PROBE = "weights.sha256", "tools.txt", "checksums.pickle", "probe.pickle"
+SAVING = "saving and evaluating"  # the beginning of a trial's last phase
+OF_FIRST_STEP = {
+    "response_tokens": keys.RESPONSE_LENGTH_MEAN,
+    "cut_off_share": keys.RESPONSE_LENGTH_CLIP_RATIO,
+    "all_wrong_share": keys.GROUP_ALL_WRONG,
+    "accuracy": keys.REWARD_ACCURACY,
+}
+
+
+def start(job: RehearsalJob, events: Events) -> None:
+    trial = _Rehearsed(job, events, is_small=job.is_shrunk)
+    with closing(trial.statuses) as statuses:
+        with events.check("start: load the data and the model, evaluate, take the first step"):
+            _share_toy_base(job, events)
+            trial.run_until(job.pause)
+            _measure_first_step(job, events, trial.compilation)
+            (job.folder / CALLED_TOOLS).write_text("\n".join(trial.called_tools))
+        with events.check("stop with a checkpoint"):
+            (job.folder / DIGEST).write_text(weights_digest(trial.parts))
+            statuses.close()
+            events.measured(checkpoint_bytes=_bytes_in(job.trial_path / "checkpoints"))
+
+
+def resume(job: RehearsalJob, events: Events) -> None:
+    trial = _Rehearsed(job, events, is_small=True)
+    if job.config.rollout.refresh_every is not None:  # offline training has no checkpoint before its end
+        trial.expected_weights = (job.folder / DIGEST).read_text()
+    with closing(trial.statuses):
+        with events.check("resume in a new process, take a step, save the model, evaluate it"):
+            trial.run_until(job.config.trainer.steps)
+            events.measured(policy_bytes=_bytes_in(job.trial_path / "policy"))
+            checksums = {"policy": trial.last_weights}
+            if (job.trial_path / AVERAGED_POLICY).is_dir():
+                checksums[AVERAGED_POLICY] = checksum_engine(trial.parts.engine, job.config)
+            (job.folder / CHECKSUMS).write_bytes(pickle.dumps(checksums))
+        for line in TrialRecord(job.trial_path).environment().get(CODE_WARNINGS, ()):
+            events.send("warning", line)
+        parts = trial.parts
+        _report_uncalled_tools(parts, trial.called_tools | set((job.folder / CALLED_TOOLS).read_text().split()), events)
+        with events.check("record a gradient for the comparison with float32"):
+            problems = sorted(parts.order.batch(1), key=lambda problem: len(problem.prompt))[:2]
+            samples = [rollout for group in parts.generator.sample(problems, 2, 0) for rollout in group]
+            close_episodes(rollout.episode for rollout in samples)
+            _write_probe(job, parts, samples)
+        with events.check("update on the longest sequences"):
+            drills = Drills(job, parts, _base(job), samples, events)
+            drills.update_on_longest()
+        with events.check("sample the longest sequences next to the optimizer's state"):
+            drills.sample_longest()
+            drills.fill_sampler()
+        with events.check("each variant on mixed, all-wrong, all-correct and empty responses"):
+            drills.rare_batches()
+        with events.check("grade odd responses, and responses to each problem"):
+            drills.grade()
+            drills.grade_power_towers()
+        if has_custom_code(job.config):
+            with events.check("custom code up to the last step, and a checkpoint there"):
+                drills.later_steps()
+                events.measured(checkpoint_bytes=_bytes_in(drills.last_checkpoint()))
+        _measure_gpu(job, events)
+
+
+def reload(job: RehearsalJob, events: Events) -> None:
+    with events.check("the saved weights equal the engine's"):
+        for name, checksums in pickle.loads((job.folder / CHECKSUMS).read_bytes()).items():
+            load_tokenizer(job.trial_path / name, job.config.model.chat_template_kwargs)
+            check_saved_weights(checksums, job.trial_path / name, _base(job))
+    with events.check("load the saved model, and compare the engine with plain float32"):
+        policy = job.trial_path / AVERAGED_POLICY  # the engine ends with these weights, if there are any
+        if not policy.is_dir():
+            policy = job.trial_path / "policy"
+        comparison = compare_with_plain(pickle.loads((job.folder / PROBE).read_bytes()), policy, _base(job), job.config)
+        comparison.check()
+        events.measured(**comparison.measurements())
+        if unchecked := comparison.list_unchecked():
+            events.send("not_checked", f"the gradient of {few(unchecked, 2)}, where rounding hides large errors")
+    if job.config.engine.fused:
+        with events.check("compare the fused operations with the plain ones"):
+            layer = compare_fused(job.config, _base(job))
+            events.measured(fused_gradient_difference=layer.gradient_difference, fused_speed=layer.speed)
+
+
+class _Rehearsed:
+    """A real trial, whose parts stay within reach. is_small: its steps take few problems, with mixed verdicts."""
+
+    def __init__(self, job: RehearsalJob, events: Events, is_small: bool) -> None:
+        self._job = job
+        self._events = events
+        self._is_small = is_small
+        self.parts: Parts  # at their real size
+        self.expected_weights: str | None = None
+        self.last_weights: WeightChecksums | None = None  # before the averaged weights replace them
+        self.called_tools: set[str] = set()
+        self.compilation = CompileMeter()
+        self.statuses = self._run()
+
+    def run_until(self, step: int) -> None:
+        for status in self.statuses:
+            if status.state is State.diverged:
+                raise DivergedError(status.reason)
+            if status.step >= step:
+                return
+
+    def _run(self) -> Generator[Status, None, None]:
+        job, self._begun = self._job, time.monotonic()
+        with owned(job.trial_path):
+            yield from run_owned(
+                job.config,
+                job.identity,
+                job.trial_path,
+                job.folder / ".bases",
+                job.tracking,
+                on_phase=self._on_phase,
+                on_parts=self._on_parts,
+            )
+
+    def _on_parts(self, parts: Parts) -> Parts:
+        self.parts = parts
+        self._events.measured(start_s=time.monotonic() - self._begun)
+        self._events.send("attention", describe_attention(cast("ProbedEngine", parts.engine).policy))
+        self.compilation = CompileMeter()  # `start_s` includes what was compiled so far
+        real = parts.config.evaluation
+        evaluation = replace(
+            real,
+            problems=min(real.problems, EVALUATED),
+            k=min(real.k, RESPONSES),
+            final_problems=min(real.final_problems or EVALUATED, EVALUATED),
+            final_k=None if real.final_k is None else min(real.final_k, RESPONSES),
+        )
+        if has_custom_code(parts.config):  # an advantage function also gets the groups of evaluations
+            evaluation = replace(evaluation, k=real.k)
+        parts = replace(parts, config=replace(parts.config, evaluation=evaluation))
+        return replace(with_small_batch(parts) if self._is_small else parts, regrade=self._on_groups)
+
+    def _on_groups(self, groups: list[Group]) -> list[Group]:
+        self.called_tools |= list_called_tools(groups)
+        return mixed(groups) if self._is_small else groups
+
+    def _on_phase(self, step: int, doing: str) -> None:
+        self._events.send("doing", f"step {step}: {doing}" if step else doing)
+        self.compilation.begin_phase(doing)
+        if doing.startswith(SAVING):
+            self.last_weights = checksum_engine(self.parts.engine, self._job.config)
+        if step and self.expected_weights is not None:
+            if step <= self._job.pause:
+                raise RehearsalError("the trial began again, because its checkpoint cannot be read")
+            if weights_digest(self.parts) != self.expected_weights:
+                raise RehearsalError("the resumed trial has other weights than the one that wrote the checkpoint")
+            self.expected_weights = None
+
+
+def _write_probe(job: RehearsalJob, parts: Parts, samples: Sequence[Rollout]) -> None:
+    assert isinstance(parts.generator, Episodes)
+    kl_loss_coef = max(variant.algorithm.kl_loss_coef for variant in job.variants.values())
+    config = replace(parts.config, algorithm=replace(parts.config.algorithm, kl_loss_coef=kl_loss_coef))
+    batch = build_probe_batch(samples, parts.generator.rules.ends[0], config)
+    probe = probe_engine(cast("ProbedEngine", parts.engine), parts.config, batch)
+    (job.folder / PROBE).write_bytes(pickle.dumps(probe))
+
+
+def _report_uncalled_tools(parts: Parts, called: set[str], events: Events) -> None:
+    """Their names go only to the warning, whose text stays out of the report."""
+    offered = [schema.get("function", schema)["name"] for schema in schemas_of(parts.task, parts.config.task)]
+    if uncalled := [name for name in offered if name not in called]:
+        events.measured(uncalled_tools=len(uncalled))
+        events.send("warning", f"no training step called these tools, so they were not tested: {', '.join(uncalled)}")
+
+
+def _base(job: RehearsalJob) -> Path:
+    return ensure_base(job.config, job.folder / ".bases")
+
+
+def _share_toy_base(job: RehearsalJob, events: Events) -> None:
+    """Takes the real toy base model from the runs folder, or trains it there, because the sweep needs it, too."""
+    if is_given(job.config.model) or job.is_shrunk:
+        return
+    events.send("doing", "training the base model")
+    fresh_code(job.config)
+    base = ensure_base(job.config, job.runs_dir / ".bases")
+    shutil.copytree(base, job.folder / ".bases" / base.name)
+
+
+def _measure_first_step(job: RehearsalJob, events: Events, compilation: CompileMeter) -> None:
+    """With `rollout.refresh_every`, the first step samples for the next, too. So times are means over both."""
+    _measure_gpu(job, events)
+    if job.is_shrunk:
+        return
+    steps = job.config.trainer.steps - job.pause
+    lines = [line.metrics for line in TrialRecord(job.trial_path).metric_lines()][-steps:]
+    events.measured(**{name: lines[0][key] for name, key in OF_FIRST_STEP.items() if key in lines[0]})
+    compilation.begin_phase("stopping")
+    events.measured(compile_s=sum(compilation.seconds.values()))
+    for phase in ("step", "sample", "verify", "score"):
+        seconds = sum(line.get(keys.timing(phase), 0.0) for line in lines) - compilation.seconds_in(phase)
+        events.measured(**{f"{phase}_s": max(0.0, seconds) / steps})
+
+
+def _measure_gpu(job: RehearsalJob, events: Events) -> None:
+    if on_gpu(job.config):
+        events.measured(gpu_memory_bytes=memory.peak(job.config)[keys.PERF_PEAK_MEMORY] * 2**30)
+
+
+def _bytes_in(folder: Path) -> int:
+    return sum(file.stat().st_size for file in folder.rglob("*") if file.is_file())
+
+
+def _described(error: BaseException) -> dict[str, object]:
+    """The error for the report. It names the places in the code without their text, which might hold a key."""
+    causes = [error]
+    while (cause := causes[-1].__cause__ or causes[-1].__context__) is not None and cause not in causes:
+        causes.append(cause)
+    is_own = isinstance(error, ConfigError | MachineError | RehearsalError | DivergedError)
+    frames = traceback.extract_tb(causes[-1].__traceback__)
+    message = str(error) if is_own else f"{type(error).__name__}: {error}"
+    if isinstance(causes[-1], OSError) and str(causes[-1]) not in message:  # torch hides why it could not write
+        message += f" ({causes[-1]})"
+    elif frames and not is_own:
+        message += f" ({Path(frames[-1].filename).name}, line {frames[-1].lineno})"
+    full_memory = find_full_memory("\n".join(f"{type(cause).__name__}: {cause}" for cause in causes))
+    if full_memory is FullMemory.gpu and any("vllm" in Path(frame.filename).parts for frame in frames):
+        full_memory = FullMemory.vllm
+    return {
+        "message": message,
+        "type": None if isinstance(error, RehearsalError) else " from ".join(type(cause).__name__ for cause in causes),
+        "places": [f"{'/'.join(Path(frame.filename).parts[-3:])}:{frame.lineno} in {frame.name}" for frame in frames],
+        "full_memory": full_memory,
+    }
+
+
+def run_stage(stage: str, job: RehearsalJob, events: Events) -> None:
+    """Runs start, resume or reload. An error becomes an event."""
+    make_importable()
+    try:
+        {"start": start, "resume": resume, "reload": reload}[stage](job, events)
+    except (Exception, SystemExit) as error:
+        traceback.print_exc()
+        events.send("error", _described(error))
+    events.send("end", None)
+
+
+def main(stage: str, events_file: str, parent: str) -> None:
+    """Reads the job from the standard input. The process ends with its parent."""
+    threading.Thread(target=die_with, args=(int(parent),), daemon=True).start()
+    with open(events_file, "a") as file:  # it stays open, because the error may be that no more files can be opened
+        run_stage(stage, pickle.load(sys.stdin.buffer), Events(file))
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,92 @@
+"""Builds a very small model that stands in for a real one, with its architecture, tokenizer and positions."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import torch
+from transformers import AutoModelForCausalLM, PreTrainedConfig, PreTrainedModel, PreTrainedTokenizerBase
+
+from minrl.core.errors import MissingError
+from minrl.trainer.config import ModelConfig
+from minrl.trainer.config.choices import Architecture
+from minrl.trainer.config.pretrained import ON_THE_HUB
+from minrl.trainer.data.check import model_files
+from minrl.trainer.models.build import architecture, load_shape, load_tokenizer
+from minrl.trainer.models.eos_tokens import ends_of, read_generation
+from minrl.trainer.models.prompt_lengths import positions_of
+from minrl.trainer.models.saving import copy_settings, save_model
+
+SPARE_TOKENIZER = ON_THE_HUB["smollm2_135m"]
+LAYERS, HEADS, HEAD_SIZE = 2, 2, 32  # vLLM supports no smaller heads on a CPU
+WIDTH = HEADS * HEAD_SIZE
+SIZES = {
+    "hidden_size": WIDTH,
+    "intermediate_size": 2 * WIDTH,
+    "num_hidden_layers": LAYERS,
+    "num_attention_heads": HEADS,
+    "num_key_value_heads": 1,
+    "head_dim": HEAD_SIZE,
+}
+SHRINKABLE = ("llama", "mistral", "qwen2", "qwen3")  # the types of models whose size depends only on `SIZES`
+TEACHING_STEPS = 60
+
+
+def build_stand_in(model: ModelConfig, folder: Path) -> list[str]:
+    """Writes the stand-in of a given model to `folder`. Returns what it lacks of that model, besides the weights.
+
+    If the model's files are not available, it has the shape in `model` and SmolLM2's tokenizer. Raises `MissingError`
+    if that is not available either.
+    """
+    lacks = []
+    own_files = model_files(model)
+    files = own_files or model_files(ModelConfig(SPARE_TOKENIZER))
+    if files is None:
+        raise MissingError(f"the tokenizer of {model.path} is not available: download it, or set model.path=FOLDER")
+    tokenizer, real = load_tokenizer(files), load_shape(files)
+    ends = ends_of(read_generation(files, real), real, tokenizer)
+    if own_files is None:
+        lacks.append(
+            f"the tokenizer and chat template of {model.path}, which are not available here (SmolLM2's were used)"
+        )
+        shape = architecture(model, len(tokenizer))
+    elif real.model_type in SHRINKABLE:
+        shape = real
+    else:
+        lacks.append(f"the architecture of {model.path}, {real.model_type} (a Llama was used)")
+        llama = ModelConfig(architecture=Architecture.llama, max_positions=positions_of(real) or 2**17)
+        shape = architecture(llama, len(tokenizer))
+    with torch.random.fork_rng(devices=[]):
+        torch.manual_seed(0)
+        stand_in = AutoModelForCausalLM.from_config(_shrunk(shape, ends), dtype=torch.float32)
+        _teach_to_answer(stand_in, tokenizer, ends[0])
+    folder.mkdir(parents=True)
+    copy_settings(files, folder)
+    generation = folder / "generation_config.json"
+    own_generation = generation.read_bytes() if generation.is_file() else None
+    save_model(stand_in, folder)
+    if own_generation is not None:
+        generation.write_bytes(own_generation)
+    return lacks
+
+
+def _shrunk(shape: PreTrainedConfig, ends: tuple[int, ...]) -> PreTrainedConfig:
+    content = shape.to_dict() | SIZES | {"eos_token_id": list(ends), "initializer_range": 0.02}
+    content.pop("quantization_config", None)
+    if content.get("layer_types"):
+        content["layer_types"] = [content["layer_types"][0], content["layer_types"][-1]]
+    return type(shape).from_dict(content)
+
+
+def _teach_to_answer(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, end: int) -> None:
+    """Teaches the model to box a digit and stop. With random weights, every response would reach the length limit."""
+    answers = [[*tokenizer.encode(f"It is \\boxed{{{digit}}}", add_special_tokens=False), end] for digit in range(10)]
+    targets = torch.tensor([answer for answer in answers if len(answer) == len(answers[0])])
+    optimizer = torch.optim.Adam(model.parameters(), lr=0.01)
+    for step in range(TEACHING_STEPS):
+        prompts = torch.randint(len(tokenizer), (len(targets), 1 + step))
+        inputs = torch.cat([prompts, targets[:, :-1]], dim=1)
+        logits = model(input_ids=inputs, logits_to_keep=targets.shape[1]).logits
+        torch.nn.functional.cross_entropy(logits.flatten(0, 1), targets.flatten()).backward()
+        optimizer.step()
+        optimizer.zero_grad()

@@ -1,0 +1,483 @@
+"""Runs one trial: starts or resumes it from its directory, takes its steps, records them, and writes checkpoints.
+
+`run_trial` is a generator, so that its caller can stop it between two steps. Closing it writes a checkpoint. If the
+process is killed, the next call repeats the steps since the last checkpoint, bit for bit on a CPU.
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import shutil
+import socket
+import time
+from collections.abc import Callable, Generator, Mapping, Sequence
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+from minrl.core import keys
+from minrl.core.allocator import give_back
+from minrl.core.errors import ConfigError, DivergedError, MachineError, NewProcessError
+from minrl.core.files import write_json
+from minrl.core.seeds import derive
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import to_dict
+from minrl.trainer.config.evaluation import average_power
+from minrl.trainer.config.trunks import NO_FORKS, Forks
+from minrl.trainer.custom_code.approved_hashes import noted_folder
+from minrl.trainer.custom_code.isolation import Watch, fresh_code, seed_generators
+from minrl.trainer.custom_code.loading import custom_errors
+from minrl.trainer.custom_code.trial_hashes import has_custom_code
+from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
+from minrl.trainer.data.heldout_sample import evaluated_in_training
+from minrl.trainer.engines.distributed.launch import Launcher, LocalLauncher
+from minrl.trainer.evaluation.base_model import BaseEvaluation
+from minrl.trainer.evaluation.during_training import evaluate, recorded_samples, to_score
+from minrl.trainer.loop import train_step
+from minrl.trainer.models.prompts import recorded_frame
+from minrl.trainer.records.base_model import describe_base
+from minrl.trainer.records.checkpoint import TrialProgress, drop_checkpoints, load_checkpoint
+from minrl.trainer.records.checksums import write_sums
+from minrl.trainer.records.directory import (
+    CODE_WARNINGS,
+    DIED,
+    MODEL_CONTENTS,
+    State,
+    Status,
+    TrialIdentity,
+    TrialRecord,
+)
+from minrl.trainer.records.environment import environment, with_commit
+from minrl.trainer.records.input_hashes import WRITTEN, noted_inputs
+from minrl.trainer.records.owner import heartbeat, owned
+from minrl.trainer.records.repair import repair
+from minrl.trainer.records.result_versions import code_hash
+from minrl.trainer.records.resuming import GIVEN, resume_with
+from minrl.trainer.records.samples import write_samples
+from minrl.trainer.records.solve_counts import write_solved
+from minrl.trainer.records.tracking.background import background_mirror
+from minrl.trainer.records.tracking.store import Tracking
+from minrl.trainer.records.trial_ids import base_hash, given_hash
+from minrl.trainer.rollout import Problem
+from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling.for_evaluation import evaluating
+from minrl.trainer.step.components import Parts
+from minrl.trainer.step.state import load_method_state
+from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.step.timer import Clock
+from minrl.trainer.trial import memory
+from minrl.trainer.trial.averaging import WeightAverage
+from minrl.trainer.trial.base_models.ensure import ensure_base
+from minrl.trainer.trial.base_models.response_cache import BaseAnswers
+from minrl.trainer.trial.build import build_parts, close_parts
+from minrl.trainer.trial.checkpoints import Saver
+from minrl.trainer.trial.determinism_check import NOT_CHECKED, check_determinism
+from minrl.trainer.trial.early_stopping import End, check_rules, end_of
+from minrl.trainer.trial.finish import finish_policies
+from minrl.trainer.trial.trunks import Statuses, Trunks
+
+log = logging.getLogger(__name__)
+
+_REHEARSAL = "rehearsal_s"  # in environment.json
+
+
+def run_trial(
+    config: TrialConfig,
+    identity: TrialIdentity,
+    path: Path,
+    bases_dir: Path,
+    tracking: Tracking | None,
+    launcher: Launcher | None = None,
+    on_phase: Callable[[int, str], None] | None = None,
+    base: str | None = None,
+    forks: Forks = NO_FORKS,
+) -> Generator[Status, None, None]:
+    """Runs one trial from its newest checkpoint in `path` to its end; yields its status after every step.
+
+    A finished trial yields its status once. A trial that another process runs raises `ConfigError`. An error is
+    recorded as `failed` and raised; a loss that is not finite ends the trial as `diverged`. `launcher` starts the other
+    ranks of an engine; default: processes on this machine. `on_phase` is called with the step and what it does, as in
+    "sampling". `base` is the id of the base model (`trainer.records.trial_ids.ids_of`), if the caller has it.
+    `forks` lets the trials of a sweep share their common beginnings.
+    """
+    with owned(path):
+        yield from run_owned(config, identity, path, bases_dir, tracking, launcher, on_phase, base=base, forks=forks)
+
+
+def run_owned(
+    config: TrialConfig,
+    identity: TrialIdentity,
+    path: Path,
+    bases_dir: Path,
+    tracking: Tracking | None,
+    launcher: Launcher | None = None,
+    on_phase: Callable[[int, str], None] | None = None,
+    given: Sequence[str] | None = None,
+    base: str | None = None,
+    forks: Forks = NO_FORKS,
+    until: int | None = None,
+    on_parts: Callable[[Parts], Parts] | None = None,
+) -> Generator[Status, None, None]:
+    """`run_trial` for a caller that has `owned` the directory. `given` are the settings as the user wrote them.
+
+    until: for a trunk, the step after which it saves its state and policy, and stops.
+    on_parts: for a rehearsal. It gets the parts once they are built, and returns those that the trial uses.
+    """
+    fresh_code(config)
+    record = TrialRecord(path)
+    repair(record, config, identity)
+    status = resume_with(record, config) if record.exists else record.status()
+    if status is not None and status.state.final:
+        yield status
+        return
+    if not record.exists:
+        written = {} if given is None else {GIVEN: list(given)}
+        here = environment() | {"code_hash": code_hash(to_dict(config))}
+        here |= {MODEL_CONTENTS: given_hash(config.model), **noted_inputs(config), **noted_folder(config.task, path)}
+        record.create(config, identity, here | written)
+    if status is not None and status.state is State.running:  # its last process died silently
+        before = record.environment()
+        record.write_environment({**before, DIED: before.get(DIED, 0) + 1})
+    base = base or base_hash(config)
+    trial = _Trial(config, record, bases_dir, tracking, launcher or LocalLauncher(), status, on_phase, base, on_parts)
+    try:
+        with heartbeat(path) as note, custom_errors(SystemExit):  # an exit of custom code is no interruption
+            yield from trial.run(note, forks, until)
+    except GeneratorExit:
+        trial.interrupt()
+        raise
+    except (KeyboardInterrupt, SystemExit):  # within a step, whose partial result must not be saved
+        trial.end(State.interrupted, None)
+        raise
+    except NewProcessError as error:
+        trial.end(State.interrupted, str(error))
+        raise
+    except Exception as error:
+        cause = memory.shortage(error, config) or error
+        said = str(cause) if isinstance(cause, ConfigError | MachineError) else f"{type(error).__name__}: {error}"
+        trial.end(State.failed, said.splitlines()[0])
+        if cause is not error:
+            raise cause from error
+        raise
+    finally:
+        trial.close()
+
+
+class _Trial:
+    """The parts and the state of a running trial."""
+
+    def __init__(
+        self,
+        config: TrialConfig,
+        record: TrialRecord,
+        bases_dir: Path,
+        tracking: Tracking | None,
+        launcher: Launcher,
+        before: Status | None,
+        on_phase: Callable[[int, str], None] | None,
+        base: str,
+        on_parts: Callable[[Parts], Parts] | None,
+    ) -> None:
+        self._config, self._record = config, record
+        self._bases_dir, self._base_id = bases_dir, base
+        self._launcher = launcher
+        self._on_phase = on_phase
+        self._on_parts = on_parts
+        self._lines = {line.step: line for line in record.repair_metrics()}
+        self._mirror = background_mirror(tracking, record)
+        self._progress = TrialProgress()
+        self._average = WeightAverage(average_power(config.evaluation))
+        self._started_at = before.started_at if before else time.time()
+        self._reached = before.step if before else 0  # shown until a resumed trial has come as far again
+        self._shown = dict(before.metrics) if before else {}
+        self._parts: Parts | None = None
+        self._watch: Watch | None = None
+        self._without_effect: list[str] = []
+        self._base: Path
+        self._base_evaluation: BaseEvaluation
+        self._saver: Saver
+        self._final = False
+
+    # --- stepping -----------------------------------------------------------------------------------------------------
+
+    def run(self, note: Callable[[str], None], forks: Forks, until: int | None) -> Generator[Status, None, None]:
+        """Takes all steps from the newest checkpoint on. `note` is called with each phase."""
+        self._note = note
+        self._status(State.running)
+        try:
+            policies = yield from self._from_trunks(forks)
+        except DivergedError as error:
+            yield self.end(State.diverged, str(error))
+            return
+        memory.start_afresh(self._config)
+        parts = self._build(policies)
+        memory.spare_if_tight(self._config)
+        evaluation = parts.config.evaluation
+        heldout = evaluated_in_training(parts.task, evaluation.problems, evaluation.tuning)
+        self._record.note_heldout(len(heldout))
+        if self._mirror is not None:
+            self._mirror.log_names()
+        begun = self._progress.step
+        end = self._end_of(self._lines[begun].metrics) if begun else None  # it may have been killed while it ended
+        last = (until or self._config.trainer.steps) if end is None else begun
+        for step in range(begun + 1 if begun else 0, last + 1):
+            try:
+                metrics, end = self._take(step, parts, heldout)
+            except DivergedError as error:
+                yield self.end(State.diverged, f"step {step}: {error}")
+                return
+            status = self._record_step(step, metrics)
+            if end is not None or step == last:
+                break
+            self._saver.after_step(self._progress)
+            yield status
+        self._check_code()
+        self._check_effects(is_over=until is None)
+        yield self._finish(parts, end) if until is None else self._finish_trunk()
+
+    def _from_trunks(self, forks: Forks) -> Generator[Status, None, dict[str, Path]]:
+        """Takes over the steps of the trial's trunk. Returns the policies of other trunks, for `model.others`."""
+
+        def train(config: TrialConfig, it: TrialIdentity, path: Path, base: str, step: int) -> Statuses:
+            return run_owned(config, it, path, self._bases_dir, None, self._launcher, base=base, until=step)
+
+        trunks = Trunks(self._config, self._record, self._bases_dir, self._base_id, train)
+        with closing(trunks.prepare(forks)) as activities:
+            for doing in activities:
+                self._tell(0, doing)
+                yield self._status(State.running)
+        if trunks.has_taken_over:
+            self._lines = {line.step: line for line in self._record.metric_lines()}
+            if self._mirror is not None:
+                for line in self._lines.values():
+                    self._mirror.log(line)
+                self._mirror.log_artifacts(self._record.artifacts())
+            self._shown |= {key: it for line in self._lines.values() for key, it in line.metrics.items()}
+        return trunks.policies
+
+    def _finish_trunk(self) -> Status:
+        self._saver.checkpoint(self._progress)
+        self._saver.wait()
+        drop_checkpoints(self._record.path / "checkpoints", keep=1)
+        self._saver.policy(self._record.path / "policy")
+        status = self.end(State.interrupted, None)
+        self._final = True
+        return status
+
+    def _finish(self, parts: Parts, end: End | None) -> Status:
+        """Writes what remains of the trial: its policies, and the state from which it can take more steps."""
+        if self._config.trainer.keep_state:
+            self._saver.checkpoint(self._progress)
+        self._tell(self._progress.step, "saving and evaluating the final policy")
+        seed_generators(self._config, "final")
+        finish_policies(
+            parts,
+            self._record,
+            self._progress.step,
+            self._average,
+            self._saver,
+            self._mirror,
+            self._tokenizer,
+            self._base,
+            self._base_evaluation,
+        )
+        self._saver.wait()
+        write_sums(self._record.path, self._record.kept_files())
+        return self.end(State.done, None) if end is None else self.end(end.state, end.reason)
+
+    def _take(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> tuple[dict[str, float], End | None]:
+        """A step's metrics, and the trial's end if it ends here. Step 0 only evaluates the base model."""
+        if step == 0:
+            metrics = self._evaluate(0, parts, heldout)
+            check_rules(0, metrics, self._config.trainer)
+            return metrics, None
+        seed_generators(self._config, "step", step)
+        average = partial(self._average.add, step, parts.engine)
+        metrics = train_step(step, parts, self._progress, partial(self._tell, step), average)
+        check_rules(step, metrics, self._config.trainer)
+        due = step == self._config.trainer.steps or step % self._config.evaluation.every == 0
+        if due:
+            metrics |= self._evaluate(step, parts, heldout)
+        end = self._end_of(metrics)
+        if end is not None and not due:
+            metrics |= self._evaluate(step, parts, heldout)
+        return metrics, end
+
+    def _build(self, policies: Mapping[str, Path]) -> Parts:
+        """Loads or trains the base model, and restores the newest checkpoint."""
+        self._tell(0, "loading the model")
+        self._base = ensure_base(self._config, self._bases_dir, base=self._base_id)
+        fresh_code(self._config)  # a trunk, or the training of the base model, may have used it
+        parts = self._parts = build_parts(self._config, self._base, self._launcher, policies)
+        if self._on_parts is not None:
+            parts = self._on_parts(parts)
+        self._saver = Saver(parts, self._record, self._base, self._average)
+        # The record includes what the model's template adds by itself, because no sample shows it.
+        assert parts.frozen is not None
+        self._tokenizer = parts.frozen.tokenizer
+        frame = recorded_frame(self._tokenizer, parts.order.batch(1)[0])
+        found = with_commit(self._record.environment(), self._config) | describe_base(self._record, self._base)
+        if found.get("code_hash") == code_hash() and not self._record.metric_lines():
+            found["code_hash"] = code_hash(to_dict(self._config))  # a model of the hub may not have been here before
+        checkpoint = load_checkpoint(self._record.path / "checkpoints")
+        if checkpoint is not None and not self._record.has_steps(checkpoint[0].step):
+            log.warning("%s lacks steps before its checkpoint: it starts again", self._record.path / "metrics.jsonl")
+            checkpoint = None  # closes its files, which NFS could not remove otherwise
+            shutil.rmtree(self._record.path / "checkpoints")
+            self._reached = 0
+        elif checkpoint is not None:
+            self._progress, state = checkpoint
+            parts.engine.load_state(state)
+            self._average.load_state(state, parts.engine)
+            load_method_state(parts, state)
+        if checkpoint is None and self._config.trainer.start_from is not None:
+            raise MachineError(f"the checkpoint of {self._record.path} was damaged: run the same command again")
+        parts.generator.load_weights(parts.engine.weights())
+        self._record.write_environment({**found, **frame})
+        self._base_evaluation = BaseEvaluation(parts.config, self._record, self._bases_dir, self._base_id)
+        self._watch = Watch(self._config, parts.task) if has_custom_code(self._config) else None
+        self._take_twice(parts)
+        return parts
+
+    def _take_twice(self, parts: Parts) -> None:
+        """Takes a step twice and undoes it: for `trainer.deterministic`, and once to test a step function."""
+        config = self._config
+        environment = self._record.environment()
+        step = self._progress.step + 1
+        is_new = config.algorithm.step is not None and _REHEARSAL not in environment and step <= config.trainer.steps
+        environment["deterministic"] = NOT_CHECKED
+        if not (config.trainer.deterministic or is_new):
+            self._record.write_environment(environment)
+            return
+        self._tell(0, "taking a step twice")
+        is_exact = config.trainer.deterministic or not config.resources.gpus
+        rehearsal = check_determinism(parts, min(step, config.trainer.steps), times=2 if is_exact else 1)
+        if config.trainer.deterministic:
+            environment["deterministic"] = str(rehearsal)
+            if rehearsal.differs:
+                log.warning("trainer.deterministic: a step taken twice %s", rehearsal)
+        self._record.write_environment(environment | {_REHEARSAL: round(rehearsal.seconds, 3)})
+        if self._watch is not None:
+            self._check_code(differs=rehearsal.differs)
+            fresh_code(config, force=bool(rehearsal.differs))
+            self._watch = Watch(config, parts.task)
+
+    def _check_code(self, differs: Sequence[str] = ()) -> None:
+        """Records state of custom code that no checkpoint has. differs: what two equal steps have not agreed in."""
+        if self._watch is None:
+            return
+        environment = self._record.environment()
+        written = self._watch.written_files()
+        assert self._parts is not None
+        undeclared = describe_undeclared_files(self._config, self._parts.task)
+        others = set(environment.get(CODE_WARNINGS, ())) - {*self._without_effect, *undeclared}
+        if lines := undeclared + (self._watch.warnings(differs) if written or not others else []):
+            environment[CODE_WARNINGS] = list(dict.fromkeys([*environment.get(CODE_WARNINGS, ()), *lines]))
+            environment[WRITTEN] = sorted({*environment.get(WRITTEN, ()), *written})
+            self._record.write_environment(environment)
+
+    def _check_effects(self, is_over: bool = False) -> None:
+        """Records the lines of a step function that have no effect. A later effect withdraws the warning."""
+        assert self._parts is not None
+        lines = self._parts.effects.warnings(is_over)
+        if lines != self._without_effect:
+            environment = self._record.environment()
+            others = [line for line in environment.get(CODE_WARNINGS, ()) if line not in self._without_effect]
+            self._record.write_environment({**environment, CODE_WARNINGS: list(dict.fromkeys(others + lines))})
+            self._without_effect = lines
+
+    def _end_of(self, metrics: Mapping[str, float]) -> End | None:
+        return end_of(metrics, self._config.trainer, self._record.path)
+
+    # --- recording ----------------------------------------------------------------------------------------------------
+
+    def _record_step(self, step: int, metrics: Mapping[str, float]) -> Status:
+        """Records a step. The line of an earlier attempt at it stays, because MLflow has its timestamp."""
+        if not self._record.exists:
+            raise MachineError(f"{self._record.path} was removed during training: run the same command to start again")
+        if step not in self._lines:
+            line = self._lines[step] = self._record.append_metrics(step, {**metrics, **memory.peak(self._config)})
+            if self._mirror is not None:
+                self._mirror.log(line)
+        self._shown |= self._lines[step].metrics
+        if step <= 1 or step % self._config.trainer.checkpoint_every == 0:
+            self._check_code()
+        self._check_effects()
+        return self._status(State.running)
+
+    def _evaluate(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> dict[str, float]:
+        clock = Clock(partial(self._tell, step))
+        give_back()  # updates leave free memory in pieces, too small for an evaluation's larger tensors
+        with clock("evaluate"):
+            seed = derive(self._config.seed, "evaluate", step)
+            seed_generators(self._config, "evaluate", step)
+            sampler = evaluating(parts.generator, self._config, self._tokenizer, to_score(heldout, parts.config))
+            are_episodes = isinstance(parts.generator, Episodes) and parts.generator.plays(heldout)
+            if step == 0 and not are_episodes:  # an episode has state, which no cache can hold
+                sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
+            result = evaluate(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)
+        rollouts = [rollout for group in result.scored for rollout in group.rollouts]
+        # Also after the last update. The first call sets the floor.
+        check_sync(rollouts, result.scores, self._progress, parts.dtype)
+        rows = recorded_samples(step, result, self._config, self._tokenizer)
+        write_samples(self._record.path / "samples" / f"step_{step}.parquet", rows)
+        write_json(self._record.path / "eval" / f"step_{step}.json", result.metrics)
+        write_solved(self._record.path / "eval" / f"step_{step}.parquet", result.groups)
+        if self._mirror is not None:
+            self._mirror.log_artifacts(p for p in self._record.artifacts() if p.stem == f"step_{step}")
+        return {**result.metrics, keys.timing("evaluate"): clock.total}
+
+    def _tell(self, step: int, doing: str) -> None:
+        self._note(f"step {step}: {doing}" if step else doing)
+        if self._on_phase is not None:
+            self._on_phase(step, doing)
+
+    def _status(self, state: State, reason: str | None = None, kept: bool = True) -> Status:
+        status = Status(
+            state=state,
+            step=self._progress.step,
+            steps=self._config.trainer.steps,
+            started_at=self._started_at,
+            updated_at=time.time(),
+            pid=os.getpid(),
+            host=socket.gethostname(),
+            reason=reason,
+            metrics={key: value for key, value in self._shown.items() if math.isfinite(value)},
+        )
+        if kept:
+            reached = self._reached if state is State.running else 0
+            self._record.write_status(replace(status, step=max(status.step, reached)))
+        return status
+
+    # --- ending -------------------------------------------------------------------------------------------------------
+
+    def interrupt(self) -> None:
+        """Ends the trial between two steps, and keeps everything up to the last one."""
+        if self._final:
+            return
+        if self._parts is not None and self._progress.step > 0:
+            self._saver.checkpoint(self._progress)
+            self._saver.wait()
+        self.end(State.interrupted, None)
+
+    def end(self, state: State, reason: str | None) -> Status:
+        """Ends the trial. MLflow comes first: a trial is final only when everything that could be sent has been."""
+        if self._parts is not None:
+            self._saver.give_up()
+        if not self._record.exists:  # its directory is gone, and must not be created again
+            return self._status(state, reason, kept=False)
+        if self._mirror is not None:
+            self._mirror.finish(state, reason)
+        status = self._status(state, reason)
+        self._final = state.final
+        if self._final:
+            keep = state is not State.diverged and self._config.trainer.keep_state
+            drop_checkpoints(self._record.path / "checkpoints", keep=int(keep))
+        return status
+
+    def close(self) -> None:
+        if self._parts is not None:
+            close_parts(self._parts)

@@ -1,0 +1,230 @@
+"""Trains one model in this process, and prints its progress. PyTorch and MLflow are imported after the checks."""
+
+from __future__ import annotations
+
+import glob
+import re
+import shlex
+import sys
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from minrl.core.addresses import default_uri
+from minrl.core.commands import command
+from minrl.core.errors import ConfigError, SyncError
+from minrl.core.files import local_path
+from minrl.core.keys import SINGLE
+from minrl.core.nonfatal import warn_on_error
+from minrl.core.signals import StopSignals
+from minrl.core.terminal import open_console
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.compose import compose
+from minrl.trainer.config.schema import START_FROM
+from minrl.trainer.config.setting_warnings import cautions
+from minrl.trainer.config.trunks import all_trunks, with_trunks
+from minrl.trainer.config.unused_settings import UNREAD_BY_TRAIN, note_unread, unread_in
+from minrl.trainer.custom_code.permission import check_algorithm_code, check_code
+from minrl.trainer.custom_code.trial_hashes import has_custom_code
+from minrl.trainer.records.base_model import kept_base
+from minrl.trainer.records.directory import Status, TrialIdentity, TrialRecord
+from minrl.trainer.records.owner import owned
+from minrl.trainer.records.reevaluation import all_lines
+from minrl.trainer.records.repair import repair
+from minrl.trainer.records.result_versions import describe_earlier_episodes
+from minrl.trainer.records.resuming import begun_before, has_more_steps, why_outdated
+from minrl.trainer.records.trial_ids import base_hash, ids_of
+from minrl.trainer.trial.display.no_signal import code_warnings, trial_warnings
+from minrl.trainer.trial.display.progress import reached, shown_base_training, shown_progress
+from minrl.trainer.trial.machine_needs import Workload, find_space_problems
+from minrl.trainer.trial.preflight import check_prompts, checks_here, names_before
+
+if TYPE_CHECKING:
+    from minrl.trainer.records.tracking.store import Tracking
+
+
+def train_single(
+    overrides: list[str], name: str | None, runs_dir: Path, tracking_uri: str | None, offline: bool
+) -> tuple[Path, int]:
+    """Starts or resumes a trial. Returns its folder and the exit code. Raises `ConfigError` before it writes."""
+    if name is not None and not re.fullmatch(r"[\w.+=-]*\w[\w.+=-]*", name):
+        raise ConfigError(f"--name {name!r} cannot name a folder: use letters, digits and . _ + = -")
+    config = _with_trunks(compose(overrides), runs_dir)
+    if has_custom_code(config):
+        from minrl.trainer.custom_code.isolation import fresh_code  # only here, because it brings torch
+
+        fresh_code(config)  # before the checks import it
+    note_unread(overrides, {**UNREAD_BY_TRAIN, **unread_in(config)})
+    for check in checks_here(runs_dir):  # so that errors are reported before anything is written
+        check(config)
+    ids = ids_of(config)
+    identity = TrialIdentity(SINGLE, name or _algorithm_name(overrides), config.seed, ids.trial)
+    identity, resumed = begun_before(runs_dir / SINGLE, identity, config, overrides)
+    check_prompts(resumed)
+    record = TrialRecord(runs_dir / SINGLE / identity.folder)
+    base = kept_base(record, resumed, runs_dir / ".bases") or (ids.base if resumed is config else base_hash(resumed))
+    with owned(record.path):
+        return record.path, _train_rest(resumed, identity, record, runs_dir, offline, tracking_uri, overrides, base)
+
+
+def _with_trunks(config: TrialConfig, runs_dir: Path) -> TrialConfig:
+    """Here, ``NAME@STEP`` names a trial of `minrl train` with the same seed, or the folder of any trial."""
+
+    def config_of(name: str) -> TrialConfig:
+        named = (runs_dir / SINGLE).glob(f"{glob.escape(name)}-seed{config.seed}-*") if "/" not in name else ()
+        records = list(
+            filter(lambda each: each.exists, map(TrialRecord, (local_path(name, START_FROM), *sorted(named))))
+        )
+        if not records:
+            raise ConfigError(f"no trial {name!r} with seed {config.seed} in {runs_dir / SINGLE}: train it first")
+        if len(records) > 1:
+            raise ConfigError(f"several trials are called {name}: write the folder, as in {records[0].path}@STEP")
+        other = records[0].config()
+        for each in (other, *(trunk.config for trunk in all_trunks(other))):
+            check_code(each.task, (), Path.cwd())
+            check_algorithm_code(each, (), Path.cwd())
+        return other
+
+    return with_trunks(config, config_of)
+
+
+def _train_rest(
+    config: TrialConfig,
+    identity: TrialIdentity,
+    record: TrialRecord,
+    runs_dir: Path,
+    offline: bool,
+    tracking_uri: str | None,
+    given: list[str],
+    base: str,
+) -> int:
+    """Trains the remaining steps of a trial that this process owns."""
+
+    repair(record, config, identity)
+    status = record.status()
+    otherwise = why_outdated(record) if record.exists else None
+    if otherwise is not None:
+        print(f"this trial was started by an earlier version of minrl: {otherwise}. To train it again, add --name")
+    if status is not None:
+        _warn(describe_earlier_episodes(record.environment(), status.metrics), set())
+    if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
+        with warn_on_error("the search for warnings"):
+            _warn([*code_warnings(record), *trial_warnings(record, status)], set())
+        print("already ", end="")
+        _conclude(status, record, runs_dir)
+        return 0
+    with warn_on_error("the search for warnings"):
+        space = find_space_problems(Workload([config], runs_dir, folders=[record.path]))
+        _warn([*cautions(config), *(finding.text for finding in space)], set())
+    return _train(
+        config, identity, record, runs_dir, None if offline else _tracking(tracking_uri, runs_dir), given, base
+    )
+
+
+def _train(
+    config: TrialConfig,
+    identity: TrialIdentity,
+    record: TrialRecord,
+    runs_dir: Path,
+    tracking: Tracking | None,
+    given: list[str],
+    base: str,
+) -> int:
+    """Trains until the trial is done or a signal stops it.
+
+    The base model comes first, where Ctrl-C may stop at once.
+    """
+    from minrl.trainer.trial.base_models.ensure import ensure_base
+    from minrl.trainer.trial.run import run_owned
+
+    with warn_on_error("the description of the trial"):
+        print(f"{identity.run_name}: {record.path}\n{names_before(config)}", flush=True)
+        left = _what_was_left(record)
+        if left:
+            print(left, flush=True)
+    with shown_base_training(open_console()) as on_step:
+        ensure_base(config, runs_dir / ".bases", on_step, base)
+    stop = StopSignals()
+    stop.install()
+    warned: set[str] = set()
+    with shown_progress(open_console()) as show:
+        run = run_owned(
+            config,
+            identity,
+            record.path,
+            runs_dir / ".bases",
+            tracking,
+            on_phase=show.doing,
+            given=given,
+            base=base,
+        )
+        try:
+            for status in run:
+                with warn_on_error("the search for warnings"):
+                    _warn(code_warnings(record), warned)
+                if status.metrics or status.state.final:  # otherwise a trunk is being trained
+                    show(status)
+                with warn_on_error("the search for warnings"):
+                    _warn(trial_warnings(record, status), warned)
+                if stop.number and not status.state.final:
+                    run.close()
+                    break
+        except SyncError as error:
+            print(f"error: {error}", file=sys.stderr)
+            return 1
+        except KeyboardInterrupt:
+            print("stopped within a step; run the same command again to resume from the last checkpoint")
+            return stop.exit_code or 0
+        finally:
+            stop.restore()
+    if status.state.final:
+        _conclude(status, record, runs_dir)
+        return 0
+    print(f"stopped after step {status.step} of {status.steps}; run the same command again to resume")
+    return stop.exit_code or 0
+
+
+def _warn(lines: Iterable[str], warned: set[str]) -> None:
+    """Prints the warnings that are not in `warned`, and adds them."""
+    for line in lines:
+        if line not in warned:
+            warned.add(line)
+            print(f"warning: {line}", file=sys.stderr, flush=True)
+
+
+def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:
+    """Prints how the trial ended, where it is, its results, and what to do next."""
+
+    done = status.state in ("done", "stopped")  # both leave a model
+    place = record.path / "policy" if done else record.path
+    print(f"{status.state}{f' ({status.reason})' if status.reason else ''}: {place}")
+    with warn_on_error("the summary"):
+        for line in reached(all_lines(record)):
+            print(line)
+    if done:
+        print("next:", command(f"evaluate {shlex.quote(str(record.path))} --show 4", runs_dir))
+
+
+def _what_was_left(record: TrialRecord) -> str | None:
+    """From where a trial resumes; None if it has not started before."""
+    status, step = record.status(), record.checkpoint_step()
+    if status is None:
+        return None
+    ended = f"it failed ({status.reason})" if status.state == "failed" else "it was stopped"
+    if step is None:
+        return f"starting again: {ended} before its first checkpoint"
+    return f"resuming from its checkpoint of step {step} of {status.steps}: {ended} after step {status.step}"
+
+
+def _tracking(uri: str | None, runs_dir: Path) -> Tracking:
+    from minrl.trainer.records.tracking.store import Tracking, prepare_store
+
+    uri = uri or default_uri(runs_dir)
+    prepare_store(uri)
+    return Tracking(uri, parent_run_id=None)
+
+
+def _algorithm_name(overrides: list[str]) -> str:
+    """The preset in the last ``algorithm=``, as part of a folder name."""
+    chosen = [value for key, _, value in (item.partition("=") for item in overrides) if key == "algorithm"]
+    return (chosen or ["reinforce"])[-1].replace("/", ".")

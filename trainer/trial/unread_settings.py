@@ -1,0 +1,34 @@
+"""Finds settings that a custom function gets, or should get, and never reads."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from minrl.trainer.algorithm.custom_functions import advantage_function, loss_function, step_function
+from minrl.trainer.config import OptimConfig, TrialConfig
+from minrl.trainer.config.choices import OPTIMIZERS, Baseline
+from minrl.trainer.engines.optimizers import optimizer_function
+
+
+def unread_settings(config: TrialConfig) -> Iterator[str]:
+    """One warning for each."""
+    algorithm = config.algorithm
+    optim = config.optim
+    expected = []
+    for kind, load in {"step": step_function, "advantage": advantage_function, "loss": loss_function}.items():
+        for name in getattr(algorithm, f"{kind}_params"):
+            expected.append((load(algorithm), f"algorithm.{kind}_params", name))
+    if optim.optimizer not in OPTIMIZERS:
+        function = optimizer_function(optim)
+        expected += [(function, "optim.optimizer_params", name) for name in optim.optimizer_params]
+        if "lr" in function.arguments:
+            expected.append((function, "optim", "lr"))
+        for name in ("weight_decay", "beta1", "beta2"):  # a critic's optimizer reads them, too
+            if (
+                getattr(optim, name) not in (0, getattr(OptimConfig, name))
+                and algorithm.baseline is not Baseline.critic
+            ):
+                expected.append((function, "optim", name))
+    for function, section, name in expected:
+        if function.ignores(name):
+            yield f"{section}.{name} has no effect, because {function.place} reads no argument {name}. Use it there"
