@@ -1,4 +1,4 @@
-"""Creates, parses and shows addresses of MLflow stores."""
+"""Builds, parses and redacts MLflow tracking URIs."""
 
 from __future__ import annotations
 
@@ -65,16 +65,16 @@ def certificates() -> dict[str, Any]:
     }
 
 
-def remedy(uri: str, said: str) -> str | None:
-    """What the user can do about a store that raised an error with this text; None if that is not known.
+def remedy(uri: str, error_message: str) -> str | None:
+    """Suggests a fix for an error of an MLflow store. Returns None if no fix is known.
 
-    It is known for a SQLite file that is damaged or incomplete, and for a server that rejects its own host name or has
-    a private certificate.
+    Fixes are known for a corrupted or incomplete SQLite file, and for a server that rejects its own host name or has a
+    private certificate.
     """
     if kind(uri) in ("http", "https"):
-        return next((what for text, what in _OF_SERVERS.items() if text in said), None)
+        return next((fix for text, fix in _OF_SERVERS.items() if text in error_message), None)
     file = sqlite_file(uri)
-    if file is None or not _BROKEN.search(said):
+    if file is None or not _BROKEN.search(error_message):
         return None
     return (
         f"move {file} away and run the same `minrl sweep` again, or `minrl sync`: everything is sent again from the "
@@ -87,8 +87,8 @@ def remedy(uri: str, said: str) -> str | None:
 
 def public(uri: str) -> str:
     """The address without login, options and fragment, because each can contain a secret."""
-    scheme, mark, rest = uri.partition("://")
-    if not mark:
+    scheme, separator, rest = uri.partition("://")
+    if not separator:
         return uri
     host = re.split("[/?#]", rest, maxsplit=1)[0]
     if "@" in host:
@@ -103,7 +103,7 @@ def public(uri: str) -> str:
 
 
 def without_secrets(text: str, uri: str) -> str:
-    """`text` without the secrets in `uri`, in any encoding, and without those in any other address.
+    """Removes the secrets of `uri`, in any URL encoding, and those of all other URIs from a text.
 
     For error messages.
     """
@@ -111,26 +111,29 @@ def without_secrets(text: str, uri: str) -> str:
     forms = {form for secret in _secrets(uri) for form in _forms(secret)}
     for form in sorted(forms, key=len, reverse=True):
         text = text.replace(form, "***")
-    return _ADDRESS.sub(lambda found: public(found.group()), text)
+    return _ADDRESS.sub(lambda match: public(match.group()), text)
 
 
 def _secrets(uri: str) -> Iterator[str]:
-    """The password and its parts, in case it was split wrongly; a login that is a token; values of options."""
+    """Yields the secrets in a URI: the password, a login that is a token, and the values of options.
+
+    It also yields the parts of the password, because a library may split it wrongly.
+    """
     rest = uri.partition("://")[2]
     if not rest.startswith("/"):
-        login, at, place = rest.rpartition("@")
+        login, at_sign, after_login = rest.rpartition("@")
         user, colon, password = login.partition(":")
         if colon:
             yield password
             yield from (piece for piece in re.split("[@/?#:]", password) if len(piece) > 2)
-        elif at and kind(uri) in ("http", "https"):
+        elif at_sign and kind(uri) in ("http", "https"):
             yield user
-        rest = place if at else rest
+        rest = after_login if at_sign else rest
     for name, value in parse_qsl(rest.partition("?")[2].partition("#")[0]):
         if name.lower() not in _PLAIN_OPTIONS:
             yield value
 
 
 def _forms(secret: str) -> set[str]:
-    plain = {secret, unquote(secret), unquote_plus(secret)}
-    return {form for each in plain for form in (each, quote(each), quote(each, safe=""), quote_plus(each))} - {""}
+    decoded = {secret, unquote(secret), unquote_plus(secret)}
+    return {form for text in decoded for form in (text, quote(text), quote(text, safe=""), quote_plus(text))} - {""}

@@ -24,7 +24,7 @@ def return_freed_memory() -> None:
 
 
 def give_back() -> None:
-    """Returns the memory that is free now.
+    """Returns free heap memory to the operating system.
 
     The C library keeps freed tensors of up to 32 MB, in pieces between those in use. After a trial with 135 M
     parameters, this was two gigabytes, which the next trial did not reuse.

@@ -26,11 +26,13 @@ def search_checkout_last() -> None:
 class _CheckoutLastFinder:
     @staticmethod
     def find_spec(name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        own_folder = os.path.join(ROOT, name)
-        if path is not None or name in ("minrl", *PACKAGES) or not os.path.isdir(own_folder):
+        checkout_folder = os.path.join(ROOT, name)
+        if path is not None or name in ("minrl", *PACKAGES) or not os.path.isdir(checkout_folder):
             return None
         spec = PathFinder.find_spec(name)
         if spec is not None and spec.origin is None:  # folders without __init__.py, which Python merges
             folders = spec.submodule_search_locations or ()
-            spec.submodule_search_locations = sorted(folders, key=lambda folder: os.path.realpath(folder) == own_folder)
+            spec.submodule_search_locations = sorted(
+                folders, key=lambda folder: os.path.realpath(folder) == checkout_folder
+            )
         return spec

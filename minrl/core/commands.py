@@ -22,11 +22,11 @@ def command(arguments: str, runs_dir: Path, uri: str | None = None) -> str:
 
 
 def with_commands(text: str, runs_dir: Path, uri: str | None) -> str:
-    """`text` in which each command of minrl between backticks is written by `command`."""
-    return re.sub(r"`minrl ([^`]+)`", lambda found: f"`{command(found[1], runs_dir, uri)}`", text)
+    """Adds minrl's path and the user's options to each minrl command that `text` has between backticks."""
+    return re.sub(r"`minrl ([^`]+)`", lambda match: f"`{command(match[1], runs_dir, uri)}`", text)
 
 
 def _short(folder: Path) -> str:
     """The path relative to the current folder, if it is inside."""
-    here = Path.cwd()
-    return str(folder.relative_to(here) if folder.is_relative_to(here) else folder)
+    cwd = Path.cwd()
+    return str(folder.relative_to(cwd) if folder.is_relative_to(cwd) else folder)

@@ -1,17 +1,17 @@
-"""Writes numbers of seconds for people."""
+"""Formats durations for display."""
 
 from __future__ import annotations
 
 
 def clock(seconds: float) -> str:
-    """``0:07``, ``12:30`` or ``3:05:00``, for a display that counts seconds."""
+    """Formats seconds as ``0:07``, ``12:30`` or ``3:05:00``, for a running timer."""
     minutes, rest = divmod(round(seconds), 60)
     hours, minutes = divmod(minutes, 60)
     return f"{hours}:{minutes:02d}:{rest:02d}" if hours else f"{minutes}:{rest:02d}"
 
 
 def duration(seconds: float | None) -> str:
-    """``40 s``, ``14 min``, ``2 h 05 min`` or ``4.2 days``; "" for None."""
+    """Formats seconds as ``40 s``, ``14 min``, ``2 h 05 min`` or ``4.2 days``. None gives an empty string."""
     if seconds is None:
         return ""
     if seconds < 60:
@@ -24,7 +24,7 @@ def duration(seconds: float | None) -> str:
 
 
 def rough_duration(seconds: float) -> str:
-    """``50 min``, ``2.5 h`` or ``14 h``, for the cost of further seeds, which is known only roughly."""
+    """Formats a rough estimate, such as the cost of more seeds, as ``50 min``, ``2.5 h`` or ``14 h``."""
     minutes = round(seconds / 60)
     if minutes < 120:
         return f"{minutes or '<1'} min"

@@ -27,9 +27,9 @@ _HALVES = re.compile("[\ud800-\udfff]")
 
 def encoding_of(content: bytes) -> str:
     """The encoding of `content`, from its byte-order mark or its bytes. Raises `ConfigError` if it is unclear."""
-    for mark, name in _MARKS:
-        if content.startswith(mark):
-            return name
+    for bom, encoding in _MARKS:
+        if content.startswith(bom):
+            return encoding
     start = content[: _SAMPLE - _SAMPLE % 2]
     if start.count(0) > len(start) / 4:  # every second byte of Latin text in UTF-16 is 0
         return "utf-16-le" if start[1::2].count(0) > start[0::2].count(0) else "utf-16-be"
@@ -39,10 +39,10 @@ def encoding_of(content: bytes) -> str:
     except UnicodeDecodeError as error:
         line = content.count(b"\n", 0, error.start) + 1
     try:
-        western = _is_western(content.decode("cp1252"))
+        is_cp1252 = _is_western(content.decode("cp1252"))
     except UnicodeDecodeError:
-        western = False
-    if not western:
+        is_cp1252 = False
+    if not is_cp1252:
         raise ConfigError(f"line {line} is not text in UTF-8: save the file again with the encoding UTF-8")
     return "cp1252"
 
@@ -56,9 +56,10 @@ def decoded(content: bytes) -> str:
 
 
 def encodable(text: str) -> str:
-    r"""`text` as it can be written to a file: ``\ud83d\ude00`` becomes one character, and half of such a pair U+FFFD.
+    r"""Joins surrogate pairs and replaces lone surrogates by U+FFFD, so that the text can be written to a file.
 
-    Such halves come from escapes in YAML, and from command-line arguments that are not valid UTF-8.
+    Surrogates come from escapes in YAML, such as ``\ud83d\ude00``, and from command-line arguments that are not valid
+    UTF-8.
     """
     if not _HALVES.search(text):
         return text
@@ -67,6 +68,6 @@ def encodable(text: str) -> str:
 
 def _is_western(text: str) -> bool:
     """Whether text read as Windows-1252 looks right: some accented letters, quotes and dashes among plain letters."""
-    plain = sum(letter.isascii() for letter in text if letter.isalpha())
-    others = sum(not letter.isascii() for letter in text)
-    return others <= plain / 2 and "\0" not in text and not _NOT_WESTERN.search(text)
+    ascii_letters = sum(letter.isascii() for letter in text if letter.isalpha())
+    non_ascii = sum(not letter.isascii() for letter in text)
+    return non_ascii <= ascii_letters / 2 and "\0" not in text and not _NOT_WESTERN.search(text)

@@ -15,7 +15,7 @@ class ConfigError(ValueError):
 
 
 class MissingError(ConfigError):
-    """The user's input is right, but this machine lacks a model, a data set or a package. A dry run continues."""
+    """The user's input is right, but this machine lacks a model, a dataset or a package. A dry run continues."""
 
 
 class UnsuitableMachineError(MissingError):
@@ -32,8 +32,8 @@ class DamagedError(MachineError):
     path: Path
 
 
-def damaged(path: Path, why: str) -> DamagedError:
-    error = DamagedError(f"{path} is damaged ({why}): run `minrl doctor --fix` to repair it")
+def damaged(path: Path, reason: str) -> DamagedError:
+    error = DamagedError(f"{path} is damaged ({reason}): run `minrl doctor --fix` to repair it")
     error.path = path
     return error
 
@@ -55,7 +55,7 @@ class NewProcessError(RuntimeError):
 
 
 class SyncError(RuntimeError):
-    """The generator does not sample from the policy that is trained."""
+    """The sampler's weights differ from those of the policy that is trained."""
 
 
 class DivergedError(ArithmeticError):
@@ -64,12 +64,12 @@ class DivergedError(ArithmeticError):
 
 def nearest(word: str, candidates: Sequence[str], most: int = 1) -> str:
     """Suggests the nearest candidates, as in `` (did you mean 'x'?)``. Empty if none is near."""
-    best = difflib.get_close_matches(word, candidates, n=most, cutoff=0.5)
-    if not best:  # a name without its section: lr for optim.lr, grad_norm for actor/grad_norm
-        best = [candidate for candidate in candidates if re.split("[./]", candidate)[-1] == word][:most]
-    return f" (did you mean {' or '.join(map(repr, best))}?)" if best else ""
+    matches = difflib.get_close_matches(word, candidates, n=most, cutoff=0.5)
+    if not matches:  # a name without its section: lr for optim.lr, grad_norm for actor/grad_norm
+        matches = [candidate for candidate in candidates if re.split("[./]", candidate)[-1] == word][:most]
+    return f" (did you mean {' or '.join(map(repr, matches))}?)" if matches else ""
 
 
 def brief(text: str) -> str:
-    """`text` without its middle if it is too long. Its start (what is wrong) and its end (what to do) remain."""
+    """Cuts the middle out of a long message. Its start (what is wrong) and its end (what to do) remain."""
     return text if len(text) <= LONGEST else f"{text[: LONGEST - 300]} ... {text[-200:]}"

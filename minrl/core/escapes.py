@@ -38,11 +38,12 @@ def for_chat(text: str) -> str:
 
 
 def for_figure(text: str) -> str:
-    """A label for Plotly, which interprets HTML and %{x}.
+    """Escapes a label for Plotly, which interprets HTML and %{x}, and shortens it if it is long.
 
-    Long labels are shortened in the middle, where a mark keeps them apart. Can be applied twice.
+    A hash replaces the middle of a long label, so that labels stay distinct. The function is idempotent.
     """
-    text, half = html.unescape(text), (LONGEST_LABEL - 10) // 2
+    text = html.unescape(text)
+    half = (LONGEST_LABEL - 10) // 2
     short = text if len(text) <= LONGEST_LABEL else f"{text[:half]}...{_mark(text)[:4]}...{text[-half:]}"
     return as_plotly_text(short)
 
@@ -53,7 +54,7 @@ def as_plotly_text(text: str) -> str:
 
 
 def for_file_name(text: str) -> str:
-    """The name of one file or folder. If characters must be replaced or cut, a mark keeps different texts apart."""
+    """Turns a text into a valid file or folder name. A changed name gets a hash, so that it stays unique."""
     name = _NOT_IN_A_FILE_NAME.sub("_", text).encode()[:LONGEST_FILE_NAME].decode(errors="ignore")
     return name if name == text and text else f"{name}-{_mark(text)}"
 

@@ -1,6 +1,6 @@
 """Writes files and folders atomically, and JSON objects in them.
 
-`sealed` files have a checksum, because disks can return other bytes than were written.
+Some JSON files have a checksum, because disks can return other bytes than were written.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import Any
 from minrl.core.errors import ConfigError, damaged
 
 FORMAT = 4  # version of the runs folder; raise it if earlier releases would misread what this one writes
-SEAL = "crc32"  # the last entry of a sealed object
+SEAL = "crc32"  # the last entry of an object with a checksum
 
 REOPENED = 5  # attempts; a file is replaced at most a few times a second
 
@@ -38,8 +38,8 @@ def local_path(text: str | Path, name: str) -> Path:
         path = Path(text).expanduser()
         path.exists()
     except (OSError, RuntimeError, ValueError) as error:
-        why = getattr(error, "strerror", None) or str(error).rstrip(".")
-        raise ConfigError(f"{name}={str(text)[:80]} is no path: {why}") from error
+        reason = getattr(error, "strerror", None) or str(error).rstrip(".")
+        raise ConfigError(f"{name}={str(text)[:80]} is no path: {reason}") from error
     return path
 
 
@@ -58,10 +58,10 @@ def runs_directory(text: str | Path) -> Path:
     Raises `ConfigError` like `local_path`, and for a path that cannot be part of the address of MLflow's store.
     """
     path = local_path(text, "--runs-dir")
-    wrong = _NOT_IN_AN_ADDRESS.search(str(path.absolute()))
-    if wrong is not None:
+    invalid = _NOT_IN_AN_ADDRESS.search(str(path.absolute()))
+    if invalid is not None:
         raise ConfigError(
-            f"--runs-dir={str(path)!r}: MLflow's store cannot be in a folder with {wrong[0]!r} in its name: choose "
+            f"--runs-dir={str(path)!r}: MLflow's store cannot be in a folder with {invalid[0]!r} in its name: choose "
             "another place"
         )
     return path
@@ -79,9 +79,9 @@ def is_module_name(text: str) -> bool:
 
 def cache_folder() -> Path | None:
     """The user's folder for caches, which may not exist yet; None for a user without a home folder."""
-    given = Path(os.environ.get("XDG_CACHE_HOME", ""))
+    xdg_cache = Path(os.environ.get("XDG_CACHE_HOME", ""))
     try:
-        return (given if given.is_absolute() else Path.home() / ".cache") / "minrl"
+        return (xdg_cache if xdg_cache.is_absolute() else Path.home() / ".cache") / "minrl"
     except RuntimeError:
         return None
 
@@ -128,7 +128,7 @@ def read_sealed(path: Path) -> dict[str, Any]:
         raise damaged(path, "it is empty" if path.stat().st_size == 0 else "it is no JSON object") from error
     if SEAL in content and content.pop(SEAL) != _checksum(content):
         raise damaged(path, "its checksum does not match")
-    if isinstance(written := content.get("format"), int) and written > FORMAT:
+    if isinstance(version := content.get("format"), int) and version > FORMAT:
         raise ConfigError(f"{path} was written by a newer release of minrl: upgrade minrl to use this folder")
     return content
 
@@ -169,10 +169,10 @@ def disk_errors(folder: Path) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        number = re.search(r"\(os error (\d+)\)", str(error))  # Rust's messages end like this
-        if number is None:
+        match = re.search(r"\(os error (\d+)\)", str(error))  # Rust's messages end like this
+        if match is None:
             raise
-        raise OSError(int(number[1]), os.strerror(int(number[1])), str(folder)) from error
+        raise OSError(int(match[1]), os.strerror(int(match[1])), str(folder)) from error
 
 
 def _beside(path: Path) -> Path:

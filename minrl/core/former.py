@@ -28,6 +28,6 @@ def metric(name: str) -> str:
     return FORMER.get(name, name)
 
 
-def metrics(named: Mapping[str, float]) -> dict[str, float]:
-    """`named` with the current names of its metrics."""
-    return {metric(name): value for name, value in named.items()}
+def metrics(values: Mapping[str, float]) -> dict[str, float]:
+    """Replaces former metric names in the keys by the current ones."""
+    return {metric(name): value for name, value in values.items()}

@@ -34,34 +34,36 @@ FULL = "full"  # the extra of minrl-skinny
 
 def installed_version() -> str | None:
     """The version of minrl; None if it runs from its sources, without an installation."""
-    found = _distribution()
-    return None if found is None else found.version
+    distribution = _distribution()
+    return None if distribution is None else distribution.version
 
 
-def require_full(what: str, in_new_environment: bool = False) -> None:
-    """Raises `MissingError` in the small installation, with the command that adds the rest.
+def require_full(feature: str, in_new_environment: bool = False) -> None:
+    """Raises `MissingError` in minrl-skinny, with the command that installs the missing packages.
 
-    what: the subject of the message, such as "minrl sweep". in_new_environment: the packages of this environment
-    must stay as they are, so the command creates another one.
+    Args:
+        feature: The subject of the message, such as "minrl sweep".
+        in_new_environment: Suggest a new environment, because the packages of this one must not change.
     """
     if _is_small():
-        where = "" if sys.platform == "linux" else ", which runs only on Linux"
+        note = "" if sys.platform == "linux" else ", which runs only on Linux"
         if in_new_environment:
             source = shlex.join(_same_source(_distribution(), FULL) or ["PATH_OF_MINRL"])
             raise MissingError(
-                f"{what} needs the full installation{where}. Run it from a new environment, so that your trainer keeps "
-                f"its packages: {shlex.quote(sys.executable)} -m venv minrl-env && minrl-env/bin/pip install {source}"
+                f"{feature} needs the full installation{note}. Run it from a new environment, so that your trainer "
+                f"keeps its packages: {shlex.quote(sys.executable)} -m venv minrl-env && "
+                f"minrl-env/bin/pip install {source}"
             )
-        raise MissingError(f"{what} needs the full installation{where}: {install_extra(FULL)}")
+        raise MissingError(f"{feature} needs the full installation{note}: {install_extra(FULL)}")
 
 
 def program() -> str:
-    """minrl as the user's shell finds it: by its path if its environment is not active."""
-    own, found = Path(sys.executable).parent / "minrl", shutil.which("minrl")
-    if not own.is_file() or (found is not None and _same(found, own)):
+    """The command that starts minrl in the user's shell. It is a path if the environment is not active."""
+    executable, on_path = Path(sys.executable).parent / "minrl", shutil.which("minrl")
+    if not executable.is_file() or (on_path is not None and _same(on_path, executable)):
         return "minrl"
-    here = Path.cwd()
-    return shlex.quote(str(own.relative_to(here) if own.is_relative_to(here) else own))
+    cwd = Path.cwd()
+    return shlex.quote(str(executable.relative_to(cwd) if executable.is_relative_to(cwd) else executable))
 
 
 def install_command(package: str, *options: str) -> str:
@@ -77,27 +79,29 @@ def install_command(package: str, *options: str) -> str:
 
 def install_extra(extra: str) -> str:
     """The command that adds the packages of an extra, such as ``models``."""
-    found = _distribution()
-    tool = _uv_tool()
-    if tool and extra != FULL and _packages_of_full() and not _is_small():
+    distribution = _distribution()
+    uv_template = _uv_tool()
+    if uv_template and extra != FULL and _packages_of_full() and not _is_small():
         extra = f"{FULL},{extra}"  # uv builds a tool's environment again, from this command alone
-    source = _same_source(found, extra)
-    if tool and source:
-        return tool.format(shlex.quote(source[-1]))
-    return _command(*(source or [each for name, each in _extras(found) if name in extra.split(",")]))
+    source = _same_source(distribution, extra)
+    if uv_template and source:
+        return uv_template.format(shlex.quote(source[-1]))
+    return _command(
+        *(source or [requirement for name, requirement in _extras(distribution) if name in extra.split(",")])
+    )
 
 
 def installed_commit() -> str | None:
     """The commit of the git repository that the running sources were installed from; None for other installations."""
-    found = _distribution()
-    if found is None or Path(str(found.locate_file("minrl"))) != CHECKOUT / "minrl":
+    distribution = _distribution()
+    if distribution is None or Path(str(distribution.locate_file("minrl"))) != CHECKOUT / "minrl":
         return None
-    commit = _direct_url(found).get("vcs_info", {}).get("commit_id")
+    commit = _direct_url(distribution).get("vcs_info", {}).get("commit_id")
     return None if commit is None else str(commit)
 
 
 def _distribution() -> Distribution | None:
-    """None if minrl runs from its sources, without an installation."""
+    """The installed distribution of minrl; None if minrl runs from its sources."""
     return next(filter(None, map(_installed, DISTRIBUTIONS)), None)
 
 
@@ -111,32 +115,32 @@ def _installed(name: str) -> Distribution | None:
 
 
 def _packages_of_full() -> list[str]:
-    return [re.split(r"[^\w.-]", each)[0] for extra, each in _extras(_distribution()) if extra == FULL]
+    return [re.split(r"[^\w.-]", requirement)[0] for extra, requirement in _extras(_distribution()) if extra == FULL]
 
 
 def _is_small() -> bool:
     return not all(map(_installed, _packages_of_full()))
 
 
-def _direct_url(found: Distribution) -> dict[str, Any]:
-    return dict(json.loads(found.read_text("direct_url.json") or "{}"))
+def _direct_url(distribution: Distribution) -> dict[str, Any]:
+    return dict(json.loads(distribution.read_text("direct_url.json") or "{}"))
 
 
-def _extras(installed: Distribution | None) -> Iterator[tuple[str, str]]:
+def _extras(distribution: Distribution | None) -> Iterator[tuple[str, str]]:
     """Each package that only an extra installs, as (extra, requirement)."""
-    if not installed:
+    if not distribution:
         return
-    for line in installed.requires or ():
+    for line in distribution.requires or ():
         requirement, _, marker = line.partition(";")
         if extra := re.search(r"extra == .([\w-]+)", marker):
             yield extra[1], requirement.strip()
 
 
-def _same_source(installed: Distribution | None, extra: str) -> list[str]:
+def _same_source(distribution: Distribution | None, extra: str) -> list[str]:
     """pip's arguments for minrl's own source with an extra. Empty if that source no longer exists."""
-    if installed is None:
+    if distribution is None:
         return ["-e", f"{CHECKOUT}[{extra}]"] if (CHECKOUT / "pyproject.toml").is_file() else []
-    origin = _direct_url(installed)
+    origin = _direct_url(distribution)
     url = str(origin.get("url", ""))
     if "vcs_info" in origin:
         version = origin["vcs_info"]
@@ -144,7 +148,7 @@ def _same_source(installed: Distribution | None, extra: str) -> list[str]:
     if "subdirectory" in origin:
         url += f"#subdirectory={origin['subdirectory']}"
     if "subdirectory" in origin or not url.startswith("file:"):
-        return [f"{installed.name}[{extra}] @ {url}"] if url else []
+        return [f"{distribution.name}[{extra}] @ {url}"] if url else []
     path = Path(url2pathname(urlsplit(url).path))
     if not path.exists():
         return []
@@ -158,7 +162,7 @@ def _command(*arguments: str) -> str:
 
 
 def _uv_tool() -> str | None:
-    """If uv manages this environment as that of a tool: the command that has it with more, with {} for the source."""
+    """The command that reinstalls minrl as a uv tool, with {} for the source. None if it is not a uv tool."""
     prefix = Path(sys.prefix).resolve()
     if (prefix / "uv-receipt.toml").is_file():
         return "uv tool install {}"
@@ -173,10 +177,10 @@ def _installer() -> str:
     if PathFinder.find_spec("pip") is None:  # as in an environment created by uv
         active = os.environ.get("VIRTUAL_ENV")
         return "uv pip install" if active and _same(active, sys.prefix) else f"uv pip install --python {python}"
-    found = shutil.which("pip")
-    ours = found is not None and _same(Path(found).parent, Path(sys.executable).parent)
-    return "pip install" if ours else f"{python} -m pip install"
+    pip = shutil.which("pip")
+    is_same_environment = pip is not None and _same(Path(pip).parent, Path(sys.executable).parent)
+    return "pip install" if is_same_environment else f"{python} -m pip install"
 
 
-def _same(one: str | Path, other: str | Path) -> bool:
-    return os.path.realpath(one) == os.path.realpath(other)
+def _same(first: str | Path, second: str | Path) -> bool:
+    return os.path.realpath(first) == os.path.realpath(second)

@@ -18,8 +18,8 @@ SECTIONS = {
     "reward": "All sampled responses of the step, before any filter.",
     "group": "All groups of the step. A group has the `rollout.n` responses to one problem.",
     "verify": "All sampled responses of the step.",
-    "response_length": "Tokens of all sampled responses, with the end of sequence. Replies between turns do not count.",
-    "episode": "With tools or several turns: means over all sampled episodes of the step.",
+    "response_length": "Tokens of all sampled responses, with the EOS token. Replies between turns do not count.",
+    "episode": "In multi-turn training: means over all sampled episodes of the step.",
     "val": "Held-out problems, every `evaluation.every` steps. `<set>` is `all`, a set of the task, or "
     "`level_<difficulty>`, which has `average_at_<k>` only.",
     "final": "Held-out problems after training, with more responses than in `val`: `evaluation.final_k`, or "
@@ -135,9 +135,9 @@ METHOD_METRIC = "method/<name>"
 ACTOR_PG_LOSS = "actor/pg_loss"
 """Policy-gradient loss; mean over updates."""
 TRAINED_ENTROPY = "trained/entropy"
-"""Entropy in nats, averaged like the loss."""
+"""Entropy in nats, aggregated like the loss."""
 ACTOR_KL_LOSS = "actor/kl_loss"
-"""KL divergence to the reference by `algorithm.kl_loss_type`, averaged like the loss and before its weight."""
+"""KL divergence to the reference by `algorithm.kl_loss_type`, aggregated like the loss and before its weight."""
 ACTOR_PPO_KL = "actor/ppo_kl"
 """How far the updates moved the policy: mean over tokens of log pi_old - log pi, in nats."""
 ACTOR_RATIO_MAX = "actor/ratio/max"
@@ -274,7 +274,7 @@ _LONGEST = 100  # characters of a set's name; MLflow allows 250 for a whole key
 
 
 def val(split_set: str, name: str) -> str:
-    """``val/<set>/<name>``, e.g. ``val("all", average_at(4))`` or ``val("within_reach", "kl_k3")``.
+    """The key ``val/<set>/<name>`` of a held-out metric, e.g. ``val_key("all", average_at(4))``.
 
     Tasks choose the names of sets and difficulties. If MLflow would reject one, it is changed and gets a hash, so that
     it stays unique.
@@ -283,17 +283,17 @@ def val(split_set: str, name: str) -> str:
 
 
 def final(split_set: str, name: str) -> str:
-    """``final/<set>/<name>``: the same for the evaluation after training."""
+    """The key ``final/<set>/<name>`` of a metric of the evaluation after training."""
     return f"final/{accepted(split_set)}/{name}"
 
 
 def averaged(split_set: str, name: str) -> str:
-    """``averaged/<set>/<name>``: the same for the averaged weights."""
+    """The key ``averaged/<set>/<name>`` of a metric of the averaged weights."""
     return f"averaged/{accepted(split_set)}/{name}"
 
 
 def base_final(split_set: str, name: str) -> str:
-    """``base_final/<set>/<name>``: the same for the base model."""
+    """The key ``base_final/<set>/<name>`` of a metric of the base model."""
     return f"base_final/{accepted(split_set)}/{name}"
 
 
@@ -308,7 +308,7 @@ def accepted(name: str) -> str:
 
 
 def own_set(name: str) -> str:
-    """The set in `val` for a set of a task.
+    """The name under which a task's held-out set appears in metric keys.
 
     ``all`` and ``level_<difficulty>`` are renamed, because these names have a fixed meaning.
     """
@@ -316,7 +316,7 @@ def own_set(name: str) -> str:
 
 
 def level(difficulty: str) -> str:
-    """The set in `val` for the problems of one difficulty."""
+    """The set name under which the problems of one difficulty appear in metric keys."""
     return f"{LEVEL}{difficulty}"
 
 
@@ -328,9 +328,9 @@ def _marked(name: str) -> str:
     return f"{_REFUSED.sub('_', name)[:_LONGEST]}-{hashlib.sha256(name.encode()).hexdigest()[:8]}"
 
 
-def late(key: str, point: str) -> str:
-    """The key on a sweep's own run for the mean over seeds of a point's late means of the metric `key`."""
-    return f"late/{key}/{accepted(point)}"
+def late(key: str, grid_cell: str) -> str:
+    """The key, on a sweep's parent run, of a metric's late mean in one grid cell, averaged over seeds."""
+    return f"late/{key}/{accepted(grid_cell)}"
 
 
 def score_of(part: str) -> str:
@@ -340,8 +340,8 @@ def score_of(part: str) -> str:
 
 def parts_in(sample: Mapping[Any, Any]) -> dict[str, float]:
     """The parts of a recorded sample's score, by name. Missing ones (None or NaN) are left out."""
-    named = {name.removeprefix(PART): value for name, value in sample.items() if str(name).startswith(PART)}
-    return {name: value for name, value in named.items() if value is not None and value == value}
+    parts = {name.removeprefix(PART): value for name, value in sample.items() if str(name).startswith(PART)}
+    return {name: value for name, value in parts.items() if value is not None and value == value}
 
 
 def varied(name: str) -> str:

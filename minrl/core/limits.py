@@ -1,4 +1,4 @@
-"""Limits on files from outside, well above what people bring. docs/reference/import.md lists them."""
+"""Size limits for input files, far above usual sizes. docs/reference/import.md lists them."""
 
 from __future__ import annotations
 
@@ -31,21 +31,21 @@ class LimitError(ConfigError):
 def parsed_json(text: str | bytes, parse_float: Callable[[str], Any] | None = None) -> Any:
     """Like `json.loads`. Raises `LimitError` beyond `NESTING`, and `ValueError` if the text is not JSON."""
     try:
-        found = json.loads(text, parse_float=parse_float)
+        value = json.loads(text, parse_float=parse_float)
     except RecursionError:
         raise too_deep() from None
     brackets = text.count("{") + text.count("[") if isinstance(text, str) else text.count(b"{") + text.count(b"[")
     if brackets > NESTING:
-        check_nesting(found)
-    return found
+        check_nesting(value)
+    return value
 
 
 def check_nesting(value: object) -> None:
     """Raises `LimitError` if lists and mappings are nested beyond `NESTING`."""
     level: list[Any] = [value] if isinstance(value, (dict, list)) else []
     for _ in range(NESTING):
-        inside = (each.values() if isinstance(each, dict) else each for each in level)
-        level = [item for items in inside for item in items if isinstance(item, (dict, list))]
+        children = (node.values() if isinstance(node, dict) else node for node in level)
+        level = [item for items in children for item in items if isinstance(item, (dict, list))]
         if not level:
             return
     raise too_deep()
@@ -55,7 +55,7 @@ def check_setting(override: str) -> None:
     """Raises `LimitError` if ``key=value`` is nested beyond `SETTING_NESTING`. Each dot of the key is a level."""
     key, _, value = override.partition("=")
     brackets = re.findall(r"[][{}()]", _QUOTED.sub("", value))
-    depths = accumulate(brackets, lambda depth, each: max(0, depth + (1 if each in "[{(" else -1)), initial=0)
+    depths = accumulate(brackets, lambda depth, bracket: max(0, depth + (1 if bracket in "[{(" else -1)), initial=0)
     if key.count(".") + max(depths) > SETTING_NESTING:
         raise LimitError(f"override {override[:40] + '...'!r}: {too_deep(SETTING_NESTING)}")
 
@@ -70,25 +70,25 @@ def check_unpacked(size: int) -> None:
         raise LimitError(f"it unpacks to more than the limit of {UNPACKED_BYTES / 2**30:g} GiB: split it into parts")
 
 
-def check_values(values: int, file_bytes: int) -> None:
+def check_values(num_values: int, file_bytes: int) -> None:
     """Raises `LimitError` for more than `VALUES`, and for a small file that expands to very many."""
-    if values > VALUES:
-        raise LimitError(f"it has {values:,} values, more than the limit of {VALUES:,}: split it into parts")
-    if values > max(ANY_EXPANSION, EXPANSION * file_bytes):
+    if num_values > VALUES:
+        raise LimitError(f"it has {num_values:,} values, more than the limit of {VALUES:,}: split it into parts")
+    if num_values > max(ANY_EXPANSION, EXPANSION * file_bytes):
         raise LimitError(
-            f"it expands to {values:,} values, more than the limit of {EXPANSION:,} for each byte of the file: "
+            f"it expands to {num_values:,} values, more than the limit of {EXPANSION:,} for each byte of the file: "
             "remove empty or repeated cells"
         )
 
 
 def lines_of(file: Path) -> Iterator[bytes]:
     """The lines of a file with their ends, one at a time. Raises `LimitError` at a line beyond `LINE_BYTES`."""
-    with open(file, "rb") as opened:
-        for number, line in enumerate(iter(partial(opened.readline, LINE_BYTES + 1), b""), 1):
+    with open(file, "rb") as stream:
+        for line_number, line in enumerate(iter(partial(stream.readline, LINE_BYTES + 1), b""), 1):
             if len(line) > LINE_BYTES:
-                raise LimitError(f"{file}: {too_long(number)}")
+                raise LimitError(f"{file}: {too_long(line_number)}")
             yield line
 
 
-def too_long(number: int) -> LimitError:
-    return LimitError(f"line {number} is longer than the limit of {LINE_BYTES // 2**20} MiB: shorten or remove it")
+def too_long(line_number: int) -> LimitError:
+    return LimitError(f"line {line_number} is longer than the limit of {LINE_BYTES // 2**20} MiB: shorten or remove it")

@@ -50,8 +50,10 @@ def local_lock_option(folder: Path) -> str | None:
     except OSError:
         return None
     # The third field is the device, and the last one has the options of the file system.
-    own = (fields[-1].split(",") for fields in mounts if fields[2] == f"{os.major(device)}:{os.minor(device)}")
-    return next((option for options in own for option in options if option in _LOCAL), None)
+    mount_options = (
+        fields[-1].split(",") for fields in mounts if fields[2] == f"{os.major(device)}:{os.minor(device)}"
+    )
+    return next((option for options in mount_options for option in options if option in _LOCAL), None)
 
 
 @contextmanager

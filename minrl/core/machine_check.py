@@ -72,12 +72,15 @@ def read_driver_version() -> str | None:
 
 
 def find_old_driver(driver: str, cuda: int) -> Iterator[Finding]:
-    """`cuda` is a major version. An older PyTorch is no remedy, because vLLM links to CUDA itself."""
-    needed = MIN_DRIVERS.get(cuda, 0)
-    if int(driver.split(".")[0]) < needed:
+    """Yields a finding if the NVIDIA driver is too old for this major version of CUDA.
+
+    An older PyTorch is no remedy, because vLLM links to CUDA itself.
+    """
+    min_driver = MIN_DRIVERS.get(cuda, 0)
+    if int(driver.split(".")[0]) < min_driver:
         yield Finding(
             "driver",
-            f"CUDA {cuda} cannot run on NVIDIA driver {driver}: update the driver to {needed} or later. "
+            f"CUDA {cuda} cannot run on NVIDIA driver {driver}: update the driver to {min_driver} or later. "
             "A container uses its host's driver, so it needs another host",
         )
 
@@ -130,7 +133,10 @@ def _preprocess(compiler: str | None, language: str, header: str) -> str | None:
 
 
 def find_small_shared_memory() -> Iterator[Finding]:
-    """For a trial on several GPUs. It is a warning, because NCCL's need depends on how the GPUs are connected."""
+    """Yields a warning if /dev/shm is too small for a trial on several GPUs.
+
+    It is not fatal, because NCCL's need depends on how the GPUs are connected.
+    """
     free = read_free_bytes(SHARED_MEMORY) if SHARED_MEMORY.is_dir() else 0
     if free < MIN_SHARED_BYTES and os.environ.get("NCCL_SHM_DISABLE") != "1":
         yield Finding(
@@ -156,5 +162,5 @@ def _nearest_folder(path: Path) -> Path:
 
 
 def format_bytes(count: float) -> str:
-    """A number of bytes for people."""
+    """Formats a number of bytes in GiB or MiB."""
     return f"{count / GIB:,.1f} GiB" if count >= GIB else f"{count / 2**20:,.1f} MiB"

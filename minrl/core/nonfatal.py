@@ -25,7 +25,7 @@ _protected_blocks = 0
 
 
 def warn_on_error(part: str) -> AbstractContextManager[None, bool]:
-    """An error ends only the block. It prints a warning, unless this part or this cause has had one.
+    """Turns an error in the block into a warning, which is printed once for each part and each cause.
 
     part: the subject of the warning, such as "the time estimate".
     """
@@ -48,8 +48,8 @@ class _WarnOnError(AbstractContextManager[None, bool]):
         if os.environ.get(STRICT_VARIABLE) == "1":
             return False
         frame = traceback.extract_tb(tb)[-1]
-        place = f" ({os.path.basename(frame.filename)}, line {frame.lineno})"
-        _warn_once(self._part, f"{type(error).__name__}: {error}", place)
+        location = f" ({os.path.basename(frame.filename)}, line {frame.lineno})"
+        _warn_once(self._part, f"{type(error).__name__}: {error}", location)
         return True
 
 
@@ -66,11 +66,11 @@ def open_display(part: str, create: Callable[[], AbstractContextManager[T]]) -> 
             stack.close()
 
 
-def _warn_once(part: str, cause: str, place: str = "") -> None:
+def _warn_once(part: str, cause: str, location: str = "") -> None:
     if part in _reported or cause in _reported:
         return
     _reported.update((part, cause))
-    line = f"warning: {part} failed, and minrl continues without it: {brief(' '.join(cause.split()))}{place}"
+    line = f"warning: {part} failed, and minrl continues without it: {brief(' '.join(cause.split()))}{location}"
     print(line, file=NonfatalStream(sys.stderr), flush=True)
 
 
@@ -139,10 +139,10 @@ class NonfatalStream:
         A closed pipe stays replaced, so that new processes can print, too. A full disk may have space again later.
         """
         descriptor = self._stream.fileno()
-        with _redirecting, open(os.devnull, "wb") as nowhere:
+        with _redirecting, open(os.devnull, "wb") as devnull:
             original = os.dup(descriptor)
             try:
-                os.dup2(nowhere.fileno(), descriptor)
+                os.dup2(devnull.fileno(), descriptor)
                 self._stream.flush()
             finally:
                 if not is_permanent:

@@ -17,18 +17,20 @@ def accept_positional(order: str) -> Callable[[Class], Class]:
     names = tuple(order.split())
 
     def decorate(cls: Any) -> Any:
-        by_keyword = cls.__init__
+        keyword_init = cls.__init__
 
-        @wraps(by_keyword)
+        @wraps(keyword_init)
         def initialize(self: object, *values: object, **keywords: object) -> None:
             if len(values) > len(names):
                 raise TypeError(f"{cls.__name__}() takes at most {len(names)} positional arguments")
-            by_keyword(self, **dict(zip(names, values, strict=False)), **keywords)
+            keyword_init(self, **dict(zip(names, values, strict=False)), **keywords)
 
-        others = dict(inspect.signature(by_keyword).parameters)
-        first = [others.pop(name).replace(kind=inspect.Parameter.POSITIONAL_OR_KEYWORD) for name in ("self", *names)]
+        others = dict(inspect.signature(keyword_init).parameters)
+        positional = [
+            others.pop(name).replace(kind=inspect.Parameter.POSITIONAL_OR_KEYWORD) for name in ("self", *names)
+        ]
         cls.__init__ = initialize
-        cls.__init__.__signature__ = inspect.Signature([*first, *others.values()])
+        cls.__init__.__signature__ = inspect.Signature([*positional, *others.values()])
         cls.__match_args__ = names  # type: ignore[misc]
         return cls
 
@@ -53,25 +55,25 @@ class PickledByPosition:
         for name, value in zip(names, values, strict=True):
             object.__setattr__(self, name, value)
         if len(names) < len(self.__dataclass_fields__):
-            for item in fields(self):
-                if item.name not in names:
-                    default = item.default if item.default_factory is MISSING else item.default_factory()
-                    object.__setattr__(self, item.name, default)
+            for field in fields(self):
+                if field.name not in names:
+                    default = field.default if field.default_factory is MISSING else field.default_factory()
+                    object.__setattr__(self, field.name, default)
 
 
 @cache
 def _name_values(cls: Any, count: int) -> tuple[str, ...]:
     """The fields that the class had when it was pickled with `count` values."""
-    current = tuple(item.name for item in fields(cls))
+    current = tuple(field.name for field in fields(cls))
     if count == len(current):
         return current
     classes: list[Any] = [parent for parent in reversed(cls.__mro__) if "__dataclass_fields__" in vars(parent)]
     base = next(parent for parent in classes if PickledByPosition in parent.__bases__)
     declared = {parent: [name for name in inspect.get_annotations(parent) if name in current] for parent in classes}
-    required = sum(item.default is MISSING and item.default_factory is MISSING for item in fields(base))
+    required = sum(field.default is MISSING and field.default_factory is MISSING for field in fields(base))
     for length in range(required, len(declared[base])):
         earlier = declared | {base: declared[base][:length]}
-        names = tuple(dict.fromkeys(name for own in earlier.values() for name in own))
+        names = tuple(dict.fromkeys(name for class_fields in earlier.values() for name in class_fields))
         if len(names) == count:
             return names
     raise pickle.UnpicklingError(f"{cls.__name__} was saved with {count} fields, but has {len(current)}")

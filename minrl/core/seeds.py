@@ -1,7 +1,7 @@
 """Derives random seeds from names, so that a trial has no hidden random state to save.
 
-Every source of randomness uses ``derive(run_seed, "purpose", step)``. So a resumed trial, or another variant with the
-same seed, draws the same numbers for the same purpose at the same step.
+Every source of randomness uses ``derive_seed(run_seed, "purpose", step)``. So a resumed trial, or another variant with
+the same seed, draws the same numbers for the same purpose at the same step.
 """
 
 from __future__ import annotations

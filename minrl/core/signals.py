@@ -2,7 +2,8 @@
 
 Ctrl-C sends SIGINT. systemd, Slurm and `timeout` send SIGTERM, and a closed terminal sends SIGHUP. Slurm can send
 SIGUSR1 some time before the limit (``#SBATCH --signal``). Schedulers send signals to the process, to its group, or to
-all processes that it has started. So processes that a step needs until its end are started `signals_blocked`.
+all processes that it has started. So processes that a step needs until its end are started within
+`signals_blocked`.
 """
 
 from __future__ import annotations
@@ -23,13 +24,13 @@ ONE_REQUEST_S = 1.0  # `timeout` signals the process and its group, so two signa
 
 
 class StopSignals:
-    """Stores the first request in `number` and calls `first`. A later request raises `KeyboardInterrupt`."""
+    """Stores the first stop signal in `number` and calls `first`. A later one raises `KeyboardInterrupt`."""
 
     def __init__(self, first: Callable[[], None] = lambda: None) -> None:
         self.number: int | None = None
-        self._first = first
+        self._on_first_signal = first
         self._received_at = 0.0
-        self._before: dict[int, signal._HANDLER] = {}
+        self._previous_handlers: dict[int, signal._HANDLER] = {}
         self._terminals = [output for output in (1, 2) if os.isatty(output)]
 
     @property
@@ -40,47 +41,47 @@ class StopSignals:
     def install(self) -> None:
         """Handles the signals. Call it again after code that may have replaced a handler."""
         for number in REQUESTS:
-            before = signal.getsignal(number)
-            if number == signal.SIGHUP and before == signal.SIG_IGN:  # by nohup, to outlive the terminal
+            previous = signal.getsignal(number)
+            if number == signal.SIGHUP and previous == signal.SIG_IGN:  # by nohup, to outlive the terminal
                 continue
-            if before != self._on_signal:
+            if previous != self._on_signal:
                 signal.signal(number, self._on_signal)
-                self._before.setdefault(number, before)
+                self._previous_handlers.setdefault(number, previous)
 
     def restore(self) -> None:
         """Restores the handlers from before the first `install`."""
-        for number, handler in self._before.items():
+        for number, handler in self._previous_handlers.items():
             signal.signal(number, handler)
-        self._before.clear()
+        self._previous_handlers.clear()
 
     def _on_signal(self, number: int, frame: FrameType | None) -> None:
         now = time.monotonic()
         if self.number is None:
             self.number, self._received_at = number, now
             if number == signal.SIGHUP:
-                self._leave_terminal()
-            self._first()
+                self._redirect_to_devnull()
+            self._on_first_signal()
         elif now - self._received_at > ONE_REQUEST_S:
             raise KeyboardInterrupt
 
-    def _leave_terminal(self) -> None:
+    def _redirect_to_devnull(self) -> None:
         """Redirects output to /dev/null.
 
         The terminal is gone, and the next printed line would raise and prevent a clean stop.
         """
-        nowhere = os.open(os.devnull, os.O_WRONLY)
+        devnull = os.open(os.devnull, os.O_WRONLY)
         for output in self._terminals:
-            os.dup2(nowhere, output)
-        os.close(nowhere)
+            os.dup2(devnull, output)
+        os.close(devnull)
 
 
 def repeat_lost_interrupts() -> None:
     """Sends a Ctrl-C again that arrived during a finalizer, because Python drops exceptions there."""
-    usual = sys.unraisablehook
+    previous_hook = sys.unraisablehook
 
     def hook(lost: sys.UnraisableHookArgs) -> None:
         if lost.exc_type is not KeyboardInterrupt:
-            usual(lost)
+            previous_hook(lost)
             return
         with suppress(RuntimeError):  # Python is ending and starts no thread, which is what the user wanted
             threading.Timer(0.01, _interrupt).start()
@@ -102,8 +103,8 @@ def signals_blocked() -> Iterator[None]:
     This process receives them only after the block, so keep it short. The protected processes end by themselves or by
     SIGKILL.
     """
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, BY_SCHEDULERS)
+    previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, BY_SCHEDULERS)
     try:
         yield
     finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
+        signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)

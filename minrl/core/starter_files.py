@@ -55,7 +55,7 @@ def _read_manual_page(page: Path, pages: list[Path]) -> str:
 
 
 def _read_for_copy(file: Path) -> str:
-    """Without a notebook's outputs, and without links that work only in the repository."""
+    """Reads a file without notebook outputs, and without links that work only in the repository."""
     text = file.read_text(encoding="utf-8")
     if file.suffix == ".md":
         return _replace_links(text)

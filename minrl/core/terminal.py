@@ -33,14 +33,14 @@ _REDRAWING = r"\r|\x1b\[\?25[lh]|\x1b\[\d*[AK]"
 _TQDM = r"\A\r|\A(?:\x1b\[A)+\Z"  # progress bars of downloads, which move the cursor in separate writes
 
 
-def escape_controls(text: str, but: str = "") -> str:
-    r"""`text` with control characters escaped as ``\x1b``. Sequences that match the regular expression `but` stay."""
-    return re.sub(f"({but or '(?!)'})|{_HIDDEN}", lambda found: found[1] or _named(found[0]), text)
+def escape_controls(text: str, allowed: str = "") -> str:
+    r"""Escapes control characters as ``\x1b``. Sequences that match the regular expression `allowed` stay."""
+    return re.sub(f"({allowed or '(?!)'})|{_HIDDEN}", lambda match: match[1] or _named(match[0]), text)
 
 
 def escape_all(text: str, but: str = "") -> str:
     """`text` with all unprintable characters escaped, including colours. Characters in `but` stay."""
-    return "".join(each if each.isprintable() or each in but else repr(each)[1:-1] for each in text)
+    return "".join(char if char.isprintable() or char in but else repr(char)[1:-1] for char in text)
 
 
 def _named(character: str) -> str:
@@ -105,7 +105,7 @@ def _escape_texts(renderable: object) -> None:
 
 
 @contextmanager
-def progress_bar(what: str) -> Iterator[Progress]:
+def progress_bar(description: str) -> Iterator[Progress]:
     """Shows what a command is doing, on the terminal of standard error, and removes it after the block.
 
     Yields a function that reports how far it is. Elsewhere, such as in a pipe, nothing is shown. Print nothing within
@@ -121,25 +121,25 @@ def progress_bar(what: str) -> Iterator[Progress]:
     columns = TextColumn("{task.description}", markup=False), BarColumn(), TextColumn("{task.fields[far]}")
     # Standard output may be a file, which must not lose its text to the terminal.
     with Bar(*columns, TimeElapsedColumn(), console=console, transient=True, redirect_stdout=False) as bar:
-        task = bar.add_task(what, total=None, far="")
+        task = bar.add_task(description, total=None, far="")
         yield lambda done, total: bar.update(task, completed=done, total=total, far=f"{done:,} of {total:,}")
 
 
-def followed(items: Iterable[T], what: str, total: int | None = None) -> Iterator[T]:
+def followed(items: Iterable[T], description: str, total: int | None = None) -> Iterator[T]:
     """Yields the items, and shows the progress with `progress_bar`. `total` is their number if they have no length."""
-    number = len(items) if isinstance(items, Sized) else total
-    with progress_bar(what) as report:
+    num_items = len(items) if isinstance(items, Sized) else total
+    with progress_bar(description) as report:
         for done, item in enumerate(items):
-            if number is not None:
-                report(done, number)
+            if num_items is not None:
+                report(done, num_items)
             yield item
 
 
 class _Guarded:
     """A stream that escapes text with `escape_controls`, and otherwise behaves like the one that it wraps."""
 
-    def __init__(self, stream: IO[str] | FileProxy, but: str = "") -> None:
-        self._stream, self._but = stream, but
+    def __init__(self, stream: IO[str] | FileProxy, allowed: str = "") -> None:
+        self._stream, self._allowed = stream, allowed
         self._encoding = getattr(stream, "encoding", None)
 
     @property
@@ -151,7 +151,7 @@ class _Guarded:
         return _Guarded(stream, f"{_COLOURS}|{_REDRAWING}" if stream.isatty() else _COLOURS)
 
     def write(self, text: str) -> int:
-        escaped = escape_controls(text, self._but)
+        escaped = escape_controls(text, self._allowed)
         if self._encoding == "ascii":
             escaped = escaped.encode("ascii", "backslashreplace").decode()
         self._stream.write(escaped)

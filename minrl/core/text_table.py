@@ -38,7 +38,7 @@ Cell = str | float | Styled | tuple[str | Styled, ...]
 
 @dataclass(frozen=True)
 class TextTable:
-    """A head, and rows that may be shorter than it. A Rich console prints it as it is.
+    """A table of text for display. Rows may be shorter than the header. A Rich console can print it.
 
     align: "l" or "r" for each column. The last letter also holds for all further columns.
     framed: whether the terminal draws lines. It leaves out a head without any text.
@@ -51,7 +51,7 @@ class TextTable:
     framed: bool = False
 
     def terminal(self) -> Table:
-        """For a Rich console. Cells that do not fit are wrapped, and never cut."""
+        """Builds a Rich table. Cells that do not fit are wrapped, and never cut."""
         from rich import box  # here, because it takes time that `minrl --version` does not need
         from rich.table import Table
 
@@ -62,8 +62,8 @@ class TextTable:
             pad_edge=self.framed,
             show_header=any(self.head),
         )
-        head, *rows = (list(map(_for_terminal, line)) for line in self._lines())
-        for heading, is_right in zip(head, self._right(), strict=True):
+        head, *rows = (list(map(_for_terminal, line)) for line in self._padded_rows())
+        for heading, is_right in zip(head, self._right_aligned_flags(), strict=True):
             table.add_column(heading, justify="right" if is_right else "left", overflow="fold")
         for row in rows:
             table.add_row(*row)
@@ -74,9 +74,9 @@ class TextTable:
 
     def markdown(self, padded: bool = False) -> str:
         """GitHub-flavoured Markdown, without a final newline. padded: columns also line up in the source."""
-        lines = [list(map(_for_markdown, line)) for line in self._lines()]
+        lines = [list(map(_for_markdown, line)) for line in self._padded_rows()]
         widths = [max(map(len, column)) if padded else 0 for column in zip(*lines, strict=True)]
-        columns = list(zip(widths, self._right(), strict=True))
+        columns = list(zip(widths, self._right_aligned_flags(), strict=True))
         rule = "|".join(_markdown_rule(width, is_right, padded) for width, is_right in columns)
         head, *rows = (
             " | ".join(
@@ -90,15 +90,15 @@ class TextTable:
 
     def csv(self) -> str:
         """CSV that is safe to open in any spreadsheet. It has neither title nor styles."""
-        return _csv(map(_for_csv, line) for line in self._lines())
+        return _csv(map(_for_csv, line) for line in self._padded_rows())
 
-    def _lines(self) -> list[Sequence[Cell]]:
+    def _padded_rows(self) -> list[Sequence[Cell]]:
         """The head and the rows, all of one length."""
         if any(len(row) > len(self.head) for row in self.rows):
             raise ValueError(f"a row has more cells than the head {self.head}")
         return [self.head, *([*row, *[""] * (len(self.head) - len(row))] for row in self.rows)]
 
-    def _right(self) -> list[bool]:
+    def _right_aligned_flags(self) -> list[bool]:
         return [side == "r" for side in self.align.ljust(len(self.head), self.align[-1])[: len(self.head)]]
 
 
@@ -109,16 +109,18 @@ def aligned(rows: Sequence[Sequence[str]], align: str) -> list[str]:
     cells = [list(map(escape_all, row)) for row in rows]
     widths = [max(map(cell_len, column)) for column in zip(*cells, strict=True)]
 
-    def padded(cell: str, width: int, side: str) -> str:
+    def pad(cell: str, width: int, side: str) -> str:
         space = " " * (width - cell_len(cell))
         return space + cell if side == "r" else cell + space
 
-    lines = ([padded(*each) for each in zip(row, widths, align, strict=True) if each[1]] for row in cells)
+    lines = (
+        [pad(cell, width, side) for cell, width, side in zip(row, widths, align, strict=True) if width] for row in cells
+    )
     return ["  ".join(line).rstrip() for line in lines]
 
 
 def to_csv(frame: pd.DataFrame) -> str:
-    """`TextTable.csv` of a data frame, without its index. Missing values are empty."""
+    """Formats a data frame as CSV that is safe in spreadsheets, without its index. Missing values are empty."""
     columns = (_cells(column) for _, column in frame.items())
     return _csv([map(_for_csv, frame.columns), *zip(*columns, strict=True)])
 
@@ -126,8 +128,8 @@ def to_csv(frame: pd.DataFrame) -> str:
 def _cells(column: pd.Series[Any]) -> list[object]:
     # Python's numbers are faster to write, but would show more digits of a float32.
     values = list(column.array) if str(column.dtype).lower() in ("float16", "float32") else column.tolist()
-    for place in column.isna().to_numpy().nonzero()[0]:
-        values[place] = ""
+    for index in column.isna().to_numpy().nonzero()[0]:
+        values[index] = ""
     return values if column.dtype.kind in "biuf" else list(map(_for_csv, values))
 
 

@@ -1,4 +1,4 @@
-"""Reads YAML files of users, and writes each value as one text.
+"""Reads users' YAML files, and formats values in a canonical form.
 
 YAML is read with the core schema of version 1.2. PyYAML reads version 1.1, where ``1:30`` is 90, ``010`` is 8, ``no``
 is false and ``1e-6`` is text.
@@ -71,7 +71,7 @@ def parse_yaml(text: str, as_text: bool = False) -> Any:
             ) from error
         line = f"line {error.problem_mark.line + 1}: " if error.problem_mark else ""
         problem = str(error.problem or error.context)
-        hint = next((f" ({advice})" for said, advice in _ADVICE.items() if said in problem), "")
+        hint = next((f" ({advice})" for message, advice in _ADVICE.items() if message in problem), "")
         raise ConfigError(f"not YAML: {line}{problem}{hint}") from error
     except yaml.YAMLError as error:
         raise ConfigError(f"not YAML: {str(error).splitlines()[0]}") from error
@@ -88,11 +88,11 @@ def parse_yaml(text: str, as_text: bool = False) -> Any:
 
 def _with_plain_spaces(text: str) -> str:
     """Text from a web page has no-break spaces. In the structure, they become spaces; values keep them."""
-    return _STRUCTURE.sub(lambda found: re.sub(_SPACE, " ", found[0]), text) if re.search(_SPACE, text) else text
+    return _STRUCTURE.sub(lambda match: re.sub(_SPACE, " ", match[0]), text) if re.search(_SPACE, text) else text
 
 
 def scalar(text: str) -> str | int | float | bool | None:
-    """The value of a word without quotes: ``4``, ``1e-6``, ``true``, ``null``, or else the text itself."""
+    """Parses an unquoted YAML scalar such as ``4``, ``1e-6``, ``true`` or ``null``. Other text stays text."""
     word = text.lower() if text in (text.lower(), text.upper(), text.capitalize()) else text
     if word in _WORDS:
         return _WORDS[word]
@@ -106,7 +106,7 @@ def scalar(text: str) -> str | int | float | bool | None:
 
 
 def written(value: object) -> str:
-    """The text of a value, as an override takes it: ``4`` for 4, 4.0 and "4.0", ``null`` for None and NaN.
+    """Formats a value canonically, as in an override: ``4`` for 4, 4.0 and "4.0", ``null`` for None and NaN.
 
     Two values are equal if their texts are.
     """
@@ -134,18 +134,18 @@ def only_spelling(text: str) -> bool:
 
 
 def kept_as_text(text: str) -> str:
-    """A value of an axis that `written` leaves alone: ``1.10`` gets quotes, so that it does not become 1.1."""
+    """Quotes an axis value that `format_scalar` would change, so that ``1.10`` does not become 1.1."""
     return text if written(text) == text else f"'{text}'"
 
 
 def kept_apart(texts: Collection[str]) -> dict[str, str]:
-    """`kept_as_text` for the texts that `written` would confuse with another, such as ``1.10`` with ``1.1``."""
-    alike = Counter(map(written, set(texts)))
-    return {text: kept_as_text(text) for text in texts if alike[written(text)] > 1 and not only_spelling(text)}
+    """Maps each text that would collide with another, as ``1.10`` does with ``1.1``, to its quoted form."""
+    counts = Counter(map(written, set(texts)))
+    return {text: kept_as_text(text) for text in texts if counts[written(text)] > 1 and not only_spelling(text)}
 
 
 def settings(values: Mapping[str, object]) -> list[str]:
-    """``["n=4", "lr_scale=0.3"]``: the values of a sweep's axes, with names as short as possible.
+    """Formats the values of a sweep's axes with the shortest unique names: ``["n=4", "lr_scale=0.3"]``.
 
     Different combinations of values always have different texts.
     """
@@ -153,15 +153,15 @@ def settings(values: Mapping[str, object]) -> list[str]:
     return [f"{names[key]}={_quoted(written(value))}" for key, value in values.items()]
 
 
-def plural(number: int, name: str) -> str:
-    """``1 trial``, ``8 trials``."""
-    return f"{number} {name}{'' if number == 1 else 's'}"
+def plural(count: int, noun: str) -> str:
+    """Formats a count with its noun: ``1 trial``, ``8 trials``."""
+    return f"{count} {noun}{'' if count == 1 else 's'}"
 
 
-def few(names: Sequence[str], most: int, mark: str = ", ") -> str:
-    """``a, b and 3 more``: the first `most` names, and the number of the others."""
-    others = len(names) - most
-    return mark.join(names[:most]) + (f" and {others} more" if others > 0 else "")
+def few(names: Sequence[str], max_shown: int, separator: str = ", ") -> str:
+    """Joins the first names and counts the others: ``a, b and 3 more``."""
+    num_hidden = len(names) - max_shown
+    return separator.join(names[:max_shown]) + (f" and {num_hidden} more" if num_hidden > 0 else "")
 
 
 def _quoted(text: str) -> str:
@@ -172,34 +172,34 @@ def _quoted(text: str) -> str:
 def _shortened(names: Collection[str]) -> dict[str, str]:
     """Each dotted name shortened to its last parts, as long as it stays unique: lr for optim.lr."""
 
-    def short(name: str) -> str:
+    def shorten(name: str) -> str:
         parts = name.split(".")
         tails = (".".join(parts[start:]) for start in range(len(parts) - 1, 0, -1))
         return next((tail for tail in tails if sum(f".{other}".endswith(f".{tail}") for other in names) == 1), name)
 
-    return {name: short(name) for name in names}
+    return {name: shorten(name) for name in names}
 
 
 class _Loader(yaml.SafeLoader):
     def __init__(self, text: str) -> None:
         super().__init__(text)
-        self._length, self._open = len(text), 0
+        self._length, self._depth = len(text), 0
         self._sizes: dict[int, tuple[int, int]] = {}  # by the id of a finished list or mapping: levels, values
 
     def compose_node(self, parent: Any, index: Any) -> yaml.Node | None:
         """Checks the limits. An alias counts as all that it stands for, because a few aliases can make billions."""
         line = self.peek_event().start_mark.line + 1  # type: ignore[no-untyped-call]
-        if self._open > NESTING:
+        if self._depth > NESTING:
             raise LimitError(f"line {line}: {too_deep()}")
         is_alias = self.check_event(yaml.AliasEvent)
-        self._open += 1
+        self._depth += 1
         node = super().compose_node(parent, index)
-        self._open -= 1
+        self._depth -= 1
         if isinstance(node, yaml.CollectionNode) and id(node) not in self._sizes:
-            inside = chain.from_iterable(node.value) if isinstance(node, yaml.MappingNode) else node.value
-            sizes = [self._sizes.get(id(each), (0, 1)) for each in inside]
-            levels = 1 + max((each for each, _ in sizes), default=0)
-            values = 1 + sum(each for _, each in sizes)
+            children = chain.from_iterable(node.value) if isinstance(node, yaml.MappingNode) else node.value
+            sizes = [self._sizes.get(id(child), (0, 1)) for child in children]
+            levels = 1 + max((depth for depth, _ in sizes), default=0)
+            values = 1 + sum(count for _, count in sizes)
             if is_alias or levels > NESTING:  # an alias of an unfinished node is inside of itself
                 raise LimitError(f"line {line}: {too_deep()}")
             check_values(values, self._length)

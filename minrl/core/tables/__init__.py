@@ -36,5 +36,6 @@ def frame_of(table: Table) -> pd.DataFrame:
     numbers, rows = [], []
     for number, row in table.rows():
         numbers.append(number)
-        rows.append([float(v) if isinstance(v := row.get(name), Decimal) else v for name in table.columns])
+        cells = (row.get(name) for name in table.columns)
+        rows.append([float(cell) if isinstance(cell, Decimal) else cell for cell in cells])
     return pd.DataFrame(rows, index=numbers, columns=list(table.columns))

@@ -27,7 +27,7 @@ def read_parquet(path: Path) -> Table:
         with _damage("is damaged"):
             check_parquet(path, columns)
             parquet = pq.ParquetFile(path, page_checksum_verification=True)
-            yield from _rows(parquet.iter_batches(batch_size=4096, columns=[each for each in names if each in columns]))
+            yield from _rows(parquet.iter_batches(batch_size=4096, columns=[name for name in names if name in columns]))
 
     return Table(list(names), read)
 
@@ -35,24 +35,26 @@ def read_parquet(path: Path) -> Table:
 def read_arrow(path: Path) -> Table:
     """A file written by `save_to_disk` of `datasets`, or a Feather file."""
 
-    def batches() -> Iterator[pa.RecordBatch]:
+    def read_batches() -> Iterator[pa.RecordBatch]:
         with open(path, "rb") as file:
             if file.read(6) == b"ARROW1":
-                opened = pa.ipc.open_file(file)
-                yield from (opened.get_batch(number) for number in range(opened.num_record_batches))
+                reader = pa.ipc.open_file(file)
+                yield from (reader.get_batch(number) for number in range(reader.num_record_batches))
             else:
                 file.seek(0)
                 yield from pa.ipc.open_stream(file)
 
     def read(columns: Sequence[str]) -> Iterator[tuple[int, Row]]:
         with _damage("is damaged"):
-            yield from _rows(counted(batch.select([each for each in names if each in columns]) for batch in batches()))
+            yield from _rows(
+                check_size(batch.select([name for name in names if name in columns]) for batch in read_batches())
+            )
 
-    def counted(found: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
-        values, size = 0, path.stat().st_size
-        for batch in found:
-            values += batch.num_rows * batch.num_columns
-            check_values(values, size)
+    def check_size(selected: Iterable[pa.RecordBatch]) -> Iterator[pa.RecordBatch]:
+        num_values, size = 0, path.stat().st_size
+        for batch in selected:
+            num_values += batch.num_rows * batch.num_columns
+            check_values(num_values, size)
             yield batch
 
     with _damage("is no Arrow file"), open(path, "rb") as file:
@@ -64,11 +66,11 @@ def read_arrow(path: Path) -> Table:
 
 def read_workbook(path: Path, expected: Sequence[str] = ()) -> Table:
     """The first sheet with the expected columns, or else the first with any table. Dates stay dates."""
-    cells = list(_sheets(path).values())
-    found = [sheet for sheet in cells if _is_table(sheet, expected)] or [sheet for sheet in cells if sheet]
-    if not found:
+    sheets = list(_sheets(path).values())
+    candidates = [sheet for sheet in sheets if _is_table(sheet, expected)] or [sheet for sheet in sheets if sheet]
+    if not candidates:
         raise ConfigError("it has no rows")
-    return table_of(found[0], expected)
+    return table_of(candidates[0], expected)
 
 
 def read_sheets(path: Path) -> dict[str, Table]:
@@ -90,10 +92,10 @@ def _sheets(path: Path) -> dict[str, list[list[object]]]:
 
 
 def _is_table(sheet: Sequence[Sequence[object]], expected: Sequence[str]) -> bool:
-    at = header_row(sheet, expected)
-    if at is None or at + 1 >= len(sheet):
+    header_index = header_row(sheet, expected)
+    if header_index is None or header_index + 1 >= len(sheet):
         return False
-    names = {name_key(str(cell)) for cell in sheet[at] if cell not in (None, "")}
+    names = {name_key(str(cell)) for cell in sheet[header_index] if cell not in (None, "")}
     return all(name_key(name) in names for name in expected) if expected else len(names) > 1
 
 
@@ -106,9 +108,9 @@ def _rows(batches: Iterable[pa.RecordBatch]) -> Iterator[tuple[int, Row]]:
 
 
 def _exact(batch: pa.RecordBatch) -> pa.RecordBatch:
-    """32-bit floats with their printed value: 0.1 would otherwise become 0.10000000149011612 in Python."""
-    for index, kind in enumerate(batch.schema.types):
-        if pa.types.is_float32(kind):
+    """Converts float32 columns to float64 by their printed value, so that 0.1 is not 0.10000000149011612."""
+    for index, dtype in enumerate(batch.schema.types):
+        if pa.types.is_float32(dtype):
             texts = batch.column(index).cast(pa.string()).to_pylist()
             column = pa.array([None if text is None else float(text) for text in texts], pa.float64())
             batch = batch.set_column(index, batch.schema.names[index], column)
@@ -116,9 +118,9 @@ def _exact(batch: pa.RecordBatch) -> pa.RecordBatch:
 
 
 @contextmanager
-def _damage(what: str) -> Iterator[None]:
+def _damage(message: str) -> Iterator[None]:
     try:
         yield
     except UNREADABLE as error:
-        said = (str(error).strip() or type(error).__name__).splitlines()[0]
-        raise ConfigError(f"{what}: {said}") from error
+        reason = (str(error).strip() or type(error).__name__).splitlines()[0]
+        raise ConfigError(f"{message}: {reason}") from error

@@ -55,15 +55,15 @@ def separator_of(text: str, expected: Sequence[str] = ()) -> str:
     With it, the header has the most expected names, and the most rows have the same number of cells, more than one.
     """
 
-    def fit(separator: str) -> tuple[int, int, int]:
+    def score_separator(separator: str) -> tuple[int, int, int]:
         rows = [row for row, _ in zip(_rows(text, separator), range(SAMPLE), strict=False) if any(row)]
         widths = Counter(len(row) for row in rows if len(row) > 1)
-        width, times = widths.most_common(1)[0] if widths else (1, 0)
-        at = header_row(rows, expected)
-        named = {name_key(cell) for cell in rows[at]} if at is not None else set()
-        return sum(name_key(name) in named for name in expected), times, width
+        width, num_rows = widths.most_common(1)[0] if widths else (1, 0)
+        header_index = header_row(rows, expected)
+        header_names = {name_key(cell) for cell in rows[header_index]} if header_index is not None else set()
+        return sum(name_key(name) in header_names for name in expected), num_rows, width
 
-    return max(SEPARATORS, key=fit)
+    return max(SEPARATORS, key=score_separator)
 
 
 def _rows(text: str, separator: str) -> Iterator[list[str]]:

@@ -43,29 +43,29 @@ def read_json(text: str, is_lines: bool = False) -> Table:
     return _table(lambda: ((number, _object(row, number)) for number, row in enumerate(rows, 1)))
 
 
-def rows_of(found: Any) -> Sequence[Any]:
+def rows_of(document: Any) -> Sequence[Any]:
     """The rows of a parsed file. One object is one row: MATH was released as a file for each problem."""
-    if isinstance(found, list):
-        return found
-    if not isinstance(found, dict) or not found:
+    if isinstance(document, list):
+        return document
+    if not isinstance(document, dict) or not document:
         raise ConfigError("it holds no rows: write a JSON object for each of them")
-    columns, data = found.get("columns"), found.get("data")
+    columns, data = document.get("columns"), document.get("data")
     if isinstance(columns, list) and isinstance(data, list):  # pandas' orient="split"
         return [dict(zip(columns, row, strict=False)) for row in data]
     for key in WRAPPERS:
-        inside = found.get(key)
-        if isinstance(inside, list) and inside and all(isinstance(row, dict) for row in inside):
-            nested = [row.get("row") for row in inside]  # the hub's server sends rows like this
-            return nested if all(isinstance(row, dict) for row in nested) else inside
-    values = list(found.values())
+        rows = document.get(key)
+        if isinstance(rows, list) and rows and all(isinstance(row, dict) for row in rows):
+            nested = [row.get("row") for row in rows]  # the hub's server sends rows like this
+            return nested if all(isinstance(row, dict) for row in nested) else rows
+    values = list(document.values())
     if all(isinstance(value, list) for value in values) and len({len(value) for value in values}) == 1:
-        return [dict(zip(found, row, strict=True)) for row in zip(*values, strict=True)]
+        return [dict(zip(document, row, strict=True)) for row in zip(*values, strict=True)]
     if all(isinstance(value, dict) and value for value in values):
-        if all(key.isdigit() for key in found):  # pandas' orient="index"
+        if all(key.isdigit() for key in document):  # pandas' orient="index"
             return values
         if all(key.isdigit() for value in values for key in value):  # pandas' default: values by row number
-            return [{name: column.get(row) for name, column in found.items()} for row in values[0]]
-    return [found]
+            return [{name: column.get(row) for name, column in document.items()} for row in values[0]]
+    return [document]
 
 
 def parsed(text: str) -> Any:
@@ -74,10 +74,10 @@ def parsed(text: str) -> Any:
 
 def _table(read: Callable[[], Iterator[tuple[int, Row]]]) -> Table:
     """A table whose columns are all keys of the first rows, because JSON omits missing values."""
-    top = [row for _, row in islice(read(), TOP)]
-    if not top:
+    first_rows = [row for _, row in islice(read(), TOP)]
+    if not first_rows:
         raise ConfigError("it has no rows")
-    return Table(list(dict.fromkeys(chain.from_iterable(top))), lambda columns: read())
+    return Table(list(dict.fromkeys(chain.from_iterable(first_rows))), lambda columns: read())
 
 
 def _parsed_lines(lines: Iterable[str | bytes]) -> Iterator[tuple[int, Row]]:
@@ -111,6 +111,6 @@ def _object(row: object, number: int) -> Row:
 
 def _why(error: Exception, text: str) -> str:
     if isinstance(error, json.JSONDecodeError):
-        place = f"line {error.lineno}, character {error.colno}" if "\n" in text else f"character {error.pos}"
-        return f"{error.msg} ({place})"
+        position = f"line {error.lineno}, character {error.colno}" if "\n" in text else f"character {error.pos}"
+        return f"{error.msg} ({position})"
     return str(error)

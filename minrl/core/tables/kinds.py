@@ -37,8 +37,8 @@ def open_table(path: Path, expected: Sequence[str] = (), *, has_header: bool = T
     """
     try:
         with open(path, "rb") as file:
-            start = file.read(START)
-        found = _opened(path, start, expected, has_header)
+            first_bytes = file.read(START)
+        table = _opened(path, first_bytes, expected, has_header)
     except OSError as error:
         raise ConfigError(f"{path} cannot be read: {error.strerror or error}") from error
     except ConfigError as error:
@@ -46,61 +46,63 @@ def open_table(path: Path, expected: Sequence[str] = (), *, has_header: bool = T
 
     def read(columns: Sequence[str]) -> Iterator[tuple[int, Row]]:
         try:
-            yield from found.read(columns)
+            yield from table.read(columns)
         except ConfigError as error:
             raise _at(path, error) from error
 
-    return replace(found, read=read)
+    return replace(table, read=read)
 
 
 def _at(path: Path, error: ConfigError) -> ConfigError:
-    kind = LimitError if isinstance(error, LimitError) else ConfigError
-    return kind(f"{path}: {error}")
+    error_class = LimitError if isinstance(error, LimitError) else ConfigError
+    return error_class(f"{path}: {error}")
 
 
-def _opened(path: Path, start: bytes, expected: Sequence[str], has_header: bool) -> Table:
+def _opened(path: Path, first_bytes: bytes, expected: Sequence[str], has_header: bool) -> Table:
     # The readers are imported here, because importing pyarrow and pandas takes longer than reading most files.
     from minrl.core.tables import columnar, delimited, json_rows
 
-    if not start.strip():
+    if not first_bytes.strip():
         raise ConfigError("it is empty")
     for pattern, advice in NOT_DATA:
-        if re.match(pattern, start):
+        if re.match(pattern, first_bytes):
             raise ConfigError(advice)
-    if start.startswith(b"PAR1") or path.suffix.lower() == ".parquet":
+    if first_bytes.startswith(b"PAR1") or path.suffix.lower() == ".parquet":
         return columnar.read_parquet(path)
-    if start.startswith((b"ARROW1", b"\xff\xff\xff\xff")):
+    if first_bytes.startswith((b"ARROW1", b"\xff\xff\xff\xff")):
         return columnar.read_arrow(path)
-    if start.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
+    if first_bytes.startswith((b"PK\x03\x04", b"\xd0\xcf\x11\xe0")):
         return columnar.read_workbook(path, expected)
-    if _is_streamed(start):
+    if _is_streamed(first_bytes):
         return json_rows.read_lines(path)
-    is_packed = start.startswith(GZIP)
-    suffix = Path(path.stem if is_packed else path).suffix.lower()
-    text = _FENCE.sub("", re.sub(r"\r\n?", "\n", decoded(_content(path, is_packed, is_lines=suffix in JSON[1:]))))
+    is_gzip = first_bytes.startswith(GZIP)
+    suffix = Path(path.stem if is_gzip else path).suffix.lower()
+    is_jsonl = suffix in JSON[1:]
+    text = decoded(_content(path, is_gzip, is_lines=is_jsonl))
+    text = _FENCE.sub("", re.sub(r"\r\n?", "\n", text))
     if text.lstrip()[:1] in ("{", "[") or suffix in JSON:
-        return json_rows.read_json(text, is_lines=suffix in JSON[1:])
+        return json_rows.read_json(text, is_lines=is_jsonl)
     return delimited.read_delimited(text, expected, has_header)
 
 
-def _content(path: Path, is_packed: bool, is_lines: bool) -> bytes:
+def _content(path: Path, is_gzip: bool, is_lines: bool) -> bytes:
     """The bytes of a text file. A first pass checks the limits, and keeps nothing in memory."""
-    if not is_packed:
+    if not is_gzip:
         with open(path, "rb") as file:
-            check_text(file, is_packed, is_lines)
+            check_text(file, is_gzip, is_lines)
         return path.read_bytes()
     try:
-        with gzip.open(path) as packed:
-            check_text(packed, is_packed, is_lines)
-            packed.seek(0)
-            return packed.read()
+        with gzip.open(path) as gzip_file:
+            check_text(gzip_file, is_gzip, is_lines)
+            gzip_file.seek(0)
+            return gzip_file.read()
     except (OSError, EOFError, zlib.error) as error:
         raise ConfigError(f"it is compressed and cannot be unpacked ({error}): download it again") from error
 
 
-def _is_streamed(start: bytes) -> bool:
+def _is_streamed(first_bytes: bytes) -> bool:
     """Whether a file has an object per line in UTF-8, and so can be read without loading all of it."""
-    first, end, _ = start.removeprefix(BOM_UTF8).lstrip().partition(b"\n")
+    first, end, _ = first_bytes.removeprefix(BOM_UTF8).lstrip().partition(b"\n")
     if not end or not first.startswith(b"{"):
         return False
     try:

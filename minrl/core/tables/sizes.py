@@ -33,23 +33,23 @@ class ParquetSize(NamedTuple):
 def check_text(file: io.BufferedIOBase, is_packed: bool, is_lines: bool) -> None:
     """Raises `LimitError` for a long line, and if a compressed file unpacks to too much.
 
-    One JSON document may be on a single line of any length. is_lines: the file's name says that it is none.
+    One JSON document may be on a single line of any length. is_lines: the file is named as JSON Lines.
     """
     chunk = file.read(CHUNK)
     first = chunk.lstrip(_BLANK)[:1]
     is_document = first == b"[" or (first == b"{" and not is_lines)
-    size, number, length = 0, 1, 0  # length: of the line that is not finished yet
+    size, line_number, length = 0, 1, 0  # length: of the line that is not finished yet
     while chunk and (is_packed or not is_document):
         size += len(chunk)
         if is_packed:
             limits.check_unpacked(size)
         if not is_document:
-            ends = [at for at in (chunk.find(b"\n"), chunk.find(b"\r")) if at >= 0]
-            length += min(ends, default=len(chunk))
+            line_ends = [index for index in (chunk.find(b"\n"), chunk.find(b"\r")) if index >= 0]
+            length += min(line_ends, default=len(chunk))
             if length > limits.LINE_BYTES:
-                raise limits.too_long(number)
-            if ends:
-                number += chunk.count(b"\n") or chunk.count(b"\r")
+                raise limits.too_long(line_number)
+            if line_ends:
+                line_number += chunk.count(b"\n") or chunk.count(b"\r")
                 length = len(chunk) - 1 - max(chunk.rfind(b"\n"), chunk.rfind(b"\r"))
         chunk = file.read(CHUNK)
 
@@ -82,9 +82,9 @@ def _cells(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> int:
     rows, letters, rest = 0, {b""}, b""
     with open_member(archive, member) as file:
         while chunk := file.read(CHUNK):
-            found = _CELL.findall(rest + chunk)
-            letters.update(column for column, _ in found)
-            rows = max([rows, *(int(row) for _, row in found)])
+            addresses = _CELL.findall(rest + chunk)
+            letters.update(column for column, _ in addresses)
+            rows = max([rows, *(int(row) for _, row in addresses)])
             rest = chunk[-_OVERLAP:]
     last = max(letters, key=lambda column: (len(column), column))
     return rows * reduce(lambda number, letter: 26 * number + letter - ord("A") + 1, last, 0)
@@ -108,32 +108,34 @@ def parquet_size(
     import pyarrow.parquet as pq
 
     file = pq.ParquetFile(source)
-    kept = {each.name for each in file.schema_arrow if keeps_dictionaries and pa.types.is_dictionary(each.type)}
-    cells = stored = most = 0
-    texts = set()
-    for place in range(file.metadata.num_columns):
-        column = file.schema.column(place)
+    unexpanded = {
+        field.name for field in file.schema_arrow if keeps_dictionaries and pa.types.is_dictionary(field.type)
+    }
+    cells = stored_bytes = max_expanded = 0
+    text_columns = set()
+    for index in range(file.metadata.num_columns):
+        column = file.schema.column(index)
         if columns is not None and not any(f"{column.path}.".startswith(f"{name}.") for name in columns):
             continue
         for group in map(file.metadata.row_group, range(file.metadata.num_row_groups)):
-            chunk = group.column(place)
+            chunk = group.column(index)
             values = max(chunk.num_values, group.num_rows)
             cells += values
             if column.physical_type == "FIXED_LEN_BYTE_ARRAY":
-                stored += values * column.length
+                stored_bytes += values * column.length
             elif column.physical_type == "BYTE_ARRAY":
-                stored += chunk.total_uncompressed_size
-                if chunk.has_dictionary_page and column.path not in kept:  # it holds a repeated text only once
-                    most += values * chunk.total_uncompressed_size
-                    texts.add(column.path)
-    if most <= limits.UNPACKED_BYTES or stored > limits.UNPACKED_BYTES or cells > limits.VALUES * POINT:
-        return ParquetSize(cells, stored)
+                stored_bytes += chunk.total_uncompressed_size
+                if chunk.has_dictionary_page and column.path not in unexpanded:  # it holds a repeated text only once
+                    max_expanded += values * chunk.total_uncompressed_size
+                    text_columns.add(column.path)
+    if max_expanded <= limits.UNPACKED_BYTES or stored_bytes > limits.UNPACKED_BYTES or cells > limits.VALUES * POINT:
+        return ParquetSize(cells, stored_bytes)
     expanded = 0
-    for batch in _dictionary_batches(source, sorted(texts)):
+    for batch in _dictionary_batches(source, sorted(text_columns)):
         expanded += sum(map(_text_bytes, batch.columns))
         if expanded > limits.UNPACKED_BYTES:
             break
-    return ParquetSize(cells, max(stored, expanded))
+    return ParquetSize(cells, max(stored_bytes, expanded))
 
 
 def _dictionary_batches(source: Path | pa.BufferReader, columns: list[str]) -> Iterator[pa.RecordBatch]:
