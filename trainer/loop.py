@@ -22,62 +22,75 @@ from minrl.trainer.step.timer import Clock, OnPhase
 
 
 def default_step(step: Step) -> None:
-    groups = step.sample()  # the same problems in all variants of a seed; checked, and scored before any update
+    groups = step.sample()  # the same problems in all variants of a seed; graded, and scored before any update
     step.assign(groups)  # rewards, filter, baseline, normalization, sign
     step.update(groups)  # one optimizer step for each mini-batch
 
 
 def train_step(
-    number: int, parts: Parts, progress: TrialProgress, on_phase: OnPhase, after: Callable[[], None] | None = None
+    step_number: int,
+    components: Parts,
+    progress: TrialProgress,
+    on_phase: OnPhase,
+    after: Callable[[], None] | None = None,
 ) -> dict[str, float]:
-    """Takes step 1, 2, ... and returns its metrics. Updates `progress`.
+    """Runs one training step, and returns its metrics.
 
-    `on_phase` is called at the start of each phase with a text to show: "sampling", "updating 2 of 4". `after` is
-    called after the last update, and counts as a part of it.
+    Args:
+        step_number: 1 for the first step.
+        components: The trial's task, sampler and engine.
+        progress: The trial's counters, which are updated in place.
+        on_phase: Is called at the start of each phase with a text to show: "sampling", "updating 2 of 4".
+        after: Is called after the last update. Its time counts as a part of that update.
     """
     start = time.perf_counter()
-    tally = begin_step(number, parts, progress, on_phase)
-    if parts.config.algorithm.step is None:
-        default_step(Step(parts, tally))
+    tracker = begin_step(step_number, components, progress, on_phase)
+    if components.config.algorithm.step is None:
+        default_step(Step(components, tracker))
     else:
-        _custom_step(parts, tally)
-    clock = tally.collector.clock
+        _custom_step(components, tracker)
+    clock = tracker.collector.clock
     clock.seconds["method"] = max(0.0, time.perf_counter() - start - clock.total)  # all that no other phase has counted
     if after is not None:
         with clock("update"):
             after()
-    return end_step(tally, progress)
+    return end_step(tracker, progress)
 
 
-def begin_step(number: int, parts: Parts, progress: TrialProgress, on_phase: OnPhase) -> Tally:
-    """With ``rollout.refresh_every=k``, the current policy samples for the next k steps at once.
+def begin_step(step_number: int, components: Parts, progress: TrialProgress, on_phase: OnPhase) -> Tally:
+    """Creates the tracker of a step, and samples ahead if the configuration asks for it.
 
-    So the samples of the last one are k - 1 steps old. Their log-probabilities stay those of the policy that sampled.
+    With ``rollout.refresh_every=k``, the current policy samples for the next k steps at once. So the samples of the
+    last one are k - 1 steps old. Their log-probabilities stay those of the policy that sampled.
     """
-    config, clock = parts.config, Clock(on_phase)
+    config = components.config
+    clock = Clock(on_phase)
     if refresh_interval(config) == 1:
-        return Tally(parts, Collector(number, parts, progress, clock))
-    if number not in parts.ahead:
-        parts.ahead.clear()
-        for each in range(number, max(number + 1, min(number + refresh_interval(config), config.trainer.steps + 1))):
-            drawn = parts.ahead[each] = Tally(parts, Collector(each, parts, progress, clock))
-            drawn.ahead = drawn.collector.batch(config.rollout.n)
-    tally: Tally = parts.ahead.pop(number)
-    tally.collector.clock = clock
-    return tally
+        return Tally(components, Collector(step_number, components, progress, clock))
+    if step_number not in components.ahead:
+        components.ahead.clear()
+        last_step = min(step_number + refresh_interval(config) - 1, config.trainer.steps)
+        for upcoming_step in range(step_number, max(step_number, last_step) + 1):
+            upcoming = Tally(components, Collector(upcoming_step, components, progress, clock))
+            components.ahead[upcoming_step] = upcoming
+            upcoming.ahead = upcoming.collector.batch(config.rollout.n)
+    tracker: Tally = components.ahead.pop(step_number)
+    tracker.collector.clock = clock
+    return tracker
 
 
-def end_step(tally: Tally, progress: TrialProgress) -> dict[str, float]:
+def end_step(tracker: Tally, progress: TrialProgress) -> dict[str, float]:
     """Gives the sampler the new weights, and returns the step's metrics."""
-    collector, clock = tally.collector, tally.collector.clock
-    if tally.audit:
-        tally.audit.end()
+    collector = tracker.collector
+    clock = collector.clock
+    if tracker.audit:
+        tracker.audit.end()
     collector.refresh()
     with clock("update"):
-        metrics = tally.metrics()
+        metrics = tracker.metrics()
     progress.step = collector.number
     progress.generated_tokens += collector.tokens
-    progress.trained_tokens += tally.trained_tokens
+    progress.trained_tokens += tracker.trained_tokens
     progress.wall_time_s += clock.total
     return {
         **metrics,
@@ -90,16 +103,15 @@ def end_step(tally: Tally, progress: TrialProgress) -> dict[str, float]:
     }
 
 
-def _custom_step(parts: Parts, tally: Tally) -> None:
-    function = step_function(parts.config.algorithm)
+def _custom_step(components: Parts, tracker: Tally) -> None:
+    function = step_function(components.config.algorithm)
     with reported_at_line(function.given, passing=SyncError):
-        returned = function(Step(parts, tally))
-    if returned is not None and not tally.planned_updates:
+        returned = function(Step(components, tracker))
+    if returned is not None and not tracker.planned_updates:
         raise ConfigError(f"{function.given} returned a {type(returned).__name__}, and must call step.update itself")
-    if tally.ahead is not None or (
-        parts.config.algorithm.rejected is Rejected.resample and not tally.collector.has_batch
-    ):
-        setting = "algorithm.rejected=resample" if tally.ahead is None else "rollout.refresh_every"
+    uses_dynamic_sampling = components.config.algorithm.rejected is Rejected.resample
+    if tracker.ahead is not None or (uses_dynamic_sampling and not tracker.collector.has_batch):
+        setting = "algorithm.rejected=resample" if tracker.ahead is None else "rollout.refresh_every"
         raise ConfigError(
             f"{setting} has no effect, because {function.given} does not call step.sample() without arguments"
         )

@@ -23,7 +23,13 @@ if TYPE_CHECKING:
 class Verdict(StrEnum):
     """The answer checker's result for a response.
 
-    Only `correct` gets the positive reward; the others are counted separately.
+    Only `correct` gets the positive reward. The others are counted separately.
+
+    Attributes:
+        correct: The answer is right.
+        wrong: The answer is not right.
+        unparsable: The response has no answer that can be read.
+        timed_out: The check took too long.
     """
 
     correct = "correct"
@@ -34,11 +40,18 @@ class Verdict(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Graded(PickledByPosition):
-    """The result of a task that grades. `score` is finite, and higher for a better response.
+    """A verdict with a score, for a task that gives partial credit.
 
-    Such a task declares a `threshold` (`trainer.custom_code.task_protocols.GradingTask`). If it is a number, exactly
-    the responses with at least this score are correct. `parts` are the named scores that `score` consists of, before
-    weighting. Each is logged.
+    Such a task declares a ``threshold``. If it is a number, exactly the responses with at least this score are correct.
+
+    Attributes:
+        verdict: Whether the response is correct.
+        score: A finite number that is higher for a better response.
+        parts: The named components of the score, before weighting. Each is logged.
+
+    Example:
+        >>> minrl.Graded(minrl.Verdict.wrong, score=0.5).score
+        0.5
     """
 
     verdict: Verdict
@@ -47,16 +60,29 @@ class Graded(PickledByPosition):
 
     @classmethod
     def weighted(cls, verdict: Verdict, parts: Mapping[str, float], weights: Mapping[str, float] | None = None) -> Self:
-        """A result whose score is the weighted sum of its parts. A part without a weight has weight 1.
+        """Builds a result whose score is the weighted sum of its parts.
 
-        >>> Graded.weighted(Verdict.correct, {"right": 1.0, "short": 0.5}, {"short": 0.2}).score
-        1.1
+        Args:
+            verdict: Whether the response is correct.
+            parts: The components of the score, by name.
+            weights: The weights by name. A part without one has weight 1.
+
+        Returns:
+            The result, which keeps the unweighted parts.
+
+        Raises:
+            ConfigError: If a weight names an unknown part.
+
+        Example:
+            >>> parts = {"right": 1.0, "short": 0.5}
+            >>> minrl.Graded.weighted(minrl.Verdict.correct, parts, {"short": 0.2}).score
+            1.1
         """
-        given = weights or {}
-        for name in given:
+        part_weights = weights or {}
+        for name in part_weights:
             if name not in parts:
                 raise ConfigError(f"unknown part {name!r} of the score in the weights{nearest(name, list(parts))}")
-        return cls(verdict, sum(value * given.get(name, 1.0) for name, value in parts.items()), parts)
+        return cls(verdict, sum(value * part_weights.get(name, 1.0) for name, value in parts.items()), parts)
 
 
 class Turn(NamedTuple):
@@ -70,18 +96,31 @@ class Turn(NamedTuple):
 class Problem(PickledByPosition):
     """One question with its reference answer.
 
-    - `split_set`: the held-out set that the problem belongs to ("within_reach", "math500")
-    - `difficulty`: its difficulty in that set, free text; reports are grouped by it
-    - `chat`: True for a message that needs the model's chat template, after the `system` text if there is one; models
-      without a template are rejected. False for plain text to continue. None for the model's template if it has one.
-    - `expects`, `tolerance`: see `trainer.rewards.answers.Reference`, for an answer checker that uses them
-    - `turns`: the earlier messages of a chat as (role, content), between `system` and `prompt`
-    - `thinking_tag`: set by samplers if the whole prompt ends with a tag such as ``<think>``, so that responses lack it
-    - `prefix`: a forced beginning of the response, as text or as token ids. It is graded, but not trained on.
-    - `hidden`: what only the task's tools and replies reveal, such as a secret word. Problems that differ in it are
-      different problems, even with the same prompt.
-    - `draw`: set by minrl, so that two requests for one problem get different random numbers
-    - `episode_history`: set by minrl in a response's problem, so that a branch from that response has its past
+    Attributes:
+        id: The problem's identifier.
+        prompt: The question. In a chat, it is the user's last message.
+        answer: The reference answer.
+        split_set: The held-out set that the problem belongs to, such as "math500".
+        difficulty: Its difficulty in that set, as free text. Reports are grouped by it.
+        system: The system message, if there is one.
+        chat: True applies the model's chat template, and rejects models without one. False gives the model plain text
+            to continue. None applies the template if the model has one.
+        expects: The kind of answer, such as "number" or "expression", for an answer checker that uses it.
+        tolerance: How far a numeric answer may be from the reference, for an answer checker that uses it.
+        turns: Earlier chat messages as (role, content), between `system` and `prompt`.
+        thinking_tag: Set by the sampler if the full prompt ends with a tag such as ``<think>``, which responses then
+            lack.
+        prefix: A response prefix, as text or token ids. It is graded, but not trained on.
+        hidden: What only the task's tools and replies reveal, such as a secret word. Problems that differ in it are
+            different problems, even with the same prompt.
+        draw: Set by minrl, so that two requests for one problem get different random numbers.
+        episode_history: Set by minrl in a response's problem, so that a branch from that response has the earlier
+            turns.
+
+    Example:
+        >>> problem = minrl.Problem("1", "What is 2 + 3?", "5", "sums", "easy")
+        >>> problem.messages
+        [{'role': 'user', 'content': 'What is 2 + 3?'}]
     """
 
     id: str
@@ -102,9 +141,9 @@ class Problem(PickledByPosition):
 
     @property
     def asked(self) -> tuple[object, ...]:
-        """The question with its context. It is equal for two problems that ask the same."""
-        shown = self.system, tuple(self.turns), self.prompt
-        return (*shown, self.hidden) if self.hidden else shown
+        """A key that is equal for problems with the same question and context."""
+        visible = self.system, tuple(self.turns), self.prompt
+        return (*visible, self.hidden) if self.hidden else visible
 
     @property
     def messages(self) -> list[dict[str, str]]:
@@ -115,7 +154,7 @@ class Problem(PickledByPosition):
 
 @dataclass(frozen=True, slots=True)
 class Continuation(Problem):
-    """Asks a generator for at most `limit` tokens after `tokens`, which take the place of a prompt.
+    """A request to a sampler for at most `limit` tokens after `tokens`, which replace the prompt.
 
     - `turn_start`: the index in `tokens` at which the current turn begins
     - `stop_tokens`, `stop_strings`: end the turn, like the model's EOS tokens
@@ -145,11 +184,13 @@ class CallError(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ToolCall(PickledByPosition):
-    """One call of a tool by the model.
+    """One tool call by the model.
 
-    - `name`: empty if the call cannot be read, or if no tool has that name
-    - `result`: the text that the model reads next, also after an error
-    - `error`: None, or "malformed", "rejected" (by `ToolError`), "crashed" or "timed_out"
+    Attributes:
+        name: The tool's name. It is empty if the call cannot be parsed, or no tool has that name.
+        arguments: The arguments by name.
+        result: The text that the model reads next, also after an error.
+        error: None, "malformed", "rejected" (by `ToolError`), "crashed" or "timed_out".
     """
 
     name: str
@@ -160,11 +201,13 @@ class ToolCall(PickledByPosition):
 
 @dataclass(frozen=True, slots=True)
 class PlayedTurn(PickledByPosition):
-    """One message of the model, and what it got back.
+    """One message of the model, with the tool results or the reply that it got.
 
-    - `text`: what the model wrote, including its `forced` beginning if the problem has a `prefix`
-    - `calls`: the calls of tools in it, with their results
-    - `reply`: what the task's `reply` returned for it
+    Attributes:
+        text: What the model wrote, including the response prefix.
+        calls: The tool calls in the message, with their results.
+        reply: What the task's ``reply`` returned for it.
+        forced: The start of `text` that comes from `Problem.prefix`.
     """
 
     text: str
@@ -191,12 +234,26 @@ class EpisodeHistory(PickledByPosition):
 
 @dataclass(eq=False)
 class Episode:
-    """One attempt at a problem. A task's `reply` and `verify`, its tools and reward functions can all get it.
+    """One attempt at a problem.
 
-    - `turns`: the turns so far
-    - `state`: a dictionary for your values. It starts empty in each episode.
-    - `seed`: follows from the trial's seed, the step, the problem and the response's number in its group
-    - `transcript`: the text of all turns with the results and replies between them. It is set before grading.
+    Tools, reward functions, and a task's ``reply`` and ``verify`` can all receive it.
+
+    Attributes:
+        problem: The problem.
+        turns: The turns so far.
+        state: A dictionary for your values. It starts empty in each episode.
+        seed: Derived from the trial's seed, the step, the problem and the response's index in its group.
+        is_over: Whether the current turn is the last one. `end` sets it.
+        transcript: The text of all turns, with the tool results and replies between them. It is set before grading.
+
+    Example:
+        >>> def submit(answer: str, episode: minrl.Episode) -> str:
+        ...     episode.state["answer"] = answer
+        ...     episode.end()
+        ...     return "submitted"
+        >>> episode = minrl.Episode(minrl.Problem("1", "2 + 3?", "5", "sums", "easy"))
+        >>> submit("5", episode), episode.is_over
+        ('submitted', True)
     """
 
     problem: Problem
@@ -208,7 +265,7 @@ class Episode:
 
     @cached_property
     def rng(self) -> random.Random:
-        """Random numbers from `seed`. Unlike the global ones, they do not depend on other episodes."""
+        """A random generator from `seed`. Unlike the global one, it does not depend on other episodes."""
         return random.Random(self.seed)
 
     def end(self) -> None:
@@ -216,7 +273,11 @@ class Episode:
         self.is_over = True
 
     def on_close(self, callback: Callable[[], object]) -> None:
-        """Registers a function to call after grading, or after an error. Use it in a tool that opens something."""
+        """Registers a cleanup function. Use it in a tool that opens a resource.
+
+        Args:
+            callback: Called without arguments after grading, or after an error.
+        """
         self.close_callbacks.append(callback)
 
     @cached_property
@@ -226,7 +287,10 @@ class Episode:
 
 
 class Inserted(NamedTuple):
-    """Tokens that the policy has read, and not sampled. Its token number `at` follows, and belongs to `turn`."""
+    """Tokens that the policy has read but not sampled: a response prefix, or a reply between two turns.
+
+    They come just before ``response_ids[at]``, which belongs to the turn with the index `turn`.
+    """
 
     at: int
     tokens: tuple[int, ...]
@@ -235,19 +299,19 @@ class Inserted(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Rollout(PickledByPosition):
-    """One sampled response, as the generator returns it.
+    """One sampled response, as the sampler returns it.
 
     - prompt_ids, response_ids: token ids without padding. If finish_reason is "stop", response_ids ends with one of the
-      model's end-of-sequence tokens (`trainer.models.eos_tokens`). If it is "length", the limit on tokens was reached,
+      model's EOS tokens (`trainer.models.eos_tokens`). If it is "length", the limit on tokens was reached,
       and if it is "turns", that on turns. response_ids are only the tokens that the policy has sampled, in all its
       turns.
-    - response: the text of the last turn, without the end-of-sequence token
-    - logprobs: log-probability of each response token under the policy, from generators that return it (vLLM and
+    - response: the text of the last turn, without the EOS token
+    - logprobs: log-probability of each response token under the policy, from samplers that return it (vLLM and
       `native`)
-    - entropies: entropy in nats of the distribution that each token was sampled from. Only from generators that compute
+    - entropies: entropy in nats of the distribution that each token was sampled from. Only from samplers that compute
       exactly what the engine would, with the same float32 weights. The engine then uses these values (`Scores.told`).
-    - inserted: a forced beginning and the replies between turns, in order
-    - episode: None for a single turn without a forced beginning
+    - inserted: a response prefix and the replies between turns, in order
+    - episode: None for a single turn without a response prefix
     """
 
     problem: Problem
@@ -265,17 +329,18 @@ class Rollout(PickledByPosition):
     def num_tokens(self) -> int:
         """The length of `sequence`."""
         count = len(self.prompt_ids) + len(self.response_ids)
-        for each in self.inserted:
-            count += len(each.tokens)
+        for insertion in self.inserted:
+            count += len(insertion.tokens)
         return count
 
     @property
     def sequence(self) -> tuple[int, ...]:
         """All tokens in the order in which the model reads them."""
-        tokens, start = self.prompt_ids, 0
-        for each in self.inserted:
-            tokens += self.response_ids[start : each.at] + each.tokens
-            start = each.at
+        tokens = self.prompt_ids
+        start = 0
+        for insertion in self.inserted:
+            tokens += self.response_ids[start : insertion.at] + insertion.tokens
+            start = insertion.at
         return tokens + self.response_ids[start:]
 
     @property
@@ -292,12 +357,12 @@ class Rollout(PickledByPosition):
     def token_turns(self) -> list[int]:
         """For each of `response_ids`, the number of its turn, from 0."""
         turns = [0] * len(self.response_ids)
-        for each in self.inserted:
-            turns[each.at :] = [each.turn] * (len(turns) - each.at)
+        for insertion in self.inserted:
+            turns[insertion.at :] = [insertion.turn] * (len(turns) - insertion.at)
         return turns
 
     def as_episode(self) -> Episode:
-        """Its episode, or else a new one with its only turn."""
+        """The rollout's episode. A single-turn rollout gets a new one with that turn."""
         return self.episode or Episode(self.problem, (PlayedTurn(self.response),), transcript=self.response)
 
 
@@ -361,7 +426,7 @@ class Scores(PickledByPosition):
     All fields have one tensor of shape [T] per response, on the CPU. `logprobs` and `entropies` are under the policy at
     the time of scoring. Scored before the first update of a step, they are the old log-probabilities. `values` are a
     critic's predictions of the return. For the responses in `told`, log-probabilities and entropies come from the
-    generator. A score that nothing needs may be an empty tensor (`trainer.step.partial_scoring`).
+    sampler. A score that nothing needs may be an empty tensor (`trainer.step.partial_scoring`).
     """
 
     logprobs: Sequence[Tensor]

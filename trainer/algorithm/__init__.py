@@ -15,16 +15,26 @@ if TYPE_CHECKING:
     from torch import Tensor
 
 Function = TypeVar("Function", bound=Callable[..., Any])
-ACROSS, GREEDY = "compares_responses", "needs_greedy"  # the decorators below set these attributes
+# The decorators below set these attributes.
+ACROSS = "compares_responses"
+GREEDY = "needs_greedy"
 
 
 @dataclass(frozen=True, slots=True)
 class AdvantageInputs:
-    """One group, for `algorithm.advantage`: the n responses to one problem, in the order of sampling.
+    """The argument of a custom advantage function (``algorithm.advantage``).
 
-    - rewards: what `algorithm.reward` makes of the verdicts, by default 1.0 and -1.0
-    - group: the problem, the responses with their texts and tokens, and the scores of a task that grades
-    - greedy_reward: the reward of the greedy response, for a function with `needs_greedy`; None in evaluations
+    It holds the n responses to one problem, in the order of sampling. The function returns n advantages.
+
+    Attributes:
+        rewards: The n rewards that ``algorithm.reward`` defines, by default 1.0 and -1.0.
+        group: The ``problem``, the ``rollouts`` with their texts and tokens, and the ``scores`` if the task gives any.
+        greedy_reward: The greedy response's reward, for a function with `needs_greedy`. None in evaluations.
+
+    Example:
+        >>> def advantages(group: minrl.AdvantageInputs):
+        ...     mean = sum(group.rewards) / len(group.rewards)
+        ...     return [reward - mean for reward in group.rewards]
     """
 
     rewards: tuple[float, ...]
@@ -33,24 +43,34 @@ class AdvantageInputs:
 
     @property
     def verdicts(self) -> tuple[Verdict, ...]:
-        """correct, wrong, unparsable or timed_out."""
+        """The verdict of each response."""
         return self.group.verdicts
 
     @property
     def lengths(self) -> tuple[int, ...]:
-        """The number of tokens in each response, including its end."""
+        """The number of tokens in each response, including its EOS token."""
         return tuple(len(rollout.response_ids) for rollout in self.group.rollouts)
 
 
 @dataclass(frozen=True, slots=True)
 class LossInputs:
-    """B responses of at most T tokens, for `algorithm.loss`: float32 tensors [B, T], 0 after the end of a response.
+    """The argument of a custom loss function (``algorithm.loss``).
 
-    - logprobs: log-probability of each sampled token under the trained policy; only these have a gradient
-    - old_logprobs: the same under the policy that sampled the response
-    - ref_logprobs: the same under the base model, or the reference that a step function has set
-    - advantages: one per token, equal for all tokens of a response unless a critic sets them
-    - mask: 1.0 on the tokens of a response
+    It holds B responses of at most T tokens. All tensors are float32, and 0 after the end of a response. The function
+    returns the loss per token, [B, T], or per response, [B].
+
+    Attributes:
+        logprobs: Shape [B, T]. The sampled tokens' log-probabilities under the current policy. Only these have a
+            gradient.
+        old_logprobs: Shape [B, T]. The same under the policy that sampled the responses.
+        ref_logprobs: Shape [B, T]. The same under the base model, or the reference that a step function has set.
+        advantages: Shape [B, T]. Equal within a response, unless a critic or a step function sets them per token.
+        mask: Shape [B, T]. 1.0 on the tokens of a response.
+
+    Example:
+        >>> def loss(batch: minrl.LossInputs):
+        ...     ratio = (batch.logprobs - batch.old_logprobs).exp()
+        ...     return -batch.advantages * ratio
     """
 
     logprobs: Tensor
@@ -61,15 +81,42 @@ class LossInputs:
 
 
 def compares_responses(function: Function) -> Function:
-    """Marks a loss in which a response's loss depends on the others, for example by a mean or ranking over all tokens.
+    """Marks a loss function in which one response's loss depends on other responses.
 
     The function then gets the whole mini-batch at once, for any number of GPUs. This costs one more forward pass.
+
+    Args:
+        function: A function of `LossInputs`, such as one that averages or ranks over all tokens.
+
+    Returns:
+        The same function.
+
+    Example:
+        >>> @minrl.compares_responses
+        ... def loss(batch):
+        ...     mean = batch.advantages.sum() / batch.mask.sum()
+        ...     return -(batch.advantages - mean) * batch.logprobs
     """
     setattr(function, ACROSS, True)
     return function
 
 
 def needs_greedy(function: Function) -> Function:
-    """Marks an advantage function that takes `greedy_reward`: one greedy response is sampled for each problem."""
+    """Marks an advantage function that reads `AdvantageInputs.greedy_reward`.
+
+    minrl then samples one greedy response for each problem.
+
+    Args:
+        function: A function of `AdvantageInputs`.
+
+    Returns:
+        The same function.
+
+    Example:
+        >>> @minrl.needs_greedy
+        ... def advantages(group):
+        ...     baseline = group.greedy_reward or 0.0
+        ...     return [reward - baseline for reward in group.rewards]
+    """
     setattr(function, GREEDY, True)
     return function

@@ -75,7 +75,7 @@ class Credit:
 def assign(
     groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int, penalties: Sequence[float] = ()
 ) -> list[Credit]:
-    """One `Credit` per group. `seed` affects only random rewards, random_removal, and which pairs DPO compares.
+    """Computes the advantages of each group. `seed` affects only random rewards, random_removal and DPO's pairs.
 
     The batch's mean and standard deviation are over the samples of the groups that pass the filter. `penalties`, one
     per response, are subtracted from the rewards. Unscored responses are not kept, and count in no baseline.
@@ -84,10 +84,10 @@ def assign(
     if not any(group.unscored for group in groups):
         return _assign(groups, algorithm, seed, penalties)
     has_score = [i not in group.unscored for group in groups for i in range(len(group.verdicts))]
-    scored = [each for group in groups if (each := _scored(group)).verdicts]
-    credits = iter(_assign(scored, algorithm, seed, list(compress(penalties, has_score))))
+    scored = [group for group in map(_scored, groups) if group.verdicts]
+    advantages = iter(_assign(scored, algorithm, seed, list(compress(penalties, has_score))))
     return [
-        _with_unscored(next(credits) if _scored(group).verdicts else Credit((), (), ()), group, bool(penalties))
+        _with_unscored(next(advantages) if _scored(group).verdicts else Credit((), (), ()), group, bool(penalties))
         for group in groups
     ]
 
@@ -95,7 +95,7 @@ def assign(
 def as_rewarded(group: Group, algorithm: AlgorithmConfig, seed: int) -> Group:
     """The group as the algorithm sees it: with `random_reward`, its verdicts and scores are drawn (arXiv 2506.10947).
 
-    A draw depends only on `seed`, the problem and the response's place. Metrics of accuracy use the true group.
+    A draw depends only on `seed`, the problem and the response's index. Metrics of accuracy use the true group.
     """
     if algorithm.random_reward is None:
         return group
@@ -103,7 +103,7 @@ def as_rewarded(group: Group, algorithm: AlgorithmConfig, seed: int) -> Group:
     drawn = [rng.random() < algorithm.random_reward for _ in group.verdicts]
     return replace(
         group,
-        verdicts=tuple(Verdict.correct if each else Verdict.wrong for each in drawn),
+        verdicts=tuple(Verdict.correct if is_correct else Verdict.wrong for is_correct in drawn),
         scores=tuple(map(float, drawn)),
         greedy=group.greedy and as_rewarded(group.greedy, algorithm, derive(seed, "greedy")),
         parts=(),
@@ -125,38 +125,42 @@ def _scored(group: Group) -> Group:
     )
 
 
-def _with_unscored(credit: Credit, group: Group, penalised: bool) -> Credit:
-    """The credit of `_scored(group)` for the whole group."""
+def _with_unscored(scored: Credit, group: Group, has_penalties: bool) -> Credit:
+    """Extends the advantages of the scored responses to the whole group. Unscored responses are not kept."""
 
-    def filled(values: Sequence[T], missing: T) -> tuple[T, ...]:
-        each = iter(values)
-        return tuple(missing if i in group.unscored else next(each) for i in range(len(group.verdicts)))
+    def fill_gaps(values: Sequence[T], missing: T) -> tuple[T, ...]:
+        remaining = iter(values)
+        return tuple(missing if i in group.unscored else next(remaining) for i in range(len(group.verdicts)))
 
     return replace(
-        credit,
-        rewards=filled(credit.rewards, 0.0),
-        advantages=filled(credit.advantages, 0.0),
-        kept=filled(credit.kept, False),
-        penalties=filled(credit.penalties, 0.0) if penalised else (),
+        scored,
+        rewards=fill_gaps(scored.rewards, 0.0),
+        advantages=fill_gaps(scored.advantages, 0.0),
+        kept=fill_gaps(scored.kept, False),
+        penalties=fill_gaps(scored.penalties, 0.0) if has_penalties else (),
     )
 
 
 def _assign(groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int, penalties: Sequence[float]) -> list[Credit]:
-    earned = [rewards_of(group, algorithm) for group in groups]
+    raw_rewards = [rewards_of(group, algorithm) for group in groups]
     if algorithm.objective is Objective.dpo:
-        return [_preference(*each) for each in zip(earned, pairs(groups, seed), strict=True)]
-    rewards, lost = earned, list[tuple[float, ...]]([()] * len(groups))
+        return [_preference(group, pair) for group, pair in zip(raw_rewards, pairs(groups, seed), strict=True)]
+    rewards = raw_rewards
+    penalties_by_group: list[tuple[float, ...]] = [()] * len(groups)
     if penalties:
-        each = iter(penalties)
-        lost = [tuple(next(each) for _ in group) for group in earned]
-        rewards = [[r - p for r, p in zip(*both, strict=True)] for both in zip(earned, lost, strict=True)]
+        remaining = iter(penalties)
+        penalties_by_group = [tuple(next(remaining) for _ in group) for group in raw_rewards]
+        rewards = [
+            [reward - penalty for reward, penalty in zip(group_rewards, group_penalties, strict=True)]
+            for group_rewards, group_penalties in zip(raw_rewards, penalties_by_group, strict=True)
+        ]
     passes = _filter(groups, algorithm, seed)
-    logged: Sequence[Mapping[str, float]] = [{} for _ in groups]
+    custom_metrics: Sequence[Mapping[str, float]] = [{} for _ in groups]
     if algorithm.advantage is None:
         advantages = [_centre(group, algorithm.baseline) for group in rewards]
     else:
         greedy = [None if group.greedy is None else rewards_of(group.greedy, algorithm)[0] for group in groups]
-        advantages, logged = custom_advantages(groups, rewards, greedy, algorithm)
+        advantages, custom_metrics = custom_advantages(groups, rewards, greedy, algorithm)
     if algorithm.baseline is Baseline.batch_mean:
         mean = fmean(_flat(rewards, passes) or [0.0])
         advantages = [[reward - mean for reward in group] for group in rewards]
@@ -165,16 +169,12 @@ def _assign(groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int, pena
     if algorithm.normalize is Normalize.group_mean:
         _check_positive_means(list(compress(groups, passes)), list(compress(rewards, passes)))
     scales = divisors(rewards, advantages, passes, algorithm.normalize, algorithm.std_epsilon)
-    return [
-        replace(
-            _credit(group, group_rewards, [a / scale for a in group_advantages], passed, algorithm),
-            metrics=found,
-            penalties=held,
-        )
-        for group, group_rewards, group_advantages, scale, passed, found, held in zip(
-            groups, earned, advantages, scales, passes, logged, lost, strict=True
-        )
-    ]
+    results = []
+    for index, group in enumerate(groups):
+        normalized = [advantage / scales[index] for advantage in advantages[index]]
+        result = _credit(group, raw_rewards[index], normalized, passes[index], algorithm)
+        results.append(replace(result, metrics=custom_metrics[index], penalties=penalties_by_group[index]))
+    return results
 
 
 def rewards_of(group: Group, algorithm: AlgorithmConfig) -> list[float]:
@@ -188,8 +188,8 @@ def rewards_of(group: Group, algorithm: AlgorithmConfig) -> list[float]:
         if group.scores is None:
             raise ConfigError(f"algorithm.reward=score, but problem {group.problem.id!r} was not graded: {NO_SCORES}")
         return list(group.scores)
-    higher, lower = _rewards(algorithm)
-    return [higher if verdict is Verdict.correct else lower for verdict in group.verdicts]
+    correct_reward, wrong_reward = _rewards(algorithm)
+    return [correct_reward if verdict is Verdict.correct else wrong_reward for verdict in group.verdicts]
 
 
 def _rewards(algorithm: AlgorithmConfig) -> tuple[float, float]:
@@ -207,20 +207,20 @@ def _rewards(algorithm: AlgorithmConfig) -> tuple[float, float]:
 def _filter(groups: Sequence[Group], algorithm: AlgorithmConfig, seed: int) -> list[bool]:
     """Whether each group passes. random_removal removes as many random groups as there are zero-variance groups."""
     if algorithm.random_removal:
-        uniform = sum(not group.mixed for group in groups)
-        removed = set(random.Random(seed).sample(range(len(groups)), uniform))
+        num_zero_variance = sum(not group.mixed for group in groups)
+        removed = set(random.Random(seed).sample(range(len(groups)), num_zero_variance))
         return [index not in removed for index in range(len(groups))]
     return [passes_filter(group, algorithm) for group in groups]
 
 
 def reads_verdicts(algorithm: AlgorithmConfig) -> bool:
-    """Whether its rewards or its filters depend on which responses are correct."""
+    """Whether the algorithm's rewards or filters depend on which responses are correct."""
     keeps_all = algorithm.keep_all_correct and algorithm.keep_all_wrong and algorithm.sign is Sign.both
     return algorithm.reward is not Reward.score or algorithm.dpo_beta is not None or not keeps_all
 
 
 def passes_filter(group: Group, algorithm: AlgorithmConfig) -> bool:
-    """Whether keep_all_correct and keep_all_wrong allow training on a group, given `as_rewarded`."""
+    """Whether keep_all_correct and keep_all_wrong allow training on a group. Apply random rewards first."""
     group = _scored(group) if group.unscored else group
     return (algorithm.keep_all_correct or not group.all_correct) and (algorithm.keep_all_wrong or not group.all_wrong)
 
@@ -305,7 +305,7 @@ def _credit(
     accepted = [passed and _teaches(verdict, algorithm.sign) for verdict in group.verdicts]
     return Credit(
         rewards=tuple(rewards),
-        advantages=tuple(a if accept else 0.0 for a, accept in zip(advantages, accepted, strict=True)),
+        advantages=tuple(advantage if accept else 0.0 for advantage, accept in zip(advantages, accepted, strict=True)),
         kept=tuple(accept or algorithm.rejected is Rejected.zero_advantage for accept in accepted),
     )
 
@@ -325,10 +325,10 @@ def _teaches(verdict: Verdict, sign: Sign) -> bool:
 
 
 def _preference(rewards: Sequence[float], pair: tuple[int, int] | None) -> Credit:
-    """The credit of a DPO group. Without a pair, no sample is kept."""
+    """The advantages of a DPO group: 1 for chosen, -1 for rejected. Without a pair, no sample is kept."""
     signs = {} if pair is None else {pair[0]: 1.0, pair[1]: -1.0}
-    each = range(len(rewards))
-    return Credit(tuple(rewards), tuple(signs.get(i, 0.0) for i in each), tuple(i in signs for i in each))
+    indices = range(len(rewards))
+    return Credit(tuple(rewards), tuple(signs.get(i, 0.0) for i in indices), tuple(i in signs for i in indices))
 
 
 def _flat(groups: Sequence[Sequence[float]], passes: Sequence[bool]) -> list[float]:

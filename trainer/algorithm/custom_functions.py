@@ -54,11 +54,11 @@ class CustomFunction:
         code = getattr(self.function, "__code__", None)
         if code is None or {"locals", "vars", "eval"} & set(code.co_names):
             return False
-        taken = inspect.getargs(code)
-        variable = name if name in taken.args else taken.varkw
+        signature = inspect.getargs(code)
+        variable = name if name in signature.args else signature.varkw
         for instruction in dis.get_instructions(code):
-            named = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
-            if "LOAD_FAST" in instruction.opname and variable in named:
+            operands = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
+            if "LOAD_FAST" in instruction.opname and variable in operands:
                 return False
         return variable not in code.co_cellvars
 
@@ -90,15 +90,15 @@ def loss_function(algorithm: AlgorithmConfig) -> CustomFunction:
     """
     assert algorithm.loss is not None
     clips = {name: getattr(algorithm, name) for name in CLIP_SETTINGS}
-    found = custom_function("algorithm.loss", algorithm.loss, algorithm.loss_params, clips)
+    function = custom_function("algorithm.loss", algorithm.loss, algorithm.loss_params, clips)
     for name, value in clips.items():
-        usual = getattr(AlgorithmConfig, name)
-        if name not in found.arguments and value not in (None, usual):
+        default = getattr(AlgorithmConfig, name)
+        if name not in function.arguments and value not in (None, default):
             raise ConfigError(
-                f"algorithm.{name}={value} has no effect, because {found.given} has no parameter {name}: "
-                f"add it to the function, or set algorithm.{name}={'null' if usual is None else usual}"
+                f"algorithm.{name}={value} has no effect, because {function.given} has no parameter {name}: "
+                f"add it to the function, or set algorithm.{name}={'null' if default is None else default}"
             )
-    return found
+    return function
 
 
 def custom_advantages(
@@ -115,10 +115,10 @@ def custom_advantages(
     function = advantage_function(algorithm)
     advantages: list[list[float]] = []
     metrics: list[Mapping[str, float]] = []
-    for group, earned, baseline in zip(groups, rewards, greedy, strict=True):
-        returned = function(AdvantageInputs(tuple(earned), group, baseline))
+    for group, group_rewards, greedy_reward in zip(groups, rewards, greedy, strict=True):
+        returned = function(AdvantageInputs(tuple(group_rewards), group, greedy_reward))
         values, logged = returned if _has_metrics(returned) else (returned, {})
-        advantages.append(_numbers(values, len(earned), function.given))
+        advantages.append(_numbers(values, len(group_rewards), function.given))
         metrics.append({name: float(value) for name, value in logged.items()})
     return advantages, metrics
 
@@ -127,42 +127,46 @@ def _has_metrics(returned: Any) -> bool:
     return isinstance(returned, tuple) and len(returned) == 2 and isinstance(returned[1], Mapping)
 
 
-def _numbers(values: Any, n: int, given: str) -> list[float]:
+def _numbers(values: Any, n: int, label: str) -> list[float]:
     try:
         numbers = [float(value) for value in values]
     except (TypeError, ValueError) as error:
-        raise ConfigError(f"{given} must return a list of numbers, one for each response, not {values!r}") from error
+        raise ConfigError(f"{label} must return a list of numbers, one for each response, not {values!r}") from error
     if len(numbers) != n:
-        raise ConfigError(f"{given} returned {len(numbers)} advantages for a group of {n} responses")
+        raise ConfigError(f"{label} returned {len(numbers)} advantages for a group of {n} responses")
     if not all(map(math.isfinite, numbers)):
-        raise ConfigError(f"{given} returned {next(x for x in numbers if not math.isfinite(x))} as an advantage")
+        raise ConfigError(f"{label} returned {next(x for x in numbers if not math.isfinite(x))} as an advantage")
     return numbers
 
 
 def custom_function(setting: str, name: str, params: Mapping[str, Any], settings: Mapping[str, Any]) -> CustomFunction:
     """Loads a function. Parameters with a name in `settings` get that value, unless `params` has one for them."""
     preset = f" (algorithm={name} is a preset)" if ":" not in name and name in presets("algorithm") else ""
-    wanted = f"function: write module:function, e.g. my_idea:{setting.rpartition('.')[2]}{preset}"
-    return bound(setting, name, load_custom(setting, name, wanted), params, settings)
+    expected = f"function: write module:function, e.g. my_idea:{setting.rpartition('.')[2]}{preset}"
+    return bound(setting, name, load_custom(setting, name, expected), params, settings)
 
 
 def bound(
     setting: str, name: str, function: Any, params: Mapping[str, Any], settings: Mapping[str, Any]
 ) -> CustomFunction:
-    """`custom_function` for a function that is loaded already."""
-    given = f"{setting}={name}"
+    """Checks a loaded function's signature, and binds `params` and the matching `settings` to it."""
+    label = f"{setting}={name}"
     if not callable(function) or inspect.isclass(function):
-        raise ConfigError(f"{given} is not a function")
-    taken = list(inspect.signature(function).parameters.values())
-    if not taken or taken[0].kind not in (taken[0].POSITIONAL_ONLY, taken[0].POSITIONAL_OR_KEYWORD):
-        raise ConfigError(f"{given} takes no inputs: its first parameter must be {_INPUTS[setting]}")
-    named = {each.name: each for each in taken[1:] if each.kind not in (each.VAR_KEYWORD, each.VAR_POSITIONAL)}
-    takes_any = any(each.kind is each.VAR_KEYWORD for each in taken)
+        raise ConfigError(f"{label} is not a function")
+    parameters = list(inspect.signature(function).parameters.values())
+    if not parameters or parameters[0].kind not in (parameters[0].POSITIONAL_ONLY, parameters[0].POSITIONAL_OR_KEYWORD):
+        raise ConfigError(f"{label} takes no inputs: its first parameter must be {_INPUTS[setting]}")
+    by_name = {
+        parameter.name: parameter
+        for parameter in parameters[1:]
+        if parameter.kind not in (parameter.VAR_KEYWORD, parameter.VAR_POSITIONAL)
+    }
+    takes_kwargs = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters)
     for key in params:
-        if key not in named and not takes_any:
-            raise ConfigError(f"unknown key '{setting}_params.{key}' for {name}{nearest(key, list(named))}")
-    arguments = {key: value for key, value in settings.items() if key in named} | dict(params)
-    for key, parameter in named.items():
+        if key not in by_name and not takes_kwargs:
+            raise ConfigError(f"unknown key '{setting}_params.{key}' for {name}{nearest(key, list(by_name))}")
+    arguments = {key: value for key, value in settings.items() if key in by_name} | dict(params)
+    for key, parameter in by_name.items():
         if parameter.default is parameter.empty and key not in arguments:
-            raise ConfigError(f"{given} needs {setting}_params.{key}: add {setting}_params.{key}=<value>")
-    return CustomFunction(given, function, arguments)
+            raise ConfigError(f"{label} needs {setting}_params.{key}: add {setting}_params.{key}=<value>")
+    return CustomFunction(label, function, arguments)

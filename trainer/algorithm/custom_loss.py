@@ -15,7 +15,8 @@ from minrl.trainer.algorithm.custom_functions import CustomFunction, loss_functi
 from minrl.trainer.config import AlgorithmConfig
 
 # Prefixes in an update's totals: the sum of a custom metric, and the number of tokens or responses in it.
-TOTAL, COUNT = "custom_total/", "custom_count/"
+TOTAL = "custom_total/"
+COUNT = "custom_count/"
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,12 +28,12 @@ class CustomTerms:
 
 
 def custom_terms(inputs: LossInputs, algorithm: AlgorithmConfig) -> CustomTerms:
-    """The terms of B responses. Raises `ConfigError` for a loss that is neither [B, T] nor [B]."""
+    """Computes `algorithm.loss` for B responses. Raises `ConfigError` unless it is [B, T] or [B]."""
     return terms_of(loss_function(algorithm), inputs)
 
 
 def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
-    """The terms that `function` returns.
+    """Calls a custom loss function, and checks what it returns.
 
     A loss of shape [B] has one value per response, which each of its tokens gets. Values on padding become 0, even if
     they are not finite. Their gradient may be NaN, but does not reach the model (`trainer.models.logprobs.to_rows`).
@@ -51,10 +52,10 @@ def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
     for name, value in metrics.items():
         if not isinstance(value, Tensor) or value.shape not in (shape, shape[:1]):
             raise ConfigError(f"{function.given}: metric {name!r} must have a value for each token or each response")
-        of_tokens = value.shape == shape
-        counted = inputs.mask if of_tokens else torch.ones_like(inputs.mask[:, 0])
-        totals[TOTAL + name] = (value.detach() * counted).where(counted > 0, 0.0).sum()
-        totals[COUNT + name] = counted.sum()
+        is_per_token = value.shape == shape
+        metric_mask = inputs.mask if is_per_token else torch.ones_like(inputs.mask[:, 0])
+        totals[TOTAL + name] = (value.detach() * metric_mask).where(metric_mask > 0, 0.0).sum()
+        totals[COUNT + name] = metric_mask.sum()
     by_token = loss if loss.shape == shape else loss[:, None].expand(shape)
     return CustomTerms(by_token.where(inputs.mask > 0, 0.0), totals)
 

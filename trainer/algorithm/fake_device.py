@@ -1,4 +1,4 @@
-"""Pretends a second device on a CPU, to find the operations that would fail on a GPU.
+"""Simulates a second device on a CPU, to find the operations that would fail on a GPU.
 
 All tensors stay on the CPU. The storage of a tensor is marked if the tensor was moved to the pretended device, was
 created there, or was computed from marked ones. Backward passes and compiled code are not seen.
@@ -84,72 +84,78 @@ class SecondDevice(TorchFunctionMode):
     ) -> Any:
         name, kwargs = getattr(func, "__name__", ""), dict(kwargs or {})
         if name == "__get__":
-            return self._attribute(func, args[0])
+            return self._get_tensor_attribute(func, args[0])
         if name in _MOVES:
-            return self._move(name, func, args, kwargs)
-        if name == "get_device" and self._holds(args[0]):
+            return self._move_tensor(name, func, args, kwargs)
+        if name == "get_device" and self._is_on_device(args[0]):
             return self.device.index
         tensors = list(_tensors([args, kwargs]))
-        if self._fails(name, args, kwargs, tensors):
+        if self._would_fail_on_gpu(name, args, kwargs, tensors):
             self.found.append(Mixed(name, traceback.extract_stack()))
         if name != "_parse_to" and kwargs.get("device") is not None:
-            there = self._is_named(kwargs["device"])
-            return self._placed(func(*args, **({**kwargs, "device": "cpu"} if there else kwargs)), there, tensors)
+            is_on_device = self._is_fake_device(kwargs["device"])
+            return self._assign_device(
+                func(*args, **({**kwargs, "device": "cpu"} if is_on_device else kwargs)), is_on_device, tensors
+            )
         result = func(*args, **kwargs)
         if name in _FACTORIES or (name in ("tensor", "as_tensor") and args and not isinstance(args[0], Tensor)):
             return result
-        if any(map(self._holds, tensors[:1] if name in _FIRST_DECIDES or name == "__getitem__" else tensors)):
-            given = {id(each.untyped_storage()) for each in tensors}
+        if any(map(self._is_on_device, tensors[:1] if name in _FIRST_DECIDES or name == "__getitem__" else tensors)):
+            input_storages = {id(tensor.untyped_storage()) for tensor in tensors}
             self._marked.update(
-                each.untyped_storage() for each in _tensors(result) if id(each.untyped_storage()) not in given
+                tensor.untyped_storage()
+                for tensor in _tensors(result)
+                if id(tensor.untyped_storage()) not in input_storages
             )
         return result
 
-    def _holds(self, tensor: Tensor) -> bool:
+    def _is_on_device(self, tensor: Tensor) -> bool:
         return tensor.untyped_storage() in self._marked
 
-    def _is_named(self, device: torch.device | str | int) -> bool:
+    def _is_fake_device(self, device: torch.device | str | int) -> bool:
         """Whether `device` means the pretended one. A number is that of a GPU."""
         return isinstance(device, int) or torch.device(device) == self.device or torch.device(device).type == "cuda"
 
-    def _attribute(self, getter: Any, tensor: Tensor) -> Any:
+    def _get_tensor_attribute(self, getter: Any, tensor: Tensor) -> Any:
         name = getattr(getter.__self__, "__name__", "")
         value = getter(tensor)
-        if name not in ("device", "is_cuda", "is_cpu", "grad") or not self._holds(tensor):
+        if name not in ("device", "is_cuda", "is_cpu", "grad") or not self._is_on_device(tensor):
             return value
         if name == "grad":
-            self._marked.update(each.untyped_storage() for each in _tensors(value))
+            self._marked.update(gradient.untyped_storage() for gradient in _tensors(value))
             return value
         return self.device if name == "device" else name == f"is_{self.device.type}"
 
-    def _move(self, name: str, func: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
+    def _move_tensor(self, name: str, func: Callable[..., Any], args: Sequence[Any], kwargs: dict[str, Any]) -> Any:
         source, targets = args[0], [*args[1:], *kwargs.values()]
         if name in ("cpu", "cuda"):
-            return self._placed(source, name == "cuda", [source])
-        there = self._holds(source)
+            return self._assign_device(source, name == "cuda", [source])
+        is_on_device = self._is_on_device(source)
         if name == "type":  # a class such as torch.FloatTensor names the CPU, too
-            there = there and not any(isinstance(each, type) for each in targets)
+            is_on_device = is_on_device and not any(isinstance(argument, type) for argument in targets)
         elif (like := next(_tensors(targets), None)) is not None:
-            there = self._holds(like)
-        elif (device := next((each for each in targets if type(each) in _DEVICE_TYPES), None)) is not None:
-            there = self._is_named(device)
-            if there:
-                args = [source, *("cpu" if each is device else each for each in args[1:])]
-                kwargs = {key: "cpu" if each is device else each for key, each in kwargs.items()}
-        return self._placed(func(*args, **kwargs), there, [source])
+            is_on_device = self._is_on_device(like)
+        elif (device := next((argument for argument in targets if type(argument) in _DEVICE_TYPES), None)) is not None:
+            is_on_device = self._is_fake_device(device)
+            if is_on_device:
+                args = [source, *("cpu" if argument is device else argument for argument in args[1:])]
+                kwargs = {key: "cpu" if argument is device else argument for key, argument in kwargs.items()}
+        return self._assign_device(func(*args, **kwargs), is_on_device, [source])
 
-    def _placed(self, result: Any, there: bool, inputs: Sequence[Tensor]) -> Any:
+    def _assign_device(self, result: Any, is_on_device: bool, inputs: Sequence[Tensor]) -> Any:
         """`result` on the pretended device, or else on the CPU. An input that changes its device is copied."""
-        if not isinstance(result, Tensor) or self._holds(result) == there:
+        if not isinstance(result, Tensor) or self._is_on_device(result) == is_on_device:
             return result
-        if any(result.untyped_storage() is each.untyped_storage() for each in inputs):
+        if any(result.untyped_storage() is tensor.untyped_storage() for tensor in inputs):
             result = result.clone()
-        if there:
+        if is_on_device:
             self._marked.add(result.untyped_storage())
         return result
 
-    def _fails(self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any], tensors: Sequence[Tensor]) -> bool:
-        on_cpu = [each for each in tensors if not self._holds(each)]
+    def _would_fail_on_gpu(
+        self, name: str, args: Sequence[Any], kwargs: Mapping[str, Any], tensors: Sequence[Tensor]
+    ) -> bool:
+        on_cpu = [tensor for tensor in tensors if not self._is_on_device(tensor)]
         if len(on_cpu) == len(tensors):
             return False
         if name in NUMPY:
@@ -157,24 +163,29 @@ class SecondDevice(TorchFunctionMode):
         if not on_cpu or name in _FIRST_DECIDES or name in _FACTORIES or name in ("tensor", "as_tensor"):
             return False
         if name in ("__getitem__", "__setitem__", "index_put", "index_put_"):
-            return self._index_fails(*args[:3])
+            return self._would_indexing_fail(*args[:3])
         is_in_place = name in _IN_PLACE or (name.endswith("_") and not name.endswith("__"))
-        if name in _JOINS or (is_in_place and not self._holds(tensors[0])):
+        if name in _JOINS or (is_in_place and not self._is_on_device(tensors[0])):
             return True
-        return any(each.dim() and each.numel() for each in on_cpu)
+        return any(tensor.dim() and tensor.numel() for tensor in on_cpu)
 
-    def _index_fails(self, indexed: Tensor, index: Any = (), value: Any = None) -> bool:
+    def _would_indexing_fail(self, indexed: Tensor, index: Any = (), value: Any = None) -> bool:
         """Indices may be on the CPU for a tensor on a GPU, but not the reverse. Assignments to slices are copies."""
-        indices = [each for each in _tensors(index) if each.dim()]
-        there = self._holds(indexed)
-        if not there and any(map(self._holds, indices)):
+        indices = [tensor for tensor in _tensors(index) if tensor.dim()]
+        is_on_device = self._is_on_device(indexed)
+        if not is_on_device and any(map(self._is_on_device, indices)):
             return True
-        return bool(indices) and isinstance(value, Tensor) and value.numel() > 1 and self._holds(value) != there
+        return (
+            bool(indices)
+            and isinstance(value, Tensor)
+            and value.numel() > 1
+            and self._is_on_device(value) != is_on_device
+        )
 
 
 def _tensors(value: Any) -> Iterator[Tensor]:
     if isinstance(value, Tensor):
         yield value
     elif isinstance(value, list | tuple | dict):
-        for each in value.values() if isinstance(value, dict) else value:
-            yield from _tensors(each)
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _tensors(item)

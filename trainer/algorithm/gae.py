@@ -23,26 +23,26 @@ from minrl.trainer.config.choices import Baseline, Normalize
 
 
 def critique(
-    credits: Sequence[Credit],
+    groups: Sequence[Credit],
     values: Sequence[Tensor] | None,
     algorithm: AlgorithmConfig,
     penalties: Sequence[Tensor] = (),
 ) -> list[Credit]:
-    """The credits with the advantage and return of every token. Unchanged if the baseline is not a critic.
+    """Adds the advantage and return of every token. Changes nothing if the baseline is not a critic.
 
     values: one tensor [T] per response, group by group, from before the step's first update. `penalties`, of the same
     shapes, are subtracted from the rewards of the tokens. With normalize=whiten, mean and standard deviation are over
     the tokens of the kept responses.
     """
     if algorithm.baseline is not Baseline.critic:
-        return list(credits)
+        return list(groups)
     assert values is not None  # an engine with a critic returns values
-    rows = zip(values, penalties or [torch.zeros(()).expand(len(each)) for each in values], strict=True)
-    heard = [
-        replace(credit, tokens=tuple(_token_credit(*next(rows), reward, algorithm) for reward in credit.rewards))
-        for credit in credits
+    rows = zip(values, penalties or [torch.zeros(()).expand(len(row)) for row in values], strict=True)
+    with_gae = [
+        replace(group, tokens=tuple(_token_credit(*next(rows), reward, algorithm) for reward in group.rewards))
+        for group in groups
     ]
-    return _whiten(heard) if algorithm.normalize is Normalize.whiten else heard
+    return _whiten(with_gae) if algorithm.normalize is Normalize.whiten else with_gae
 
 
 def gae(
@@ -53,11 +53,14 @@ def gae(
     `penalties` are subtracted from the rewards of the tokens.
     """
     advantages: list[float] = []
-    after, value_after = 0.0, 0.0
+    advantage = 0.0
+    next_value = 0.0
     for value, penalty in zip(reversed(values), reversed(penalties or [0.0] * len(values)), strict=True):
-        delta = (0.0 if advantages else reward) - penalty + gamma * value_after - value
-        after, value_after = delta + gamma * lam * after, value
-        advantages.append(after)
+        token_reward = 0.0 if advantages else reward  # the loop starts at the last token
+        delta = token_reward - penalty + gamma * next_value - value
+        advantage = delta + gamma * lam * advantage
+        next_value = value
+        advantages.append(advantage)
     return advantages[::-1]
 
 
@@ -71,36 +74,43 @@ def value_terms(values: Tensor, old_values: Tensor, returns: Tensor, clip: float
     error = (values - returns).square()
     if clip is None:
         return error / 2, torch.zeros_like(error)
-    bounded = (old_values + (values - old_values).clamp(-clip, clip) - returns).square()
+    clipped_error = (old_values + (values - old_values).clamp(-clip, clip) - returns).square()
     moved = (values - old_values).abs() > clip  # within the bound, the two errors differ only by rounding
-    return torch.maximum(error, bounded) / 2, (moved & (bounded > error)).float()
+    return torch.maximum(error, clipped_error) / 2, (moved & (clipped_error > error)).float()
 
 
-def explained_variance(credits: Sequence[Credit], values: Sequence[Tensor]) -> float | None:
+def explained_variance(groups: Sequence[Credit], values: Sequence[Tensor]) -> float | None:
     """1 - var(return - value) / var(return) over all tokens of all responses; None if all returns are equal."""
-    each = [tokens.returns for credit in credits for tokens in credit.tokens if tokens.returns is not None]
-    returns = torch.cat(each).double()
-    spread = returns.var(correction=0)
-    if spread == 0:
+    rows = [tokens.returns for group in groups for tokens in group.tokens if tokens.returns is not None]
+    returns = torch.cat(rows).double()
+    variance = returns.var(correction=0)
+    if variance == 0:
         return None
-    return 1 - ((returns - torch.cat(list(values)).double()).var(correction=0) / spread).item()
+    return 1 - ((returns - torch.cat(list(values)).double()).var(correction=0) / variance).item()
 
 
 def _token_credit(values: Tensor, penalties: Tensor, reward: float, algorithm: AlgorithmConfig) -> TokenCredit:
     assert algorithm.gamma is not None  # both checked by `validate`
     assert algorithm.gae_lambda is not None
-    found = gae(values.tolist(), reward, algorithm.gamma, algorithm.gae_lambda, penalties.tolist())
-    advantages = torch.tensor(found)
+    estimates = gae(values.tolist(), reward, algorithm.gamma, algorithm.gae_lambda, penalties.tolist())
+    advantages = torch.tensor(estimates)
     return TokenCredit(advantages, advantages + values)
 
 
-def _whiten(credits: Sequence[Credit]) -> list[Credit]:
-    kept = [t.advantages for credit in credits for t, keep in zip(credit.tokens, credit.kept, strict=True) if keep]
+def _whiten(groups: Sequence[Credit]) -> list[Credit]:
+    kept = [
+        response.advantages for group in groups for response, keep in zip(group.tokens, group.kept, strict=True) if keep
+    ]
     tokens = torch.cat(kept).double() if kept else torch.zeros(0).double()
     if len(tokens) < 2:  # too few tokens to compare, or none to train on
-        return list(credits)
+        return list(groups)
     mean, scale = tokens.mean().item(), tokens.std().item() + STD_EPSILON
     return [
-        replace(credit, tokens=tuple(replace(t, advantages=(t.advantages - mean) / scale) for t in credit.tokens))
-        for credit in credits
+        replace(
+            group,
+            tokens=tuple(
+                replace(response, advantages=(response.advantages - mean) / scale) for response in group.tokens
+            ),
+        )
+        for group in groups
     ]

@@ -70,7 +70,7 @@ def token_terms(
     algorithm: AlgorithmConfig,
     custom: CustomTerms | None = None,
 ) -> TokenTerms:
-    """The terms of a micro-batch before aggregation.
+    """Computes the policy loss and the KL term of each token in a micro-batch, before loss aggregation.
 
     - logprobs, old_logprobs, ref_logprobs, mask: [B, T]; the mask is 1.0 on response tokens
     - advantages: [B], one per response, or [B, T], one per token
@@ -78,19 +78,21 @@ def token_terms(
     - custom: the terms of a custom loss that was already computed over the whole mini-batch
     """
     log_ratio = (logprobs - old_logprobs) * mask
-    by_token = advantages if advantages.dim() == 2 else advantages[:, None]
+    token_advantages = advantages if advantages.dim() == 2 else advantages[:, None]
     if algorithm.loss is not None and custom is None:
         assert ref_logprobs is not None  # engines always score with the reference
-        custom = custom_terms(LossInputs(logprobs, old_logprobs, ref_logprobs, by_token * mask, mask), algorithm)
+        custom = custom_terms(
+            LossInputs(logprobs, old_logprobs, ref_logprobs, token_advantages * mask, mask), algorithm
+        )
     if custom is None:
-        policy, clipped = _policy_terms(logprobs, log_ratio, by_token, mask, algorithm)
+        policy, clipped = _policy_terms(logprobs, log_ratio, token_advantages, mask, algorithm)
     else:
         policy, clipped = custom.loss, torch.zeros_like(mask)
     kl = torch.zeros_like(policy) if ref_logprobs is None else kl_terms(logprobs, ref_logprobs, algorithm.kl_loss_type)
     if algorithm.kl_loss_type is KlLossType.k3_ratio:
         kl = kl * log_ratio.exp()
-    logged = {} if custom is None else custom.totals
-    return TokenTerms(policy=policy, kl=kl, log_ratio=log_ratio.detach(), clipped=clipped, custom=logged)
+    custom_totals = {} if custom is None else custom.totals
+    return TokenTerms(policy=policy, kl=kl, log_ratio=log_ratio.detach(), clipped=clipped, custom=custom_totals)
 
 
 def preference_terms(
@@ -117,7 +119,11 @@ def wins(margins: Tensor) -> Tensor:
 def _policy_terms(
     logprobs: Tensor, log_ratio: Tensor, advantages: Tensor, mask: Tensor, algorithm: AlgorithmConfig
 ) -> tuple[Tensor, Tensor]:
-    """-A log pi without a ratio, otherwise -min(s A, clip(s) A). The dual clip bounds it for A < 0."""
+    """The policy loss of each token, and 1.0 where it is clipped, both [B, T].
+
+    The loss is -A log pi without a ratio, and otherwise -min(s A, clip(s) A) with the ratio s. The dual clip bounds it
+    for A < 0.
+    """
     if algorithm.ratio is Ratio.none:
         return -advantages * logprobs, torch.zeros_like(logprobs)
     if algorithm.ratio is Ratio.sequence:
@@ -126,21 +132,21 @@ def _policy_terms(
     loss = -advantages * ratio
     clipped = torch.zeros_like(loss)
     if algorithm.clip_ratio_low is not None and algorithm.clip_ratio_high is not None:
-        bounded = -advantages * ratio.clamp(1 - algorithm.clip_ratio_low, 1 + algorithm.clip_ratio_high)
-        clipped = (bounded > loss).to(loss.dtype)
-        loss = torch.maximum(loss, bounded)
+        clipped_loss = -advantages * ratio.clamp(1 - algorithm.clip_ratio_low, 1 + algorithm.clip_ratio_high)
+        clipped = (clipped_loss > loss).to(loss.dtype)
+        loss = torch.maximum(loss, clipped_loss)
     if algorithm.clip_ratio_c is not None:  # dual clip, arXiv 1912.09729: bounds the loss of very unlikely bad tokens
         ceiling = -advantages * algorithm.clip_ratio_c
-        hit = (advantages < 0) & (loss > ceiling)
-        clipped = torch.where(hit, torch.ones_like(clipped), clipped)
-        loss = torch.where(hit, ceiling, loss)
+        is_dual_clipped = (advantages < 0) & (loss > ceiling)
+        clipped = torch.where(is_dual_clipped, torch.ones_like(clipped), clipped)
+        loss = torch.where(is_dual_clipped, ceiling, loss)
     return loss, clipped
 
 
 def sampler_correction(old_logprobs: Tensor, sampler_logprobs: Tensor, clip: float) -> Tensor:
     """Truncated importance sampling: min(pi_old / pi_sampler, clip), a constant factor for a token's policy term.
 
-    old_logprobs: [B, T], from the engine before the first update. sampler_logprobs: [B, T], from the generator. It
+    old_logprobs: [B, T], from the engine before the first update. sampler_logprobs: [B, T], from the sampler. It
     corrects for tokens that were sampled with different rounding (Yao et al. 2025, "Your efficient RL framework
     secretly brings you off-policy RL training"). The bound keeps the variance finite, but adds a bias.
     """

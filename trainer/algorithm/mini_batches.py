@@ -47,27 +47,26 @@ class MiniBatch:
 
 
 def cut(
-    groups: Sequence[Group], credits: Sequence[Credit], updates: int, shuffle_seed: int | None = None
+    groups: Sequence[Group], advantages: Sequence[Credit], updates: int, shuffle_seed: int | None = None
 ) -> list[MiniBatch]:
     """`updates` mini-batches of consecutive groups, as even as possible, without the samples that were not kept.
 
     With a `shuffle_seed`, the mini-batches have as many responses as without, drawn at random from all groups.
     """
-    numbers = [place * updates // len(groups) for place, group in enumerate(groups) for _ in group.rollouts]
+    update_indices = [index * updates // len(groups) for index, group in enumerate(groups) for _ in group.rollouts]
     if shuffle_seed is not None:
-        random.Random(shuffle_seed).shuffle(numbers)
+        random.Random(shuffle_seed).shuffle(update_indices)
     samples: list[list[Sample]] = [[] for _ in range(updates)]
     lengths: list[list[int]] = [[] for _ in range(updates)]
-    rows = (
-        row
-        for group, it in zip(groups, credits, strict=True)
-        for row in zip(group.rollouts, it.advantages, it.kept, it.tokens or (None,) * len(it.kept), strict=True)
-    )
-    for index, (update, (rollout, advantage, kept, tokens)) in enumerate(zip(numbers, rows, strict=True)):
+    rows: list[tuple[Rollout, float, bool, TokenCredit | None]] = []
+    for group, assigned in zip(groups, advantages, strict=True):
+        per_token = assigned.tokens or (None,) * len(assigned.kept)
+        rows += zip(group.rollouts, assigned.advantages, assigned.kept, per_token, strict=True)
+    for index, (update, (rollout, advantage, kept, tokens)) in enumerate(zip(update_indices, rows, strict=True)):
         lengths[update].append(len(rollout.response_ids))
         if kept:
             samples[update].append(Sample(index, rollout, advantage, tokens))
-    return [MiniBatch(tuple(kept), tuple(all_)) for kept, all_ in zip(samples, lengths, strict=True)]
+    return [MiniBatch(tuple(kept), tuple(all_lengths)) for kept, all_lengths in zip(samples, lengths, strict=True)]
 
 
 def with_gradient(samples: Sequence[Sample], algorithm: AlgorithmConfig) -> list[int]:
@@ -77,13 +76,13 @@ def with_gradient(samples: Sequence[Sample], algorithm: AlgorithmConfig) -> list
     custom loss has a term without the advantage. If all samples are like that, the shortest stays. Its zero gradient
     lets the optimizer take a step with its moments and weight decay; without any gradient there would be no step.
     """
-    every = list(range(len(samples)))
+    all_rows = list(range(len(samples)))
     if algorithm.kl_loss_coef or algorithm.entropy_coeff or _learns_without_advantage(algorithm):
-        return every
-    learning = [i for i in every if samples[i].advantage or samples[i].tokens is not None]
-    if learning or not samples:
-        return learning
-    return [min(every, key=lambda i: samples[i].num_tokens)]
+        return all_rows
+    gradient_rows = [i for i in all_rows if samples[i].advantage or samples[i].tokens is not None]
+    if gradient_rows or not samples:
+        return gradient_rows
+    return [min(all_rows, key=lambda i: samples[i].num_tokens)]
 
 
 def _learns_without_advantage(algorithm: AlgorithmConfig) -> bool:

@@ -19,9 +19,9 @@ def pairs(groups: Sequence[Group], seed: int) -> list[tuple[int, int] | None]:
     """For each group the sample indices (chosen, rejected), or None if it has no pair.
 
     Example: verdicts (correct, wrong, correct, unparsable) give (0, 1), (0, 3), (2, 1) or (2, 3) with equal
-    probability. The choice depends on `seed`, the group's place in the step and its own verdicts, not on other groups.
+    probability. The choice depends on `seed`, the group's index in the step and its own verdicts, not on other groups.
     """
-    return [_pair(group, random.Random(derive(seed, "pair", place))) for place, group in enumerate(groups)]
+    return [_pair(group, random.Random(derive(seed, "pair", index))) for index, group in enumerate(groups)]
 
 
 def _pair(group: Group, rng: random.Random) -> tuple[int, int] | None:

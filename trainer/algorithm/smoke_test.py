@@ -61,10 +61,10 @@ def check_functions(algorithm: AlgorithmConfig, sizes: Iterable[int], on_gpu: bo
     if algorithm.loss is not None:
         function = loss_function(algorithm)
         _check_loss(function)
-        mixed = _mixed_devices(function)
-        if mixed is not None and on_gpu:
-            raise ConfigError(mixed)
-        for line in filter(None, (mixed, *_risks(function))):
+        mismatch = _mixed_devices(function)
+        if mismatch is not None and on_gpu:
+            raise ConfigError(mismatch)
+        for line in filter(None, (mismatch, *_risks(function))):
             warn_once(line)
 
 
@@ -98,10 +98,10 @@ def _check_advantage(algorithm: AlgorithmConfig, sizes: list[int]) -> None:
         groups = [_group(correct, n) for correct in range(n + 1)]
         rewards = [[1.0] * correct + [-1.0] * (n - correct) for correct in range(n + 1)]
         greedy = [1.0 if function.needs_greedy and n == sizes[0] else None] * len(groups)
-        on = f", for a group of {n}" + ("" if n == sizes[0] else " (evaluation.k), whose advantages are recorded")
-        found, metrics = _tried(function, lambda: custom_advantages(groups, rewards, greedy, algorithm), on)  # noqa: B023
+        context = f", for a group of {n}" + ("" if n == sizes[0] else " (evaluation.k), whose advantages are recorded")
+        advantages, metrics = _tried(function, lambda: custom_advantages(groups, rewards, greedy, algorithm), context)  # noqa: B023
         _check_names(function, map(keys.batch, {name for logged in metrics for name in logged}))
-        if n == sizes[0] and n > 1 and not any(map(any, found)):
+        if n == sizes[0] and n > 1 and not any(map(any, advantages)):
             raise ConfigError(f"{function.given} gives every response the advantage 0, so nothing would be learned")
 
 
@@ -112,13 +112,13 @@ def _check_loss(function: CustomFunction) -> None:
     loss = terms.loss
     gradient = _tried(function, lambda: _gradient(loss, batch))
     if not (loss.isfinite().all() and gradient.isfinite().all()):
-        what = "has a gradient of NaN or infinity" if loss.isfinite().all() else "returned NaN or infinity"
+        problem = "has a gradient of NaN or infinity" if loss.isfinite().all() else "returned NaN or infinity"
         if _is_finite(function, _batch(width=min(LENGTHS))):
             raise ConfigError(
-                f"{function.given} {what} because of padding: {MASK_HINT}. "
+                f"{function.given} {problem} because of padding: {MASK_HINT}. "
                 "Replace these inputs first, as in batch.logprobs.where(batch.mask > 0, -1.0)"
             )
-        raise ConfigError(f"{function.given} {what} on a batch of ordinary log-probabilities")
+        raise ConfigError(f"{function.given} {problem} on a batch of ordinary log-probabilities")
     if not gradient.any():
         raise ConfigError(
             f"{function.given} has no gradient: compute it from batch.logprobs, without detach(), item() or no_grad()"
@@ -130,7 +130,7 @@ def _check_loss(function: CustomFunction) -> None:
 def dependence_of(algorithm: AlgorithmConfig) -> str | None:
     """Why the loss needs `compares_responses` with the parameters of one update; None if it does not."""
     if algorithm.loss is None or not all(
-        isinstance(it, int | float | str | None) for it in algorithm.loss_params.values()
+        isinstance(value, int | float | str | None) for value in algorithm.loss_params.values()
     ):
         return None  # other values may fit only the real batch
     function = loss_function(algorithm)
@@ -144,15 +144,15 @@ def dependence_of(algorithm: AlgorithmConfig) -> str | None:
 def _dependence(function: CustomFunction, loss: Tensor) -> str | None:
     if function.compares_responses:
         return None
-    decorate = "put @compares_responses (from minrl) above the function"
+    advice = "put @compares_responses (from minrl) above the function"
     if not _is_close(_loss(function, _batch()), loss):
         return (
-            f"{function.given} returns different losses for the same batch. If it draws random numbers, {decorate}, "
+            f"{function.given} returns different losses for the same batch. If it draws random numbers, {advice}, "
             "so that they are seeded"
         )
     if not _is_close(torch.cat([_loss(function, _batch(rows)) for rows in (slice(2), slice(2, None))]), loss):
         return (
-            f"{function.given} gives a response a loss that depends on other responses: {decorate}, so that it is "
+            f"{function.given} gives a response a loss that depends on other responses: {advice}, so that it is "
             "given the whole mini-batch"
         )
     return None
@@ -188,7 +188,7 @@ def _risks(function: CustomFunction) -> Iterator[str]:
 def _mixed_devices(function: CustomFunction) -> str | None:
     """Where the loss would fail on a GPU, and what to write instead. None if nothing was found."""
     names = getattr(inspect.getmodule(function.function), "__dict__", {})
-    if any(isinstance(each, torch.jit.ScriptFunction) for each in names.values()):  # its results would look misplaced
+    if any(isinstance(value, torch.jit.ScriptFunction) for value in names.values()):  # its results would look misplaced
         return None
     batch, gpu = _batch(), SecondDevice("cuda:0")
     eager = torch.compiler.set_stance("force_eager") if "torch._dynamo" in sys.modules else nullcontext()
@@ -198,14 +198,14 @@ def _mixed_devices(function: CustomFunction) -> str | None:
     if not gpu.found:
         return None
     first = gpu.found[0]
-    where = _place(function, first.stack)
+    location = _place(function, first.stack)
     fails = f"{function.given} would fail on a GPU"
-    if not where:
+    if not location:
         return f"{fails}, because it returns a tensor on the CPU: move it with .to(batch.mask.device)"
     if first.operation in NUMPY:
-        return f"{fails}{where}: NumPy cannot read a tensor there. Write .detach().cpu().numpy()"
+        return f"{fails}{location}: NumPy cannot read a tensor there. Write .detach().cpu().numpy()"
     return (
-        f"{fails}{where}: {first.operation.strip('_')} gets tensors on the CPU and on the GPU. "
+        f"{fails}{location}: {first.operation.strip('_')} gets tensors on the CPU and on the GPU. "
         "Create tensors with device=batch.mask.device, or move them with .to(batch.mask.device)"
     )
 
@@ -229,8 +229,8 @@ def _is_finite(function: CustomFunction, batch: LossInputs) -> bool:
 
 def _gradient(loss: Tensor, batch: LossInputs) -> Tensor:
     """The gradient of the summed loss as it reaches the model: 0 on padding."""
-    found = torch.autograd.grad(loss.sum(), batch.logprobs, allow_unused=True)[0] if loss.requires_grad else None
-    return torch.zeros_like(batch.mask) if found is None else found.where(batch.mask > 0, 0.0)
+    gradient = torch.autograd.grad(loss.sum(), batch.logprobs, allow_unused=True)[0] if loss.requires_grad else None
+    return torch.zeros_like(batch.mask) if gradient is None else gradient.where(batch.mask > 0, 0.0)
 
 
 def _batch(rows: slice = slice(None), width: int | None = None) -> LossInputs:
@@ -238,15 +238,15 @@ def _batch(rows: slice = slice(None), width: int | None = None) -> LossInputs:
 
     As in training, log-probabilities are negative and padding is 0. The tensors are new, so a function may change them.
     """
-    draw = torch.Generator().manual_seed(0)
+    rng = torch.Generator().manual_seed(0)
     mask = torch.arange(max(LENGTHS)) < torch.tensor(LENGTHS)[:, None]
-    logprobs = -3 * torch.rand(mask.shape, generator=draw)
+    logprobs = -3 * torch.rand(mask.shape, generator=rng)
     logprobs[:2, 1], logprobs[:2, 2] = LIKELY, UNLIKELY
-    moved, away = (2 * torch.rand(2, *mask.shape, generator=draw) - 1) * logprobs.abs().clamp(max=1)
-    old = logprobs + moved * torch.tensor(MOVED)[:, None]
-    reference = logprobs + away * 0.2
+    old_noise, reference_noise = (2 * torch.rand(2, *mask.shape, generator=rng) - 1) * logprobs.abs().clamp(max=1)
+    old = logprobs + old_noise * torch.tensor(MOVED)[:, None]
+    reference = logprobs + reference_noise * 0.2
     values = (logprobs, old, reference, torch.tensor(ADVANTAGES)[:, None], torch.ones(1))
-    batch = LossInputs(*(each.where(mask, 0.0)[rows, :width].contiguous() for each in values))
+    batch = LossInputs(*(tensor.where(mask, 0.0)[rows, :width].contiguous() for tensor in values))
     batch.logprobs.requires_grad_()
     return batch
 
@@ -258,21 +258,19 @@ def _group(correct: int, n: int) -> Group:
     return Group(problem, rollouts, verdicts, (1.0,) * correct + (0.0,) * (n - correct))
 
 
-def _tried(function: CustomFunction, call: Callable[[], Found], on: str = "") -> Found:
-    """The result of `call`.
+def _tried(function: CustomFunction, call: Callable[[], Found], context: str = "") -> Found:
+    """Returns the result of `call`. An error becomes a one-line `ConfigError` with its location in the user's file.
 
-    An error in the function becomes a one-line `ConfigError` with the place in the user's file.
-
-    `on` describes the inputs if there are several kinds.
+    `context` describes the inputs if there are several kinds.
     """
     try:
         return call()
     except ConfigError:
         raise
     except Exception as error:
-        where = _place(function, traceback.extract_tb(error.__traceback__))
-        said = shorten(" ".join(str(error).split()), LONGEST, placeholder=" ...")
-        raise ConfigError(f"{function.given} raised {type(error).__name__}{where}{on}: {said}") from error
+        location = _place(function, traceback.extract_tb(error.__traceback__))
+        message = shorten(" ".join(str(error).split()), LONGEST, placeholder=" ...")
+        raise ConfigError(f"{function.given} raised {type(error).__name__}{location}{context}: {message}") from error
 
 
 def _place(function: CustomFunction, stack: traceback.StackSummary) -> str:
@@ -280,5 +278,5 @@ def _place(function: CustomFunction, stack: traceback.StackSummary) -> str:
     frames = list(dropwhile(lambda frame: frame.filename != inspect.getfile(CustomFunction), stack))
     custom = [frame for frame in frames if not frame.filename.startswith(_NOT_CUSTOM)]
     code = getattr(inspect.unwrap(function.function), "__code__", None)
-    found = custom or [frame for frame in frames if code is not None and frame.filename == code.co_filename]
-    return f" in {Path(found[-1].filename).name}, line {found[-1].lineno}" if found else ""
+    candidates = custom or [frame for frame in frames if code is not None and frame.filename == code.co_filename]
+    return f" in {Path(candidates[-1].filename).name}, line {candidates[-1].lineno}" if candidates else ""

@@ -19,25 +19,28 @@ from minrl.trainer.config import AlgorithmConfig
 
 
 def weigh_zero_variance(
-    credits: Sequence[Credit], entropies: Sequence[Tensor], algorithm: AlgorithmConfig
+    groups: Sequence[Credit], entropies: Sequence[Tensor], algorithm: AlgorithmConfig
 ) -> list[Credit]:
-    """The credits, with an advantage per token for the zero-variance groups that the filter has kept.
+    """Gives each token of the kept zero-variance groups an advantage from its entropy.
 
     entropies: one tensor [T] per response, group by group, in nats, from before the step's first update. Without
-    zero_variance_weight, the credits are unchanged.
+    zero_variance_weight, nothing changes.
     """
     weight = algorithm.zero_variance_weight
     if weight is None:
-        return list(credits)
+        return list(groups)
     rows = iter(entropies)
-    each = [(credit, [next(rows) for _ in credit.rewards]) for credit in credits]
-    return [
-        replace(credit, tokens=tuple(TokenCredit(_advantages(line, credit.rewards[0] > 0, weight)) for line in lines))
-        if all(credit.kept) and min(credit.rewards) == max(credit.rewards)
-        else credit
-        for credit, lines in each
-    ]
+    results = []
+    for group in groups:
+        group_entropies = [next(rows) for _ in group.rewards]
+        if all(group.kept) and min(group.rewards) == max(group.rewards):
+            is_correct = group.rewards[0] > 0
+            tokens = tuple(TokenCredit(_advantages(row, is_correct, weight)) for row in group_entropies)
+            results.append(replace(group, tokens=tokens))
+        else:
+            results.append(group)
+    return results
 
 
-def _advantages(entropies: Tensor, right: bool, weight: float) -> Tensor:
-    return weight * entropies if right else weight * (entropies - entropies.max())
+def _advantages(entropies: Tensor, is_correct: bool, weight: float) -> Tensor:
+    return weight * entropies if is_correct else weight * (entropies - entropies.max())

@@ -1,4 +1,4 @@
-"""Types of GPUs with their makers' figures, and machines with such GPUs."""
+"""The specifications of GPU types, and machines with such GPUs."""
 
 from __future__ import annotations
 
@@ -64,10 +64,10 @@ def machine_of(text: str) -> Machine:
 
     Raises `ConfigError` for anything else.
     """
-    found = MACHINE.fullmatch(text.strip())
-    if found is None:
+    match = MACHINE.fullmatch(text.strip())
+    if match is None:
         raise ConfigError(f"--machine needs a number and a type of GPU, e.g. 8xH100, not {text!r}")
-    first, second, name = found.groups()
+    first, second, name = match.groups()
     nodes, gpus = (int(first), int(second)) if second else (1, int(first or 1))
     if nodes < 1 or gpus < 1:
         raise ConfigError(f"--machine {text}: there must be at least one GPU, e.g. 1x{name}")
@@ -75,16 +75,16 @@ def machine_of(text: str) -> Machine:
 
 
 def _named(text: str) -> str:
-    """The type of GPU that a user's words mean, e.g. ``H100`` or ``RTX 4090``."""
+    """The key in `ACCELERATORS` for a name such as ``H100`` or ``RTX 4090``."""
     name = re.sub(r"[\s_-]+", "-", text.strip().lower()).replace("rtx-", "rtx")
     pattern = re.compile(rf"(rtx)?{re.escape(name)}(gb|-.*)?")
-    fitting = [key for key in ACCELERATORS if pattern.fullmatch(key)]
+    matches = [key for key in ACCELERATORS if pattern.fullmatch(key)]
     if name.split("-")[0] in OLDER_GPUS:
         raise ConfigError(
             f"minrl has no forecast for a {text}, which has no bfloat16. To train on it, {WITHOUT_BFLOAT16}"
         )
-    if not fitting:
+    if not matches:
         raise ConfigError(f"unknown GPU {text!r}: use one of {', '.join(ACCELERATORS)}")
-    if len(fitting) > 1:
-        raise ConfigError(f"{text} has several sizes: write {' or '.join(fitting)}")
-    return fitting[0]
+    if len(matches) > 1:
+        raise ConfigError(f"{text} has several sizes: write {' or '.join(matches)}")
+    return matches[0]

@@ -26,10 +26,10 @@ _DOUBLED = re.compile(r"\\(\\(?:boxed|frac|text))")
 def refuse_lost_backslash(override: str) -> None:
     """Raises `ConfigError` if a backslash and a letter of the override have become a control character."""
     key, _, value = override.partition("=")
-    found = _LOST_COMMAND.search(value)
-    if found is None:
+    match = _LOST_COMMAND.search(value)
+    if match is None:
         return
-    command = _LETTERS[found[0][0]] + found[0][1:]
+    command = _LETTERS[match[0][0]] + match[0][1:]
     raise ConfigError(
         f"{key} has a control character where \\{command} was probably meant: between double quotes, write "
         f"\\\\{command}"
@@ -43,6 +43,6 @@ def literal_backslash(key: str, text: str) -> str | None:
             f"{key} has a backslash and an n, and the model reads both. For a line end, put the setting between "
             "double quotes in a sweep file, or use $'...' in a shell"
         )
-    if found := _DOUBLED.search(text):
-        return f"{key} has {found[0]}, and the model reads both backslashes: write {found[1]}"
+    if match := _DOUBLED.search(text):
+        return f"{key} has {match[0]}, and the model reads both backslashes: write {match[1]}"
     return None

@@ -15,7 +15,7 @@ NO_BASE_EVALUATION = (
 
 
 def base_evaluation_settings(config: TrialConfig) -> dict[str, Any]:
-    """The settings outside `task` that change what this evaluation measures. The trial's seed is not among them."""
+    """The settings outside `task` that affect the base model's final evaluation. The seed is not among them."""
     evaluation = config.evaluation
     return {
         "k": evaluation.final_k,

@@ -32,7 +32,7 @@ class Rejected(StrEnum):
     drop = "drop"
     """leave them out"""
     zero_advantage = "zero_advantage"
-    """keep them with advantage 0, so that averages, KL loss and entropy bonus include them"""
+    """keep them with advantage 0, so that loss aggregation, KL loss and entropy bonus include them"""
     resample = "resample"
     """sample other problems instead of rejected groups (DAPO's dynamic sampling)"""
 
@@ -123,7 +123,7 @@ class LossAggMode(StrEnum):
 
 
 class Denominator(StrEnum):
-    """Which samples an average counts."""
+    """Which samples the loss aggregation counts."""
 
     kept = "kept"
     """those trained on"""

@@ -53,8 +53,8 @@ def compose_seeds(overrides: Sequence[str], seeds: Iterable[int]) -> dict[int, T
     return {seed: _with_seed(content, config, seed) for seed in seeds}
 
 
-def compose_on(own: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
-    """`own` with `overrides` applied in order. A preset replaces its section, and a scale everything except the seed.
+def compose_on(config: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
+    """Applies `overrides` in order. A preset replaces its section, and a scale everything except the seed.
 
     Another sampler keeps lengths and temperature, and another engine the precision.
     Raises `ConfigError` like `compose`.
@@ -65,20 +65,20 @@ def compose_on(own: TrialConfig, overrides: Sequence[str]) -> TrialConfig:
     overrides = list(map(encodable, overrides))
     for override in overrides:
         _check_key(override)
-    composed = _typed(_composed([override for override in overrides if key_of(override) in GROUPS]))
-    content = OmegaConf.structured(own)
+    from_presets = _typed(_composed([override for override in overrides if key_of(override) in GROUPS]))
+    content = OmegaConf.structured(config)
     try:
         for override in overrides:
             key = key_of(override)
             if key == "scale":
-                content = OmegaConf.merge(OmegaConf.structured(composed), {"seed": content.seed})
+                content = OmegaConf.merge(OmegaConf.structured(from_presets), {"seed": content.seed})
             elif key == "rollout":
-                content.rollout.backend = composed.rollout.backend
-                content.rollout.sleep = composed.rollout.sleep
+                content.rollout.backend = from_presets.rollout.backend
+                content.rollout.sleep = from_presets.rollout.sleep
             elif key == "engine":
-                content.engine = OmegaConf.structured(replace(composed.engine, dtype=content.engine.dtype))
+                content.engine = OmegaConf.structured(replace(from_presets.engine, dtype=content.engine.dtype))
             elif key in GROUPS:
-                content[key] = OmegaConf.structured(getattr(composed, key))
+                content[key] = OmegaConf.structured(getattr(from_presets, key))
             else:
                 _apply(content, override)
     except OmegaConfBaseException as error:
@@ -107,11 +107,11 @@ def from_dict(content: Mapping[str, Any]) -> TrialConfig:
     seed, model = content.get("seed"), content.get("model")
     if not (isinstance(model, Mapping) and type(seed) is type(model.get("base_seed")) is int):
         return _merged(content)
-    rest = {**content, "seed": 0, "model": {**model, "base_seed": 0}}
-    variant = repr(rest)
-    if variant not in _RECORDED:
-        _RECORDED[variant] = _merged(rest)
-    config = _RECORDED[variant]
+    without_seeds = {**content, "seed": 0, "model": {**model, "base_seed": 0}}
+    cache_key = repr(without_seeds)
+    if cache_key not in _RECORDED:
+        _RECORDED[cache_key] = _merged(without_seeds)
+    config = _RECORDED[cache_key]
     return replace(config, seed=seed, model=replace(config.model, base_seed=model["base_seed"]))
 
 
@@ -162,18 +162,18 @@ def _composed(overrides: Sequence[str]) -> DictConfig:
     choices = {key: override.partition("=")[2] for override in overrides if (key := key_of(override)) in GROUPS}
     keys = set(map(key_of, overrides))
     has_data = any(re.match(r"task\.params\.(train|eval)\b", key) for key in keys)
-    rewards = [each.partition("=")[2] for each in overrides if key_of(each) == REWARD]
+    rewards = [override.partition("=")[2] for override in overrides if key_of(override) == REWARD]
     if rewards and rewards[-1] != "null" and has_data and "task.name" not in keys:
         choices.setdefault("task", "data")
     try:
         content = cast("DictConfig", OmegaConf.merge(composed(choices)))
-        of_preset = content.model.lora_rank
+        preset_lora_rank = content.model.lora_rank
         for override in overrides:
             if key_of(override) not in GROUPS:
                 _apply(content, override)
     except OmegaConfBaseException as error:
         raise ConfigError(_one_line(error)) from error
-    if content.model.lora_rank and not of_preset and "optim.lr" not in keys:
+    if content.model.lora_rank and not preset_lora_rank and "optim.lr" not in keys:
         content.optim.lr = float(f"{content.optim.lr * LORA_LR:.12g}")  # removes the rounding error of the product
     if content.task.reward is not None and "algorithm.reward" not in keys:
         content.algorithm.reward = "score"
@@ -226,7 +226,7 @@ def _with_metrics_of_today(config: TrialConfig) -> TrialConfig:
 
 @cache
 def _schema() -> Any:
-    """The schema to merge into. Do not change it."""
+    """The cached OmegaConf schema of `TrialConfig`. Do not change it."""
     from omegaconf import OmegaConf
 
     return OmegaConf.structured(TrialConfig)
@@ -247,8 +247,8 @@ def _apply(content: Any, text: str) -> None:
             raise ConfigError(f"override {text!r}: {override.key_or_group} is true or false")
         OmegaConf.update(content, override.key_or_group, value, merge=True, force_add=True)
         return
-    place, _, name = override.key_or_group.rpartition(".")
-    parent = OmegaConf.select(content, place)
+    parent_key, _, name = override.key_or_group.rpartition(".")
+    parent = OmegaConf.select(content, parent_key)
     if parent is None or name not in parent:
         raise ConfigError(f"override {text!r}: there is no {override.key_or_group} to take out")
     del parent[name]
@@ -267,14 +267,14 @@ def _parsed(text: str) -> Override:
     from hydra.errors import HydraException
 
     key, _, value = text.partition("=")
-    texts = [text]
+    candidates = [text]
     if _is_text(key, value):
-        texts.append(f"{key}={QuotedString(value, Quote.single).with_quotes()}")
-    for place, each in enumerate(texts, 1):
+        candidates.append(f"{key}={QuotedString(value, Quote.single).with_quotes()}")
+    for attempt, candidate in enumerate(candidates, 1):
         try:
-            override = OverridesParser.create().parse_override(_may_add(each))
+            override = OverridesParser.create().parse_override(_may_add(candidate))
         except (HydraException, ValueError) as error:  # ValueError for a number with thousands of digits
-            if place < len(texts):
+            if attempt < len(candidates):
                 continue
             hint = ": write keys without quotes" if re.search(r"""['"]\s*:""", value) else ""
             raise ConfigError(f"override {text!r} cannot be read ({_reason(error)}){hint}") from error
@@ -298,10 +298,10 @@ def _text_keys() -> frozenset[str]:
     """The settings whose type is text."""
 
     def keys(schema: Any) -> Iterator[str]:
-        for name, kind in get_type_hints(schema).items():
-            if is_dataclass(kind):
-                yield from (f"{name}.{key}" for key in keys(kind))
-            elif kind is str or kind == str | None:
+        for name, field_type in get_type_hints(schema).items():
+            if is_dataclass(field_type):
+                yield from (f"{name}.{key}" for key in keys(field_type))
+            elif field_type is str or field_type == str | None:
                 yield name
 
     return frozenset(keys(TrialConfig))
@@ -322,14 +322,14 @@ def _check_key(override: str) -> None:
     if (quoted := override.partition("=")[0]) != (bare := re.sub("['\"]", "", quoted)):
         raise ConfigError(f"override {override!r}: write the key without quotes, {bare}=...")
     match = _KEY.match(override)
-    inside = match is not None and is_free_form(match.group(1), inside=True)
-    if match is None or ("=" not in override and not (override.startswith("~") and inside)):
+    is_free_form_entry = match is not None and is_free_form(match.group(1), inside=True)
+    if match is None or ("=" not in override and not (override.startswith("~") and is_free_form_entry)):
         raise ConfigError(f"override {override!r} is not of the form key=value, e.g. algorithm=grpo or rollout.n=8")
     key = match.group(1)
     refuse_lost_backslash(override)
-    if override.startswith("~") and not inside:
-        places = f"{', '.join(FREE_FORM[:-1])} or {FREE_FORM[-1]}"
-        raise ConfigError(f"override {override!r}: only entries of {places} can be taken out")
+    if override.startswith("~") and not is_free_form_entry:
+        free_form_names = f"{', '.join(FREE_FORM[:-1])} or {FREE_FORM[-1]}"
+        raise ConfigError(f"override {override!r}: only entries of {free_form_names} can be taken out")
     if key.partition(".")[0] == "program":  # a sweep file may set this only with the user's consent
         raise ConfigError(f"override {override!r}: a sweep file names its trainer with the key `command`")
     if key == TRUNKS:  # it could name code that nobody has allowed
@@ -354,16 +354,17 @@ def _refuse_interpolation(text: str, where: str) -> None:
 
 
 def _may_add(override: str) -> str:
-    """Adds the prefix that Hydra requires for new keys to those in free-form dictionaries, which their readers check.
+    """Prefixes ``++`` to an override of a free-form dictionary, because Hydra requires it for new keys.
 
-    Hydra reads names with a slash, like those of metrics, only as keys of a dictionary.
+    The code that reads such a dictionary checks its keys. Hydra accepts a name with a slash, such as a metric, only as
+    the key of a dictionary.
     """
     key, _, value = override.lstrip("+").partition("=")
     if not is_free_form(key):
         return override
-    owner = next(name for name in FREE_FORM if is_free_form(key) and key.startswith(name))
+    parent_key = next(name for name in FREE_FORM if is_free_form(key) and key.startswith(name))
     if "/" in key:
-        return f"++{owner}={{{key.removeprefix(f'{owner}.')}: {value}}}"
+        return f"++{parent_key}={{{key.removeprefix(f'{parent_key}.')}: {value}}}"
     return f"++{key}={value}"
 
 
@@ -383,9 +384,9 @@ def _all_keys() -> Sequence[str]:
 def _leaf_keys(schema: Any) -> list[str]:
     hints = get_type_hints(schema)
     keys: list[str] = []
-    for item in fields(schema):
-        kind = hints[item.name]
-        keys += [f"{item.name}.{key}" for key in _leaf_keys(kind)] if is_dataclass(kind) else [item.name]
+    for field in fields(schema):
+        field_type = hints[field.name]
+        keys += [f"{field.name}.{key}" for key in _leaf_keys(field_type)] if is_dataclass(field_type) else [field.name]
     return keys
 
 
@@ -393,8 +394,8 @@ def _one_line(error: Exception) -> str:
     """The first line of an error from Hydra or OmegaConf. The other lines repeat the configuration."""
     cause = error.__cause__ or error
     lines = [line.strip() for line in str(cause).splitlines() if line.strip()]
-    where = next((line.removeprefix("full_key: ") for line in lines if line.startswith("full_key: ")), None)
-    return f"{where}: {lines[0]}" if where else lines[0]
+    key = next((line.removeprefix("full_key: ") for line in lines if line.startswith("full_key: ")), None)
+    return f"{key}: {lines[0]}" if key else lines[0]
 
 
 # --- free form --------------------------------------------------------------------------------------------------------
@@ -452,5 +453,5 @@ def also_called(key: str) -> str:
 
     Empty for unknown names.
     """
-    meant = _KEYS.get(key.rpartition(".")[2].lower())
-    return "" if meant is None or meant == key else f" (did you mean {meant!r}?)"
+    suggestion = _KEYS.get(key.rpartition(".")[2].lower())
+    return "" if suggestion is None or suggestion == key else f" (did you mean {suggestion!r}?)"

@@ -43,7 +43,7 @@ def pick_device(config: TrialConfig) -> torch.device:
 
 
 def note_gpu_memory() -> int:
-    """The most bytes of the GPU that were in use at any call since `forget_gpu_memory`; 0 without a GPU.
+    """Measures the GPU memory in use, and returns its peak in bytes since the last reset; 0 without a GPU.
 
     Call it before memory is freed. torch's own peak would include memory that vLLM has released in its sleep mode, and
     could exceed the GPU's.
@@ -83,16 +83,16 @@ def ask_for_same_bits(config: TrialConfig) -> None:
     An operation without such a kernel, like `cumsum` on a GPU, logs a warning, and `trainer.trial.determinism_check`
     tests the results. cuBLAS reads its variable at its first product, so this process must not have used it before.
     """
-    wanted = config.trainer.deterministic
-    torch.use_deterministic_algorithms(wanted, warn_only=True)
-    if wanted and on_gpu(config):
+    deterministic = config.trainer.deterministic
+    torch.use_deterministic_algorithms(deterministic, warn_only=True)
+    if deterministic and on_gpu(config):
         os.environ.setdefault("CUBLAS_WORKSPACE_CONFIG", ":4096:8")
         os.environ.setdefault("FLASH_ATTENTION_DETERMINISTIC", "1")  # read by transformers for flash-attn
 
 
 @contextmanager
 def same_bits_backward() -> Iterator[None]:
-    """Makes torch's fused attention deterministic in a backward pass. It is so only if other kernels raise an error."""
+    """Turns off `warn_only` during a backward pass, because fused attention is deterministic only without it."""
     if not torch.are_deterministic_algorithms_enabled():
         yield
         return

@@ -1,4 +1,4 @@
-"""How many further problems dynamic sampling asks for with `rollout.resample_ahead`. Pure.
+"""Computes how many extra problems dynamic sampling requests with `rollout.resample_ahead`.
 
 Each call of a sampler waits for its longest response, so a few spare groups cost less than another call.
 """
@@ -15,13 +15,13 @@ def pass_rate(passed: int, tried: int) -> float:
     return (passed + 1) / (tried + 2)
 
 
-def asked_with_batch(batch: int, rate: float) -> int:
-    """The further problems that fill a batch on average. They are sampled together with it."""
-    return math.floor(batch / rate) - batch
+def asked_with_batch(batch_size: int, pass_rate: float) -> int:
+    """How many problems to sample in addition to a batch, so that a full batch passes the filter on average."""
+    return math.floor(batch_size / pass_rate) - batch_size
 
 
-def asked_for(missing: int, rate: float) -> int:
-    """The further problems that almost certainly give so many groups (negative binomial distribution)."""
-    if missing <= 0:
+def asked_for(missing_groups: int, pass_rate: float) -> int:
+    """How many problems almost certainly give the missing groups (negative binomial distribution)."""
+    if missing_groups <= 0:
         return 0
-    return math.ceil((missing + MARGIN * math.sqrt(missing * (1 - rate))) / rate)
+    return math.ceil((missing_groups + MARGIN * math.sqrt(missing_groups * (1 - pass_rate))) / pass_rate)

@@ -64,24 +64,26 @@ class Placeholder:
 
 @cache
 def _parsed(command: str) -> tuple[list[str], list[Placeholder]]:
-    """The characters of the command for the shell, with one for each placeholder, and the placeholders."""
+    """Splits a command into its characters and its placeholders. Each placeholder counts as one character."""
     if HOLE in command:
         raise ConfigError(f"{command!r} contains a NUL character: remove it")
     try:
         parts = list(string.Formatter().parse(command))
     except ValueError as error:
         raise ConfigError(f"{command!r}: {error}; {NO_FIELD}") from None
-    named = [(name, form or "") for _, name, form, _ in parts if name is not None]
-    for name, form in named:
+    names_and_formats = [(name, form or "") for _, name, form, _ in parts if name is not None]
+    for name, form in names_and_formats:
         if not name.isidentifier() or not (_TEXT_FORM.fullmatch(form) or _NUMBER_FORM.fullmatch(form)):
             raise ConfigError(f"{command!r}: {{{name}{':' if form else ''}{form}}} is no setting's name; {NO_FIELD}")
-    text = "".join(before + ("" if name is None else HOLE) for before, name, _, _ in parts)
+    text = "".join(literal + ("" if name is None else HOLE) for literal, name, _, _ in parts)
     try:
-        places, edits = places_of(text)
+        slots, edits = places_of(text)
     except RecursionError:
         raise ConfigError(f"{command!r} is nested too deeply: move it into a script") from None
-    characters = [edits.get(at, character) for at, character in enumerate(text)]
-    return characters, [Placeholder(name, form, place) for (name, form), place in zip(named, places, strict=True)]
+    characters = [edits.get(index, character) for index, character in enumerate(text)]
+    return characters, [
+        Placeholder(name, form, slot) for (name, form), slot in zip(names_and_formats, slots, strict=True)
+    ]
 
 
 def placeholders(command: str) -> list[Placeholder]:
@@ -91,7 +93,7 @@ def placeholders(command: str) -> list[Placeholder]:
 
 def fields_of(command: str) -> list[str]:
     """The names of `placeholders`."""
-    return [each.name for each in placeholders(command)]
+    return [placeholder.name for placeholder in placeholders(command)]
 
 
 def check_fields(command: str, values: Collection[str]) -> None:
@@ -112,26 +114,26 @@ def filled(command: str, values: Mapping[str, str]) -> str:
 
     Raises `ConfigError` for a value that no program can receive, or that would be read as code.
     """
-    template, found = _parsed(command)
+    template, placeholders = _parsed(command)
     characters = list(template)
     variables: dict[str, str] = {}  # by their text
-    for each in found:
-        place = each.place
-        texts = texts_of(each.name, values[each.name], each.form)
-        is_list = _LIST.fullmatch(values[each.name]) is not None and not (place.joins or place.escaped)
-        if is_list and place.quotes is Quotes.none and place.inner is None:
-            characters[place.at] = shlex.join(_text(each, text) for text in texts)
+    for placeholder in placeholders:
+        slot = placeholder.place
+        texts = texts_of(placeholder.name, values[placeholder.name], placeholder.form)
+        is_list = _LIST.fullmatch(values[placeholder.name]) is not None and not (slot.joins or slot.escaped)
+        if is_list and slot.quotes is Quotes.none and slot.inner is None:
+            characters[slot.at] = shlex.join(_text(placeholder, text) for text in texts)
             continue
-        is_split = is_list and place.inner is not None and place.inner.quotes is Quotes.none
-        text = " ".join(_text(each, text) for text in (texts if is_split else [" ".join(texts)]))
-        if place.quotes is Quotes.comment:
-            characters[place.at] = f"{{{each.name}}}"
-        elif _PLAIN.fullmatch(text) and not place.joins and place.quotes is not Quotes.document:
-            characters[place.at] = text
+        is_split = is_list and slot.inner is not None and slot.inner.quotes is Quotes.none
+        text = " ".join(_text(placeholder, text) for text in (texts if is_split else [" ".join(texts)]))
+        if slot.quotes is Quotes.comment:
+            characters[slot.at] = f"{{{placeholder.name}}}"
+        elif _PLAIN.fullmatch(text) and not slot.joins and slot.quotes is not Quotes.document:
+            characters[slot.at] = text
         else:
-            name = f"minrl_{each.name}"
+            name = f"minrl_{placeholder.name}"
             name = name if name.isascii() and name not in variables.values() else f"minrl{len(variables)}"
-            characters[place.at] = _VARIABLE[place.quotes].format(f"${{{variables.setdefault(text, name)}}}")
+            characters[slot.at] = _VARIABLE[slot.quotes].format(f"${{{variables.setdefault(text, name)}}}")
     line = "".join([*(f"{name}={shlex.quote(text)}; " for text, name in variables.items()), *characters])
     if (size := len(os.fsencode(line))) > LONGEST_COMMAND:
         raise ConfigError(
@@ -145,56 +147,54 @@ def as_list(words: Iterable[str]) -> str:
     return f"args[{shlex.join(words)}]"
 
 
-def texts_of(name: str, value: str, form: str = "") -> list[str]:
+def texts_of(name: str, value: str, format_spec: str = "") -> list[str]:
     """The value in this format, or each word of a list. Raises `ConfigError` if the format needs a number."""
-    listed = _LIST.fullmatch(value)
+    list_match = _LIST.fullmatch(value)
     try:
-        words = [value] if listed is None else shlex.split(listed[1])
-        if not _NUMBER_FORM.fullmatch(form):
-            return [format(word, form) for word in words]
-        return [format(int(word) if form.endswith("d") else float(word), form) for word in words]
+        words = [value] if list_match is None else shlex.split(list_match[1])
+        if not _NUMBER_FORM.fullmatch(format_spec):
+            return [format(word, format_spec) for word in words]
+        return [format(int(word) if format_spec.endswith("d") else float(word), format_spec) for word in words]
     except ValueError:
-        if form.endswith("d"):
-            kind = "a whole number"
-        elif form:
-            kind = "a number"
+        if format_spec.endswith("d"):
+            expected = "a whole number"
+        elif format_spec:
+            expected = "a number"
         else:
-            kind = "a list without an open quote"
-        placeholder = f"{name}:{form}" if form else name
-        raise ConfigError(f"{name}={value!r} must be {kind} for {{{placeholder}}}") from None
+            expected = "a list without an open quote"
+        placeholder = f"{name}:{format_spec}" if format_spec else name
+        raise ConfigError(f"{name}={value!r} must be {expected} for {{{placeholder}}}") from None
 
 
 def _text(placeholder: Placeholder, text: str) -> str:
-    """What the first shell must put in the placeholder's place."""
-    name, place = placeholder.name, placeholder.place
+    """The text that the outer shell substitutes for a placeholder. Raises `ConfigError` for an unsafe value."""
+    name, slot = placeholder.name, placeholder.place
     if HOLE in text:
         raise ConfigError(f"{name}={text!r} contains a NUL character, which no program can receive: remove it")
-    if place.parser is not None and not _PLAIN.fullmatch(text):
+    if slot.parser is not None and not _PLAIN.fullmatch(text):
         raise ConfigError(
-            f"{name}={text!r} would be read as code by {place.parser}: use only letters, digits and _.,:/=+-@% "
+            f"{name}={text!r} would be read as code by {slot.parser}: use only letters, digits and _.,:/=+-@% "
             f"there, or pass {{{name}}} as an argument to a script"
         )
-    return text if place.inner is None else _quoted(text, place.inner)
+    return text if slot.inner is None else _quoted(text, slot.inner)
 
 
-def _quoted(text: str, place: Place) -> str:
-    """The text for a place in the script of ``sh -c``, which may run where the variables of the first shell are not."""
-    if place.quotes is Quotes.comment:
+def _quoted(text: str, slot: Place) -> str:
+    """Quotes a value inside the script of ``sh -c``, which may not see the variables of the outer shell."""
+    if slot.quotes is Quotes.comment:
         return ""
-    if place.inner is not None:
-        text = _quoted(text, place.inner)
-    if _PLAIN.fullmatch(text) and not place.joins:
+    if slot.inner is not None:
+        text = _quoted(text, slot.inner)
+    if _PLAIN.fullmatch(text) and not slot.joins:
         return text
-    around = {Quotes.single: "'", Quotes.double: '"'}.get(place.quotes, "")
-    return around + "'" + text.replace("'", "'\\''") + "'" + around
+    quote = {Quotes.single: "'", Quotes.double: '"'}.get(slot.quotes, "")
+    return quote + "'" + text.replace("'", "'\\''") + "'" + quote
 
 
 def scripts(program: ProgramConfig) -> dict[str, Path]:
     """The files in the program's folder that its command names, by name: ``train.py`` of ``python train.py``."""
-    places = {word: Path(program.folder, word) for word in read_words(program.command or "") if "{" not in word}
-    return {
-        word: place for word, place in sorted(places.items()) if os.path.isfile(place) and not Path(word).is_absolute()
-    }
+    paths = {word: Path(program.folder, word) for word in read_words(program.command or "") if "{" not in word}
+    return {word: path for word, path in sorted(paths.items()) if os.path.isfile(path) and not Path(word).is_absolute()}
 
 
 def read_words(command: str) -> list[str]:
@@ -203,9 +203,9 @@ def read_words(command: str) -> list[str]:
         words = shlex.split(command)
     except ValueError:  # the shell will report a missing quote
         words = command.split()
-    before = ["", "", *words]
+    padded = ["", "", *words]
     return [
         word
-        for word, second_last, last in zip(words, before, before[1:], strict=False)
+        for word, second_last, last in zip(words, padded, padded[1:], strict=False)
         if not re.fullmatch(r"[\d&]?>>?|\|?tee", last) and (second_last.lstrip("|"), last) != ("tee", "-a")
     ]

@@ -1,4 +1,4 @@
-"""Models and data sets of the Hugging Face Hub: whether they exist, and where they are in the cache.
+"""Checks whether models and datasets exist on the Hugging Face Hub, and finds them in its cache.
 
 The Hub is asked only once, because its own client retries for a minute. Its package is imported when it is needed.
 """
@@ -24,7 +24,7 @@ _NAME = re.compile(r"[\w-][\w.-]*(/[\w-][\w.-]*)?")
 
 
 def is_hub_name(name: str) -> bool:
-    """Whether this can be the name of a model or data set: ``owner/name``, or an old name without an owner."""
+    """Whether this can be the name of a model or dataset: ``owner/name``, or an old name without an owner."""
     return _NAME.fullmatch(name) is not None
 
 
@@ -32,26 +32,26 @@ def why_not_on_hub(kind: Literal["models", "datasets"], name: str) -> str | None
     """If `name` cannot be downloaded from the Hub, a clause with the cause and what to do; else None."""
     from huggingface_hub import constants, errors, get_hf_file_metadata, hf_hub_url
 
-    what = "model" if kind == "models" else "data set"
+    noun = "model" if kind == "models" else "dataset"
     if constants.HF_HUB_OFFLINE:
-        return f"the {what} is not in the Hugging Face cache: unset HF_HUB_OFFLINE to download it"
+        return f"the {noun} is not in the Hugging Face cache: unset HF_HUB_OFFLINE to download it"
     hub = "the Hugging Face Hub"
     try:
         get_hf_file_metadata(hf_hub_url(name, "config.json", repo_type=kind.removesuffix("s")), timeout=TIMEOUT_S)
-    except errors.EntryNotFoundError:  # not every data set or tokenizer has this file
+    except errors.EntryNotFoundError:  # not every dataset or tokenizer has this file
         return None
     except errors.GatedRepoError:
-        return f"the {what} needs permission: ask for it on the {what}'s page on {hub}, and set HF_TOKEN to your token"
+        return f"the {noun} needs permission: ask for it on the {noun}'s page on {hub}, and set HF_TOKEN to your token"
     except (errors.RepositoryNotFoundError, errors.HFValidationError):
-        return f"{hub} has no such public {what}: check the name, or set HF_TOKEN if it needs access"
+        return f"{hub} has no such public {noun}: check the name, or set HF_TOKEN if it needs access"
     except errors.HfHubHTTPError as error:
         status = error.response.status_code
         if status == HTTPStatus.TOO_MANY_REQUESTS:
             return f"{hub} limits your requests (error 429): try again in a few minutes, or set HF_TOKEN"
-        how = "try again later" if status >= HTTPStatus.INTERNAL_SERVER_ERROR else "check the name, and HF_TOKEN"
-        return f"{hub} returned error {status}: {how}"
+        advice = "try again later" if status >= HTTPStatus.INTERNAL_SERVER_ERROR else "check the name, and HF_TOKEN"
+        return f"{hub} returned error {status}: {advice}"
     except Exception:  # from the HTTP library, which depends on the client's version
-        return f"{hub} does not answer: check the connection, or give the path of a local {what}"
+        return f"{hub} does not answer: check the connection, or give the path of a local {noun}"
     return None
 
 
@@ -134,8 +134,10 @@ def cached_commit(name: str) -> str | None:
     """The newest commit of the model `name` in the cache; None for a model that is not there."""
     from huggingface_hub import try_to_load_from_cache
 
-    found = try_to_load_from_cache(name, "config.json") if is_hub_name(name) else None
-    return Path(found).parent.name if isinstance(found, str) else None  # <cache>/models--.../snapshots/<commit>
+    config_path = try_to_load_from_cache(name, "config.json") if is_hub_name(name) else None
+    return (
+        Path(config_path).parent.name if isinstance(config_path, str) else None
+    )  # <cache>/models--.../snapshots/<commit>
 
 
 def cached_folder(name: str) -> Path | None:

@@ -43,15 +43,15 @@ def check_installed(config: TrialConfig) -> None:
 def check_vllm(config: TrialConfig) -> None:
     """Raises `MissingError` if the trial samples with vLLM, and that is not installed."""
     if config.rollout.backend is GeneratorBackend.vllm and find_spec("vllm") is None:
-        awake = " rollout.sleep=false" if config.rollout.sleep else ""
+        no_sleep = " rollout.sleep=false" if config.rollout.sleep else ""
         raise MissingError(
-            f"rollout.backend=vllm needs vLLM, which is not installed: set rollout=transformers{awake}, or on a "
+            f"rollout.backend=vllm needs vLLM, which is not installed: set rollout=transformers{no_sleep}, or on a "
             f"machine with a GPU run {install_extra('gpu')}"
         )
 
 
 def find_missing_compilers(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
-    """Triton, DeepSpeed and torch.compile build Python extensions at their first start."""
+    """Reports missing compilers and headers. Triton, DeepSpeed and torch.compile need them at their first start."""
     c_for = cxx_for = headers_for = ""
     for config in configs:
         has_gpu = config.resources.gpus > 0
@@ -92,14 +92,14 @@ def check_gpus(config: TrialConfig) -> None:
         return
     import torch  # here, because most commands do not need it and it takes seconds
 
-    there = torch.cuda.device_count()
-    if needed > there:
-        each = f" on each of engine.ranks={config.engine.ranks}" if config.engine.ranks > 1 else ""
-        wanted = f"the trial needs resources.gpus={config.resources.gpus:g}{each}"
-        if not there and torch.version.cuda is None and (driver := read_driver_version()):
-            remedies = ["run `make install-gpu`", *(old.text for old in find_old_driver(driver, LOCKED_CUDA))]
-            raise MissingError(f"{wanted}, and this PyTorch is built without CUDA: {'. Also, '.join(remedies)}")
-        raise MissingError(f"{wanted}, and this machine has {there or 'none'}: use a machine with enough GPUs")
+    available = torch.cuda.device_count()
+    if needed > available:
+        per_rank = f" on each of engine.ranks={config.engine.ranks}" if config.engine.ranks > 1 else ""
+        requirement = f"the trial needs resources.gpus={config.resources.gpus:g}{per_rank}"
+        if not available and torch.version.cuda is None and (driver := read_driver_version()):
+            remedies = ["run `make install-gpu`", *(finding.text for finding in find_old_driver(driver, LOCKED_CUDA))]
+            raise MissingError(f"{requirement}, and this PyTorch is built without CUDA: {'. Also, '.join(remedies)}")
+        raise MissingError(f"{requirement}, and this machine has {available or 'none'}: use a machine with enough GPUs")
 
 
 def check_driver(config: TrialConfig) -> None:
@@ -132,7 +132,7 @@ def check_cuda(config: TrialConfig) -> None:
 
 
 def _cuda_major() -> int:
-    """0 for a PyTorch without CUDA."""
+    """The major version of PyTorch's CUDA; 0 for a build without CUDA."""
     import torch  # as above
 
     return int((torch.version.cuda or "0").split(".")[0])
@@ -165,10 +165,10 @@ def slow_arithmetic(config: TrialConfig) -> str | None:
 def multiplies_bfloat16() -> bool:
     """Whether the processor has bfloat16 instructions; True if that is unknown."""
     try:
-        told = Path("/proc/cpuinfo").read_text()
+        cpu_info = Path("/proc/cpuinfo").read_text()
     except OSError:
         return True
-    return bool({"avx512_bf16", "amx_bf16", "bf16"}.intersection(told.split()))  # "bf16" is ARM's name
+    return bool({"avx512_bf16", "amx_bf16", "bf16"}.intersection(cpu_info.split()))  # "bf16" is ARM's name
 
 
 def check_model(config: TrialConfig, runs_dir: Path | None = None) -> None:
@@ -194,7 +194,7 @@ def other_model(name: str, path: str) -> Path:
 
 @contextmanager
 def named_as_other(name: str) -> Iterator[None]:
-    """Makes errors about `model.path` name the setting of this other model."""
+    """Replaces ``model.path`` by ``model.others.NAME`` in the message of a `ConfigError` from the block."""
     try:
         yield
     except ConfigError as error:

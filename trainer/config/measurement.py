@@ -58,14 +58,20 @@ def role_of(setting: str) -> Role:
 
 
 class Quantity(NamedTuple):
-    """A part of sampling. own: the setting for evaluations. inherited: that of training, which is their default."""
+    """A parameter of sampling, such as the temperature.
+
+    Attributes:
+        words: Its name in messages.
+        own: The setting for evaluations.
+        inherited: The setting for training, which evaluations use by default.
+    """
 
     words: str
     own: str
     inherited: str | None
 
     def remedy(self, values: Iterable[str]) -> str:
-        """The override that evaluates variants with these values alike."""
+        """An override that gives all variants one value in evaluations. `values` are their current ones."""
         numbers = [float(value) for value in values]
         nearest_to_one = min(numbers, key=lambda number: abs(number - 1))
         shared = {LENGTH: min(numbers), TURNS: max(numbers)}.get(self, nearest_to_one)
@@ -82,12 +88,12 @@ QUANTITIES = (TEMPERATURE, TOP_P, LENGTH, TURNS)
 def sampling_of(settings: Mapping[str, str], is_held_out: bool = True) -> dict[Quantity, str]:
     """How the responses behind a held-out or a training score were sampled. What is not recorded is left out."""
     values = {}
-    for quantity in QUANTITIES:
-        value = settings.get(quantity.own, NOT_SET) if is_held_out else NOT_SET
-        if value == NOT_SET and quantity.inherited is not None:
-            value = settings.get(quantity.inherited, NOT_SET)
+    for parameter in QUANTITIES:
+        value = settings.get(parameter.own, NOT_SET) if is_held_out else NOT_SET
+        if value == NOT_SET and parameter.inherited is not None:
+            value = settings.get(parameter.inherited, NOT_SET)
         if value != NOT_SET:
-            values[quantity] = value
+            values[parameter] = value
     if values.get(TEMPERATURE) == "0":  # every top-p includes the most likely token
         values[TOP_P] = "1"
     return values

@@ -11,7 +11,7 @@ from minrl.trainer.config.schema import TrialConfig
 
 
 def method_errors(config: TrialConfig) -> Iterator[str]:
-    """One line per error."""
+    """Yields one message for each error in the optimizer, `trainer.start_from` and `model.others`."""
     optimizer, start = config.optim.optimizer, config.trainer.start_from
     if optimizer not in OPTIMIZERS and ":" not in optimizer:
         yield (

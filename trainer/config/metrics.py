@@ -32,6 +32,8 @@ def unlogged(metric: str, k: int | None = None) -> str | None:
 
 def in_training() -> list[str]:
     """All metrics except those of held-out sets."""
-    named = [value for name, value in vars(keys).items() if name.isupper() and isinstance(value, str) and "/" in value]
+    metric_keys = [
+        value for name, value in vars(keys).items() if name.isupper() and isinstance(value, str) and "/" in value
+    ]
     lengths = [f"{key}/{name}" for key in BY_VERDICT for name in ("mean", "p10", "p90")]
-    return [*(key for key in named if key not in BY_VERDICT), *lengths, *map(keys.timing, keys.PHASES)]
+    return [*(key for key in metric_keys if key not in BY_VERDICT), *lengths, *map(keys.timing, keys.PHASES)]

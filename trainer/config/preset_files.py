@@ -67,18 +67,18 @@ def precompose(algorithms: Iterable[str]) -> None:
     names = [name for name in dict.fromkeys(algorithms) if name in known and name not in _foreseen]
     if len(names) > 1:
         with _presets_dir():
-            chosen = [f"+algorithm@preset_{place}={name}" for place, name in enumerate(names)]
-            found = compose(None, [*chosen, *_search_path()])
-        _foreseen.update({name: found[f"preset_{place}"] for place, name in enumerate(names)})
+            overrides = [f"+algorithm@preset_{index}={name}" for index, name in enumerate(names)]
+            config = compose(None, [*overrides, *_search_path()])
+        _foreseen.update({name: config[f"preset_{index}"] for index, name in enumerate(names)})
 
 
 @cache
-def _with_algorithm(others: frozenset[tuple[str, str]], algorithm: str) -> DictConfig:
+def _with_algorithm(other_choices: frozenset[tuple[str, str]], algorithm: str) -> DictConfig:
     from omegaconf import OmegaConf  # imported here for the reason in `_composed`
 
-    found = _composed(others).copy()
-    found.algorithm = OmegaConf.merge(OmegaConf.structured(AlgorithmConfig), _foreseen[algorithm])
-    return found
+    config = _composed(other_choices).copy()
+    config.algorithm = OmegaConf.merge(OmegaConf.structured(AlgorithmConfig), _foreseen[algorithm])
+    return config
 
 
 @cache
@@ -89,9 +89,9 @@ def _composed(choices: frozenset[tuple[str, str]]) -> DictConfig:
 
     _know_the_schema()
     with _presets_dir():
-        found = compose("config", [*(f"{group}={name}" for group, name in sorted(choices)), *_search_path()])
-    OmegaConf.set_struct(found, False)  # overrides have been checked, and may remove keys
-    return found
+        config = compose("config", [*(f"{group}={name}" for group, name in sorted(choices)), *_search_path()])
+    OmegaConf.set_struct(config, False)  # overrides have been checked, and may remove keys
+    return config
 
 
 def _search_path() -> list[str]:

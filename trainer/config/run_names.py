@@ -24,7 +24,7 @@ _FAMILIES = {"qwen2": "Qwen2", "llama": "Llama"}
 
 @dataclass(frozen=True, order=True)
 class Names:
-    """The names of one run, or of several similar ones; None if unknown.
+    """The model, task and evaluation size of one run, or of several similar ones. Unknown fields are None.
 
     `heldout` is the number of held-out problems used during training, and `final` that of the final evaluation.
     """
@@ -36,7 +36,7 @@ class Names:
 
     @property
     def is_toy(self) -> bool:
-        """Stored runs record only the name of their model."""
+        """Whether the model is a toy model. Only its name shows this, because stored runs record nothing else."""
         return self.model is not None and self.model.startswith("toy ")
 
     def __str__(self) -> str:
@@ -44,7 +44,7 @@ class Names:
 
 
 def names_of(settings: Mapping[str, Any], heldout: int | None = None) -> Names:
-    """The names of a run with these `settings`. None and MLflow's texts for null count as not set.
+    """Describes a run from its flattened settings. None and MLflow's texts for null count as not set.
 
     `heldout` is the number that a trial has recorded. Without it, the number is given only if the settings determine
     it.
@@ -66,17 +66,17 @@ def description_of(all_names: Iterable[Names]) -> str:
 
     Example: ``toy Qwen2, 0.2 M parameters; math (math500, minerva_math), 772 held-out problems``.
     """
-    kinds = list(all_names)
-    model = _listed(names.model for names in kinds)
-    counts = [str(count) for count in sorted({names.heldout for names in kinds if names.heldout is not None})]
+    runs = list(all_names)
+    model = _listed(run.model for run in runs)
+    counts = [str(count) for count in sorted({run.heldout for run in runs if run.heldout is not None})]
     noun = "problem" if counts == ["1"] else "problems"
     problems = f"{' or '.join(counts)} held-out {noun}" if counts else ""
-    of_task = ", ".join(filter(None, (_listed(names.task for names in kinds), problems)))
-    return with_final("; ".join(filter(None, (model, of_task))), (names.final for names in kinds))
+    task = ", ".join(filter(None, (_listed(run.task for run in runs), problems)))
+    return with_final("; ".join(filter(None, (model, task))), (run.final for run in runs))
 
 
 def with_final(description: str, counts: Iterable[float | None]) -> str:
-    """Adds the number of problems in the final evaluation to a text of `told` that ends with another number."""
+    """Appends the size of the final evaluation to a description that ends with another number of problems."""
     final = " or ".join(str(int(count)) for count in sorted({count for count in counts if count is not None}))
     during = re.search(r"(\d+(?: or \d+)*) held-out problems?$", description)
     return (
@@ -98,7 +98,7 @@ def model_name(path: str) -> str:
 
 
 def _model(settings: Mapping[str, Any], known: Mapping[str, Any]) -> str | None:
-    """The name of a given model, with the number of fine-tuning steps if it has any; or a toy model's shape."""
+    """The name of a pretrained model, with its SFT steps if it has any; or a toy model's shape."""
     if "model.fetched" in known:
         name = str(known["model.fetched"])
     elif "model.path" in known:
@@ -123,11 +123,11 @@ def _parameters(shape: Mapping[str, Any], family: str) -> int:
 
     `trainer.trial.forecast.shapes` calculates it by parts.
     """
-    hidden, middle, layers = (int(shape[key]) for key in _SHAPE)
+    hidden, intermediate, layers = (int(shape[key]) for key in _SHAPE)
     heads = int(shape["model.num_heads"])
-    keys = hidden // heads * int(shape["model.num_kv_heads"] or heads)
-    bias = hidden + 2 * keys if family == "qwen2" else 0
-    layer = 2 * hidden * (hidden + keys) + 3 * hidden * middle + bias + 2 * hidden
+    kv_width = hidden // heads * int(shape["model.num_kv_heads"] or heads)
+    bias = hidden + 2 * kv_width if family == "qwen2" else 0
+    layer = 2 * hidden * (hidden + kv_width) + 3 * hidden * intermediate + bias + 2 * hidden
     tied = str(shape["model.tie_embeddings"]).lower() == "true"
     return layers * layer + hidden + TOY_VOCABULARY * hidden * (1 if tied else 2)
 
@@ -155,20 +155,20 @@ def _task(known: Mapping[str, Any]) -> str | None:
 
 
 def _data_sets(known: Mapping[str, Any]) -> list[str]:
-    """The data sets of `trainer.tasks.environments.reasoning_gym`: a single one, or those of the mix."""
+    """The names of the Reasoning Gym datasets: a single one, or those of the mix."""
     mixed = sorted(key.split(".")[3] for key in known if key.startswith(f"{_MIX}.") and key.endswith(".weight"))
     return [str(known["task.params.dataset"])] if "task.params.dataset" in known else mixed
 
 
 def _sets(known: Mapping[str, Any]) -> list[str]:
     """The held-out sets of `trainer.tasks.math`, from their names or from a list of folders, which is kept as text."""
-    named = sorted(key.removeprefix(f"{_SETS}.") for key in known if key.startswith(f"{_SETS}."))
+    names = sorted(key.removeprefix(f"{_SETS}.") for key in known if key.startswith(f"{_SETS}."))
     try:
-        listed = yaml.safe_load(str(known.get(_SETS)))
+        parsed = yaml.safe_load(str(known.get(_SETS)))
     except (yaml.YAMLError, RecursionError):  # MLflow cuts off long texts
-        return named
-    folders = listed if isinstance(listed, list) else []
-    return named or sorted(PurePath(str(path)).name for path in folders)
+        return names
+    folders = parsed if isinstance(parsed, list) else []
+    return names or sorted(PurePath(str(path)).name for path in folders)
 
 
 def _heldout(known: Mapping[str, Any]) -> int | None:
@@ -176,16 +176,16 @@ def _heldout(known: Mapping[str, Any]) -> int | None:
 
     For generated sums it is a parameter. Rounding by level may reduce it by less than one per level.
     """
-    bound = known.get("evaluation.problems")
-    there = known.get("task.params.heldout_problems")
-    if known.get("task.name") == "reasoning_gym" and bound is not None and there is not None:
-        return min(int(bound), int(there))
-    if known.get("task.name") not in ("arithmetic", "calculator") or bound is None or there is None:
+    limit = known.get("evaluation.problems")
+    available = known.get("task.params.heldout_problems")
+    if known.get("task.name") == "reasoning_gym" and limit is not None and available is not None:
+        return min(int(limit), int(available))
+    if known.get("task.name") not in ("arithmetic", "calculator") or limit is None or available is None:
         return None
     levels = {key.split(".")[3] for key in known if key.startswith("task.params.levels.")}
-    return int(bound) if levels and int(bound) <= int(there) - len(levels) else None
+    return int(limit) if levels and int(limit) <= int(available) - len(levels) else None
 
 
 def _listed(names: Iterable[str | None]) -> str:
-    found: Collection[str] = sorted({name for name in names if name})
-    return " and ".join(found)
+    unique: Collection[str] = sorted({name for name in names if name})
+    return " and ".join(unique)

@@ -34,14 +34,14 @@ GREEDY = Sampling(temperature=0.0)
 
 
 def training_sampling(config: TrialConfig) -> Sampling:
-    """For training samples. The policy's log-probabilities have the same temperature, and no top-p."""
+    """How training samples. The policy's log-probabilities have the same temperature, and no top-p."""
     return Sampling(config.rollout.temperature)
 
 
 def evaluation_sampling(config: TrialConfig) -> Sampling:
-    """For evaluations: as in training, unless `evaluation` has other settings."""
-    own = config.evaluation.temperature
-    return Sampling(config.rollout.temperature if own is None else own, config.evaluation.top_p)
+    """How evaluations sample: like training, unless `evaluation` has other settings."""
+    temperature = config.evaluation.temperature
+    return Sampling(config.rollout.temperature if temperature is None else temperature, config.evaluation.top_p)
 
 
 def problems_in_a_call(config: TrialConfig, k: int) -> int:

@@ -122,9 +122,9 @@ class AlgorithmConfig:
     clip_ratio_c: float | None = None
     """Dual clip: limits the loss at negative advantages to this multiple of the advantage; null for off."""
     loss_agg_mode: LossAggMode = LossAggMode.seq_mean_token_mean
-    """How the losses of tokens are averaged."""
+    """Loss aggregation: how the losses of tokens become one number."""
     denominator: Denominator = Denominator.kept
-    """Which samples the average counts."""
+    """Which samples the loss aggregation counts."""
     kl_loss_type: KlLossType = KlLossType.k3
     """Estimator of the KL divergence to the base model in the loss."""
     kl_loss_coef: float = 0.001
@@ -253,7 +253,7 @@ class RolloutConfig:
     """Problems of a step for entropy and KL, chosen at random; null for all. With a number, the other responses get
     only the forward passes that the loss needs."""
     resample_ahead: bool = False
-    """Dynamic sampling asks for enough further problems at once, by the share of groups that pass the filter.
+    """Dynamic sampling asks for enough extra problems at once, by the share of groups that pass the filter.
     Otherwise each round asks for only as many as are missing."""
 
 
@@ -372,9 +372,9 @@ START_FROM, TRUNKS = "trainer.start_from", "trainer.trunks"
 
 def references(config: TrialConfig) -> dict[str, tuple[str, int]]:
     """The variant and step of each setting that names another trial (`trainer.config.trunks`)."""
-    named = {f"model.others.{name}": value for name, value in config.model.others.items()}
-    named[START_FROM] = config.trainer.start_from
-    return {setting: found for setting, value in named.items() if (found := at_step(value)) is not None}
+    values = {f"model.others.{name}": value for name, value in config.model.others.items()}
+    values[START_FROM] = config.trainer.start_from
+    return {setting: reference for setting, value in values.items() if (reference := at_step(value)) is not None}
 
 
 def custom_functions(config: TrialConfig) -> dict[str, str]:
@@ -407,7 +407,7 @@ def is_given(model: ModelConfig) -> bool:
 
 
 def is_trained_first(model: ModelConfig) -> bool:
-    """Whether minrl trains the model that trials start from: a toy model, or a given model that is fine-tuned."""
+    """Whether minrl first trains the base model: a toy model, or a pretrained model with SFT."""
     return not is_given(model) or model.sft.steps > 0
 
 
@@ -437,10 +437,10 @@ def _operational(section: Any, prefix: str) -> Iterator[str]:
 
 
 def _flat(section: Any, prefix: str) -> dict[str, Any]:
-    found: dict[str, Any] = {}
+    flat: dict[str, Any] = {}
     for key, value in vars(section).items():
         if is_dataclass(value):
-            found |= _flat(value, f"{prefix}{key}.")
+            flat |= _flat(value, f"{prefix}{key}.")
         elif not isinstance(value, dict):  # users choose the keys of a free-form dictionary
-            found[prefix + key] = str(value) if isinstance(value, StrEnum) else value
-    return found
+            flat[prefix + key] = str(value) if isinstance(value, StrEnum) else value
+    return flat

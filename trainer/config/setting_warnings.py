@@ -39,7 +39,7 @@ def _check_rewards(config: TrialConfig) -> str | None:
 
 
 def _check_released_code(program: ProgramConfig) -> list[str]:
-    """The same warning for the sweep `minimal_rl` and its copies."""
+    """The warning `NO_PENALTY` for the sweep `minimal_rl` and its copies."""
     text = " ".join([program.command or "", *program.values.values()])
     is_released = "MINIMAL_RL" in text and program.values.get("estimator") == "reinforce_rej"
     if is_released and "custom_reward_function" not in text:
@@ -48,16 +48,23 @@ def _check_released_code(program: ProgramConfig) -> list[str]:
 
 
 def _learning_rate(config: TrialConfig) -> str | None:
-    rate = config.optim.lr * config.optim.lr_scale
-    times, usual = (LORA_LR, "1e-5 for LoRA") if config.model.lora_rank else (1, "1e-6")
-    if not is_given(config.model) or rate < times * HIGH_LEARNING_RATE:
+    lr = config.optim.lr * config.optim.lr_scale
+    factor, usual = (LORA_LR, "1e-5 for LoRA") if config.model.lora_rank else (1, "1e-6")
+    if not is_given(config.model) or lr < factor * HIGH_LEARNING_RATE:
         return None
-    return f"a learning rate of {rate:g} is high for a pretrained model: most published runs use optim.lr={usual}"
+    return f"a learning rate of {lr:g} is high for a pretrained model: most published runs use optim.lr={usual}"
 
 
 def _rounded_fine_tuning(config: TrialConfig) -> str | None:
-    """Most models are published in bfloat16, so rounding returns a weight that has moved little to its old value."""
-    narrow = (Dtype.bfloat16, Dtype.auto) if config.resources.gpus > 0 else (Dtype.bfloat16,)
-    if not config.model.sft.steps or config.engine.dtype not in narrow or config.model.sft.dtype in narrow:
+    """A warning if SFT runs in float32 and the trials in bfloat16.
+
+    Most models are published in bfloat16, so rounding returns a weight that has moved little to its old value.
+    """
+    bfloat16_dtypes = (Dtype.bfloat16, Dtype.auto) if config.resources.gpus > 0 else (Dtype.bfloat16,)
+    if (
+        not config.model.sft.steps
+        or config.engine.dtype not in bfloat16_dtypes
+        or config.model.sft.dtype in bfloat16_dtypes
+    ):
         return None
     return "trials use bfloat16, which can undo much of a fine-tuning in float32: set model.sft.dtype=bfloat16"

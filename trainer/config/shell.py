@@ -99,190 +99,192 @@ class Script:
         self.arithmetic: list[Word] = []
         self.edits: dict[int, str] = {}
         self.unknown: tuple[int, str] | None = None
-        self._at, self._end = 0, len(text)
-        self._commands(substituted=False)
+        self._position, self._end = 0, len(text)
+        self._parse_commands(substituted=False)
 
-    def _next(self, *starts: str) -> bool:
-        return self.text.startswith(starts, self._at, self._end)
+    def _next_is(self, *starts: str) -> bool:
+        return self.text.startswith(starts, self._position, self._end)
 
-    def _find(self, text: str, start: int) -> int:
-        found = self.text.find(text, start, self._end)
-        return self._end if found < 0 else found
+    def _find_or_end(self, text: str, start: int) -> int:
+        index = self.text.find(text, start, self._end)
+        return self._end if index < 0 else index
 
-    def _give_up(self, syntax: str) -> None:
-        self.unknown = self.unknown or (self._at, syntax)
+    def _mark_unknown_syntax(self, syntax: str) -> None:
+        self.unknown = self.unknown or (self._position, syntax)
 
     @contextmanager
-    def _until(self, end: int) -> Iterator[None]:
+    def _limit_to(self, end: int) -> Iterator[None]:
         outer, self._end = self._end, end
         yield
-        self._at, self._end = end, outer
+        self._position, self._end = end, outer
 
-    def _commands(self, substituted: bool) -> None:
+    def _parse_commands(self, substituted: bool) -> None:
         """Reads commands to the end, or to the parenthesis that closes a substitution."""
-        command = Command(self._at)
+        command = Command(self._position)
         depth = 0
         documents = list[_Document]()
-        while self._at < self._end and not (substituted and depth == 0 and self._next(")")):
-            if self._next(" ", "\t", "\\\n"):
-                self._at += 2 if self._next("\\") else 1
-            elif self._next("#"):
-                self._literal(Word(), self._find("\n", self._at), Quotes.comment)
-            elif self._next("(("):
-                self._arithmetic(Word(), "()")
-            elif redirection := _REDIRECTION.match(self.text, self._at, self._end):
-                self._redirection(redirection, command, documents)
-            elif self._next(*"\n;&|()"):
-                if self._next("||"):
-                    mark = "||"
-                elif self._next("|&"):
-                    mark = "|&"
+        while self._position < self._end and not (substituted and depth == 0 and self._next_is(")")):
+            if self._next_is(" ", "\t", "\\\n"):
+                self._position += 2 if self._next_is("\\") else 1
+            elif self._next_is("#"):
+                self._parse_literal(Word(), self._find_or_end("\n", self._position), Quotes.comment)
+            elif self._next_is("(("):
+                self._parse_arithmetic(Word(), "()")
+            elif redirection := _REDIRECTION.match(self.text, self._position, self._end):
+                self._parse_redirection(redirection, command, documents)
+            elif self._next_is(*"\n;&|()"):
+                if self._next_is("||"):
+                    operator = "||"
+                elif self._next_is("|&"):
+                    operator = "|&"
                 else:
-                    mark = self.text[self._at]
-                self._at += len(mark)
-                depth += {"(": 1, ")": -1}.get(mark, 0)
-                while mark == "\n" and documents:
-                    self._document(documents.pop(0))
-                piped = mark in ("|", "|&") or (command.piped and not command.words)
+                    operator = self.text[self._position]
+                self._position += len(operator)
+                depth += {"(": 1, ")": -1}.get(operator, 0)
+                while operator == "\n" and documents:
+                    self._parse_here_document(documents.pop(0))
+                piped = operator in ("|", "|&") or (command.piped and not command.words)
                 self.commands.append(command)
-                command = Command(self._at, piped)
+                command = Command(self._position, piped)
             else:
-                command.words.append(self._word())
+                command.words.append(self._parse_word())
                 if substituted and command.words[-1].text == "case":  # its patterns end with a single parenthesis
-                    self._give_up("case inside $(...)")
+                    self._mark_unknown_syntax("case inside $(...)")
         if documents:
-            self._give_up("a here-document without an end")
+            self._mark_unknown_syntax("a here-document without an end")
         self.commands.append(command)
 
-    def _redirection(self, found: re.Match[str], command: Command, documents: list[_Document]) -> None:
-        self._at = found.end()
-        word = self._word()
-        if found[1] not in ("<<", "<<-"):
-            (command.outputs if ">" in found[1] else command.inputs).append(word)
+    def _parse_redirection(self, match: re.Match[str], command: Command, documents: list[_Document]) -> None:
+        self._position = match.end()
+        word = self._parse_word()
+        if match[1] not in ("<<", "<<-"):
+            (command.outputs if ">" in match[1] else command.inputs).append(word)
             return
         if word.places or word.fixed is not None or not word.text:
-            self.unknown = self.unknown or (found.start(), "a here-document whose delimiter is not fixed")
-        documents.append(_Document(Word(), word.text, range(found.end(), self._at), found[1] == "<<-"))
+            self.unknown = self.unknown or (match.start(), "a here-document whose delimiter is not fixed")
+        documents.append(_Document(Word(), word.text, range(match.end(), self._position), match[1] == "<<-"))
         command.inputs.append(documents[-1].text)
 
-    def _document(self, document: _Document) -> None:
+    def _parse_here_document(self, document: _Document) -> None:
         last_line = re.compile(("^\t*" if document.strips_tabs else "^") + re.escape(document.end) + "$", re.MULTILINE)
-        found = last_line.search(self.text, self._at, self._end)
-        start = self._at
-        end, after = found.span() if found else (self._end, self._end)
+        match = last_line.search(self.text, self._position, self._end)
+        start = self._position
+        end, after = match.span() if match else (self._end, self._end)
         if self.text[document.delimiter.start : document.delimiter.stop] == document.end:
             if self.text.endswith("\\\n", start, end):
-                self._give_up("a here-document that ends with a backslash")
-            with self._until(end):
-                self._expanded(document.text, Quotes.document)
+                self._mark_unknown_syntax("a here-document that ends with a backslash")
+            with self._limit_to(end):
+                self._parse_expandable_text(document.text, Quotes.document)
         else:  # with quotes around the delimiter, the shell would not expand a variable
             if HOLE in self.text[start:end] and not re.fullmatch(r"\w[\w.-]*", document.end):
-                self._give_up(f"a here-document with the delimiter {document.end!r}")
+                self._mark_unknown_syntax(f"a here-document with the delimiter {document.end!r}")
             elif HOLE in self.text[start:end]:
                 self.edits |= dict.fromkeys(document.delimiter, "") | {document.delimiter.start: document.end}
-                self.edits |= {at: f"\\{self.text[at]}" for at in range(start, end) if self.text[at] in "\\$`"}
-            self._literal(document.text, end, Quotes.document)
-        self._at = after
+                self.edits |= {
+                    index: f"\\{self.text[index]}" for index in range(start, end) if self.text[index] in "\\$`"
+                }
+            self._parse_literal(document.text, end, Quotes.document)
+        self._position = after
 
-    def _word(self) -> Word:
+    def _parse_word(self) -> Word:
         word = Word()
-        while self._at < self._end and (self._next("<(", ">(") or not self._next(*_ENDS_A_WORD)):
-            if self._next("<(", ">("):
-                self._substitution(word)
-            elif self._next("'", "$'"):
-                dollar = self._next("$")
-                end = self._find("'", self._at + 1 + dollar)
-                if dollar and (HOLE in self.text[self._at : end] or self.text[end - 1] == "\\"):
-                    self._give_up("$'...'")
-                self._at += 1 + dollar
-                self._literal(word, end, Quotes.single)
-                self._at += 1
-            elif self._next('"'):
-                self._at += 1
-                self._expanded(word, Quotes.double)
-                self._at += 1
+        while self._position < self._end and (self._next_is("<(", ">(") or not self._next_is(*_ENDS_A_WORD)):
+            if self._next_is("<(", ">("):
+                self._parse_substitution(word)
+            elif self._next_is("'", "$'"):
+                dollar = self._next_is("$")
+                end = self._find_or_end("'", self._position + 1 + dollar)
+                if dollar and (HOLE in self.text[self._position : end] or self.text[end - 1] == "\\"):
+                    self._mark_unknown_syntax("$'...'")
+                self._position += 1 + dollar
+                self._parse_literal(word, end, Quotes.single)
+                self._position += 1
+            elif self._next_is('"'):
+                self._position += 1
+                self._parse_expandable_text(word, Quotes.double)
+                self._position += 1
             else:
-                self._part(word, Quotes.none)
+                self._parse_word_part(word, Quotes.none)
         return word
 
-    def _literal(self, word: Word, end: int, quotes: Quotes) -> None:
+    def _parse_literal(self, word: Word, end: int, quotes: Quotes) -> None:
         """Reads text in which no character is special."""
-        places = [Place(at, quotes) for at in range(self._at, end) if self.text[at] == HOLE]
-        self.places += places
-        word.places += places
-        word.text += self.text[self._at : end]
-        self._at = end
+        slots = [Place(index, quotes) for index in range(self._position, end) if self.text[index] == HOLE]
+        self.places += slots
+        word.places += slots
+        word.text += self.text[self._position : end]
+        self._position = end
 
-    def _expanded(self, word: Word, quotes: Quotes) -> None:
+    def _parse_expandable_text(self, word: Word, quotes: Quotes) -> None:
         """Reads text in double quotes, or a here-document."""
-        while self._at < self._end and not (quotes is Quotes.double and self._next('"')):
-            self._part(word, quotes)
+        while self._position < self._end and not (quotes is Quotes.double and self._next_is('"')):
+            self._parse_word_part(word, quotes)
 
-    def _part(self, word: Word, quotes: Quotes) -> None:
+    def _parse_word_part(self, word: Word, quotes: Quotes) -> None:
         """Reads a character, a placeholder or an expansion."""
-        if self._next(HOLE, f"\\{HOLE}"):
-            self._hole(word, quotes)
-        elif self._next("\\"):
-            following = self.text[self._at + 1 : min(self._at + 2, self._end)]
+        if self._next_is(HOLE, f"\\{HOLE}"):
+            self._parse_placeholder(word, quotes)
+        elif self._next_is("\\"):
+            following = self.text[self._position + 1 : min(self._position + 2, self._end)]
             escapes = quotes is Quotes.none or following in ('\\$`\n"' if quotes is Quotes.double else "\\$`\n")
             if following != "\n":  # a backslash before a newline only continues the line
                 word.text += following if escapes else f"\\{following}"
-            self._at += 2
-        elif self._next("$((", "$["):
-            self._at += 1
-            self._arithmetic(word, "()" if self._next("(") else "[]")
-        elif self._next("$(", "`"):
-            self._substitution(word)
-        elif variable := _VARIABLE.match(self.text, self._at, self._end):
+            self._position += 2
+        elif self._next_is("$((", "$["):
+            self._position += 1
+            self._parse_arithmetic(word, "()" if self._next_is("(") else "[]")
+        elif self._next_is("$(", "`"):
+            self._parse_substitution(word)
+        elif variable := _VARIABLE.match(self.text, self._position, self._end):
             word.names.add(variable[1])
             _add_expansion(word, variable[0])
-            self._at = variable.end()
+            self._position = variable.end()
         else:
-            if self._next("$\\\n", "${", f"${HOLE}"):
-                self._give_up("a $ without a name")
-            word.text += self.text[self._at]
-            self._at += 1
+            if self._next_is("$\\\n", "${", f"${HOLE}"):
+                self._mark_unknown_syntax("a $ without a name")
+            word.text += self.text[self._position]
+            self._position += 1
 
-    def _hole(self, word: Word, quotes: Quotes) -> None:
+    def _parse_placeholder(self, word: Word, quotes: Quotes) -> None:
         bare = quotes is Quotes.none
-        escaped = self._next("\\")
+        escaped = self._next_is("\\")
         if escaped:  # in quotes, a backslash before an ordinary character stays
-            self.edits[self._at] = "" if bare else "\\\\"
+            self.edits[self._position] = "" if bare else "\\\\"
             if not bare:
                 word.text += "\\"
-        after_name = bool(_ENDS_WITH_A_NAME.search(self.text, 0, self._at))
-        self._at += 2 if escaped else 1
-        joins = after_name or escaped or (bare and (self._next("<", ">") or "{" in word.text))
-        place = Place(self._at - 1, quotes, joins, escaped, after_name and not escaped)
-        self.places.append(place)
-        word.places.append(place)
+        after_name = bool(_ENDS_WITH_A_NAME.search(self.text, 0, self._position))
+        self._position += 2 if escaped else 1
+        joins = after_name or escaped or (bare and (self._next_is("<", ">") or "{" in word.text))
+        slot = Place(self._position - 1, quotes, joins, escaped, after_name and not escaped)
+        self.places.append(slot)
+        word.places.append(slot)
         word.text += HOLE
 
-    def _substitution(self, word: Word) -> None:
-        places, commands = len(self.places), len(self.commands)
-        if self._next("`"):
-            end = self._find("`", self._at + 1)
-            if re.search(r"\\|<<", self.text[self._at : end]):  # backslashes are read twice there
-                self._give_up("backticks with a backslash or a here-document")
-            self._at += 1
-            with self._until(end):
-                self._commands(substituted=False)
+    def _parse_substitution(self, word: Word) -> None:
+        first_slot, first_command = len(self.places), len(self.commands)
+        if self._next_is("`"):
+            end = self._find_or_end("`", self._position + 1)
+            if re.search(r"\\|<<", self.text[self._position : end]):  # backslashes are read twice there
+                self._mark_unknown_syntax("backticks with a backslash or a here-document")
+            self._position += 1
+            with self._limit_to(end):
+                self._parse_commands(substituted=False)
         else:
-            self._at += 2
-            self._commands(substituted=True)
-        self._at += 1
-        word.nested += self.places[places:]
-        for command in self.commands[commands:]:
-            word.names.update(*(each.names for each in (*command.words, *command.inputs)))
+            self._position += 2
+            self._parse_commands(substituted=True)
+        self._position += 1
+        word.nested += self.places[first_slot:]
+        for command in self.commands[first_command:]:
+            word.names.update(*(inner_word.names for inner_word in (*command.words, *command.inputs)))
         _add_expansion(word, "$_")
 
-    def _arithmetic(self, word: Word, brackets: str) -> None:
+    def _parse_arithmetic(self, word: Word, brackets: str) -> None:
         inside, depth = Word(), 0
-        while self._at < self._end and (depth or not inside.text):
-            if self._next(*"'\"#"):
-                self._give_up("arithmetic with quotes")
-            depth += self._next(brackets[0]) - self._next(brackets[1])
-            self._part(inside, Quotes.double)
+        while self._position < self._end and (depth or not inside.text):
+            if self._next_is(*"'\"#"):
+                self._mark_unknown_syntax("arithmetic with quotes")
+            depth += self._next_is(brackets[0]) - self._next_is(brackets[1])
+            self._parse_word_part(inside, Quotes.double)
         self.arithmetic.append(inside)
         _add_expansion(word, "$_")
 

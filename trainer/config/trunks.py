@@ -47,21 +47,23 @@ NO_FORKS = Forks()
 
 def with_trunks(config: TrialConfig, config_of: Callable[[str], TrialConfig]) -> TrialConfig:
     """Stores the trunks that `config` names. Raises `ConfigError` if it cannot continue or use one of them."""
-    named = references(config)
-    if not named:
+    trunk_references = references(config)
+    if not trunk_references:
         return config
-    own, differences = to_dict(config), {}
-    for setting, (label, step) in named.items():
+    settings = to_dict(config)
+    differences = {}
+    for setting, (label, step) in trunk_references.items():
         trunk = Trunk(label, step, config_of(label))
-        if problem := _problem(config, trunk, setting == START_FROM):
-            raise ConfigError(f"{setting}={label}@{step}: {problem}")
-        differences[label] = _differences(own, to_dict(trunk.config))
+        if error := _problem(config, trunk, setting == START_FROM):
+            raise ConfigError(f"{setting}={label}@{step}: {error}")
+        differences[label] = _differences(settings, to_dict(trunk.config))
     return replace(config, trainer=replace(config.trainer, trunks=json.dumps(differences, sort_keys=True)))
 
 
 def trunks_of(config: TrialConfig) -> dict[str, Trunk]:
     """The trunk that each setting names. Raises `ConfigError` if `with_trunks` has not stored them."""
-    stored, found = json.loads(config.trainer.trunks or "{}"), {}
+    stored = json.loads(config.trainer.trunks or "{}")
+    trunks = {}
     for setting, (label, step) in references(config).items():
         if label not in stored:
             raise ConfigError(f"{setting}={label}@{step} names another trial: use it in `minrl sweep` or `minrl train`")
@@ -69,17 +71,17 @@ def trunks_of(config: TrialConfig) -> dict[str, Trunk]:
         content["trainer"]["trunks"] = None
         for name, differing in stored[label].items():
             content[name] = content[name] | differing if isinstance(differing, dict) else differing
-        found[setting] = Trunk(label, step, from_dict(content))
-    return found
+        trunks[setting] = Trunk(label, step, from_dict(content))
+    return trunks
 
 
 def all_trunks(config: TrialConfig) -> list[Trunk]:
     """The trial's trunks, and theirs."""
-    return [each for trunk in trunks_of(config).values() for each in (trunk, *all_trunks(trunk.config))]
+    return [ancestor for trunk in trunks_of(config).values() for ancestor in (trunk, *all_trunks(trunk.config))]
 
 
 def can_stop_at(config: TrialConfig, step: int) -> bool:
-    """Whether a trial can have a checkpoint after this step. Samples that were drawn ahead are in none."""
+    """Whether a trial can have a checkpoint after this step. Checkpoints hold no samples that were drawn ahead."""
     every = config.rollout.refresh_every
     start = references(config).get(START_FROM, ("", 0))[1]
     return every is not None and step % every == 0 and start < step <= config.trainer.steps
@@ -92,11 +94,13 @@ def is_inherited(fork: TrialConfig, key: str) -> bool:
     return key.startswith(_OF_THE_STATE) and not key.startswith(_FREE)
 
 
-def _differences(own: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
+def _differences(settings: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
     return {
-        name: {key: it for key, it in section.items() if it != own[name][key]} if isinstance(section, dict) else section
+        name: {key: value for key, value in section.items() if value != settings[name][key]}
+        if isinstance(section, dict)
+        else section
         for name, section in other.items()
-        if section != own[name]
+        if section != settings[name]
     }
 
 
@@ -119,10 +123,11 @@ def _problem_of_fork(config: TrialConfig, trunk: Trunk) -> str | None:
         return f"trainer.steps={config.trainer.steps} counts the trunk's steps, too, and must be larger"
     if trunk.step % (config.rollout.refresh_every or config.trainer.steps):
         return "the step must be a multiple of rollout.refresh_every"
-    if len({each.algorithm.baseline is Baseline.critic for each in (config, trunk.config)}) > 1:
+    if len({trial.algorithm.baseline is Baseline.critic for trial in (config, trunk.config)}) > 1:
         return "only one of the two has a critic (algorithm.baseline), so the checkpoint does not fit"
-    own, other = flatten(config), flatten(trunk.config)
-    for key in own | other:
-        if is_inherited(config, key) and own.get(key) != other.get(key):
-            return f"a fork continues its trunk's model, optimizer and evaluations: set {key}={other.get(key)} in both"
+    fork_settings, trunk_settings = flatten(config), flatten(trunk.config)
+    for key in fork_settings | trunk_settings:
+        if is_inherited(config, key) and fork_settings.get(key) != trunk_settings.get(key):
+            required = trunk_settings.get(key)
+            return f"a fork continues its trunk's model, optimizer and evaluations: set {key}={required} in both"
     return None

@@ -63,46 +63,46 @@ UNREAD_BY_BASE: Unread = {
 
 def unread_in(config: TrialConfig) -> Unread:
     """The settings that have no effect in this configuration."""
-    found: dict[str, str | None] = {}
+    unused: dict[str, str | None] = {}
     if is_given(config.model):
-        acting = ["model.path", "model.fetched", "model.sft", "model.chat_template_kwargs", "model.others", *LORA]
+        effective = ["model.path", "model.fetched", "model.sft", "model.chat_template_kwargs", "model.others", *LORA]
         if config.model.sft.steps:
-            acting.append("model.base_seed")
-        found |= dict.fromkeys(acting, None) | {"model.": "a pretrained model has its own shape and weights"}
+            effective.append("model.base_seed")
+        unused |= dict.fromkeys(effective, None) | {"model.": "a pretrained model has its own shape and weights"}
     if config.optim.schedule is Schedule.constant:
-        found["optim.min_lr_ratio"] = "the learning rate does not fall: set optim.schedule=cosine or linear, too"
+        unused["optim.min_lr_ratio"] = "the learning rate does not fall: set optim.schedule=cosine or linear, too"
     if config.optim.optimizer == "sgd":
-        found |= dict.fromkeys(("optim.beta1", "optim.beta2"), "for sgd, write optim.optimizer_params.momentum")
+        unused |= dict.fromkeys(("optim.beta1", "optim.beta2"), "for sgd, write optim.optimizer_params.momentum")
     if config.trainer.updates_per_step == 1 and config.algorithm.step is None:
-        found["trainer.shuffle_responses"] = "a step has only one update: raise trainer.updates_per_step, too"
+        unused["trainer.shuffle_responses"] = "a step has only one update: raise trainer.updates_per_step, too"
     if config.task.reward is None:
-        found |= {f"task.{name}": "it is for a reward function: set task.reward, too" for name in REWARD_SETTINGS[1:]}
+        unused |= {f"task.{name}": "it is for a reward function: set task.reward, too" for name in REWARD_SETTINGS[1:]}
     if not config.model.lora_rank:
-        found |= dict.fromkeys(LORA[1:], "it is for LoRA: set model.lora_rank, too")
+        unused |= dict.fromkeys(LORA[1:], "it is for LoRA: set model.lora_rank, too")
     if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus <= 0:
-        found["rollout.gpu_memory_utilization"] = "it is the share of a GPU that vLLM takes, so leave it out"
-    return found
+        unused["rollout.gpu_memory_utilization"] = "it is the share of a GPU that vLLM takes, so leave it out"
+    return unused
 
 
-def refuse_unread(overrides: Sequence[str], unread: Unread) -> None:
-    """Raises `ConfigError` for the first override or key that is in `unread`."""
-    error = next(_without_effect(overrides, unread), None)
+def refuse_unread(overrides: Sequence[str], unused: Unread) -> None:
+    """Raises `ConfigError` for the first override or key that is in `unused`."""
+    error = next(_without_effect(overrides, unused), None)
     if error is not None:
         raise ConfigError(error)
 
 
-def note_unread(overrides: Sequence[str], unread: Unread) -> None:
-    """Prints a line on stderr for each override that is in `unread`."""
-    for line in _without_effect(overrides, unread):
+def note_unread(overrides: Sequence[str], unused: Unread) -> None:
+    """Prints a line on stderr for each override that is in `unused`."""
+    for line in _without_effect(overrides, unused):
         hint(line)
 
 
-def _without_effect(overrides: Sequence[str], unread: Unread) -> Iterator[str]:
+def _without_effect(overrides: Sequence[str], unused: Unread) -> Iterator[str]:
     for override in overrides:
         key = key_of(override)
-        instead = next((said for name, said in unread.items() if _within(key, name)), None)
-        if instead is not None:
-            yield f"{override} has no effect here: {instead}"
+        advice = next((text for name, text in unused.items() if _within(key, name)), None)
+        if advice is not None:
+            yield f"{override} has no effect here: {advice}"
 
 
 def _within(key: str, name: str) -> bool:

@@ -75,8 +75,8 @@ def _beyond_all(section: Any, prefix: str = "") -> Iterator[str]:
             yield from _beyond_all(value, f"{name}.")
         elif isinstance(value, float) and not math.isfinite(value):
             yield f"{name}={value} is not a finite number"
-        elif isinstance(value, int | float) and value > (most := LARGEST_OF.get(item.name, LARGEST)):
-            yield f"{name}={value} is too large: it must be at most {most:,}"
+        elif isinstance(value, int | float) and value > (limit := LARGEST_OF.get(item.name, LARGEST)):
+            yield f"{name}={value} is too large: it must be at most {limit:,}"
 
 
 def _cleaning_errors(config: TrialConfig) -> Iterator[str]:
@@ -93,9 +93,9 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
         )
     if config.rollout.backend is not GeneratorBackend.vllm and config.rollout.sleep:
         yield "rollout.sleep is for vLLM, whose weights are a copy: set rollout=vllm, or rollout.sleep=false"
-    most = max(config.evaluation.k, config.evaluation.final_k or 1)
-    single = "evaluation.k=1 and evaluation.final_k=1"
-    yield from sampling_errors(config.evaluation, most, "evaluation.temperature", "evaluation.top_p", single)
+    max_k = max(config.evaluation.k, config.evaluation.final_k or 1)
+    k1_advice = "evaluation.k=1 and evaluation.final_k=1"
+    yield from sampling_errors(config.evaluation, max_k, "evaluation.temperature", "evaluation.top_p", k1_advice)
     limit = config.evaluation.max_response_length
     if limit is not None and not 0 < limit <= config.rollout.max_response_length:
         yield (
@@ -109,48 +109,53 @@ def _rollout_errors(config: TrialConfig) -> Iterator[str]:
         )
 
 
-def sampling_errors(evaluation: EvaluationConfig, k: int, temperature: str, top_p: str, single: str) -> Iterator[str]:
-    """Errors in the sampling of k responses. The texts are how the user writes these settings, and k=1."""
+def sampling_errors(
+    evaluation: EvaluationConfig, k: int, temperature_name: str, top_p_name: str, k1_advice: str
+) -> Iterator[str]:
+    """Yields errors in the settings for sampling k responses.
+
+    The last three arguments appear in the messages: how the user writes the temperature, top-p and k=1.
+    """
     if evaluation.temperature is not None and evaluation.temperature < 0:
-        yield f"{temperature} {evaluation.temperature} must not be negative: 0 takes the most likely token"
+        yield f"{temperature_name} {evaluation.temperature} must not be negative: 0 takes the most likely token"
     if not 0 < evaluation.top_p <= 1:
-        yield f"{top_p} {evaluation.top_p} must be above 0 and at most 1: 1 samples from all tokens"
+        yield f"{top_p_name} {evaluation.top_p} must be above 0 and at most 1: 1 samples from all tokens"
     if evaluation.temperature == 0 and k > 1:
-        yield f"{temperature} 0 gives the same response each time: set {single}"
+        yield f"{temperature_name} 0 gives the same response each time: set {k1_advice}"
 
 
 def _engine_errors(config: TrialConfig) -> Sequence[str]:
     """Settings that distribute the engine's work. They all need DeepSpeed."""
     engine = config.engine
-    found: list[str] = []
+    errors: list[str] = []
     if engine.ranks < 1:
-        found.append(f"engine.ranks={engine.ranks} must be 1 or more")
+        errors.append(f"engine.ranks={engine.ranks} must be 1 or more")
     if engine.zero_stage not in range(4):
-        found.append(f"engine.zero_stage={engine.zero_stage} must be 0, 1, 2 or 3")
-    spread = {
+        errors.append(f"engine.zero_stage={engine.zero_stage} must be 0, 1, 2 or 3")
+    distributed_settings = {
         "ranks": engine.ranks != 1,
         "zero_stage": engine.zero_stage != 0,
         "offload": engine.offload.value != "none",
     }
     if engine.backend is not EngineBackend.deepspeed:
-        found += [
+        errors += [
             f"engine.{name}={getattr(engine, name)} is DeepSpeed's: set engine.backend=deepspeed, or leave it out"
-            for name, differs in spread.items()
+            for name, differs in distributed_settings.items()
             if differs
         ]
     elif config.algorithm.objective is Objective.dpo:
-        found.append(f"engine.backend=deepspeed does not support the pairs of algorithm.objective=dpo: {TORCH_ALONE}")
+        errors.append(f"engine.backend=deepspeed does not support the pairs of algorithm.objective=dpo: {TORCH_ALONE}")
     bf16 = engine.dtype is Dtype.bfloat16 or (engine.dtype is Dtype.auto and config.resources.gpus > 0)
     if engine.backend is EngineBackend.deepspeed and engine.zero_stage == 0 and bf16:
-        found.append(
+        errors.append(
             "engine.zero_stage=0 needs float32, and a GPU trains in bfloat16: set engine.zero_stage to 1, 2 or 3, or "
             "engine.dtype=float32"
         )
     if engine.offload is Offload.optimizer and engine.zero_stage == 0:
-        found.append("engine.offload=optimizer needs ZeRO: set engine.zero_stage to 1, 2 or 3")
+        errors.append("engine.offload=optimizer needs ZeRO: set engine.zero_stage to 1, 2 or 3")
     if engine.offload is Offload.all and engine.zero_stage < 3:
-        found.append("engine.offload=all keeps shards of the weights on the host: set engine.zero_stage=3")
-    return found
+        errors.append("engine.offload=all keeps shards of the weights on the host: set engine.zero_stage=3")
+    return errors
 
 
 def _size_errors(config: TrialConfig) -> Sequence[str]:
@@ -214,47 +219,49 @@ def _size_errors(config: TrialConfig) -> Sequence[str]:
         "model.sft.steps": config.model.sft.steps,
         "model.base.habit_steps": config.model.base.habit_steps,
     }
-    found = [f"{name}={value} must be above 0" for name, value in positive.items() if value <= 0]
-    found += [f"{name}={value} must not be negative" for name, value in not_negative.items() if value < 0]
+    errors = [f"{name}={value} must be above 0" for name, value in positive.items() if value <= 0]
+    errors += [f"{name}={value} must not be negative" for name, value in not_negative.items() if value < 0]
     if not 0 <= config.model.base.direct_share <= 1:
-        found.append(f"model.base.direct_share={config.model.base.direct_share} must be between 0 and 1: it is a share")
+        errors.append(
+            f"model.base.direct_share={config.model.base.direct_share} must be between 0 and 1: it is a share"
+        )
     power = config.evaluation.average_power
     if power is not None and power < 1:
-        found.append(f"evaluation.average_power={power:g} must be at least 1, or null for no average")
+        errors.append(f"evaluation.average_power={power:g} must be at least 1, or null for no average")
     for name, meaning in (("score_problems", "all"), ("final_problems", "all"), ("final_k", "no final evaluation")):
         value = getattr(config.evaluation, name)
         if value is not None and value <= 0:
-            found.append(f"evaluation.{name}={value} must be above 0, or null for {meaning}")
+            errors.append(f"evaluation.{name}={value} must be above 0, or null for {meaning}")
     if config.optim.lr < 0:
-        found.append(f"optim.lr={config.optim.lr} must not be negative: 0 trains nothing and is allowed")
+        errors.append(f"optim.lr={config.optim.lr} must not be negative: 0 trains nothing and is allowed")
     prompts = config.rollout.prompts_per_step
     updates = config.trainer.updates_per_step
     if updates > 0 and prompts % updates:
-        found.append(
+        errors.append(
             f"rollout.prompts_per_step={prompts} is not a multiple of trainer.updates_per_step={updates}: "
             "mini-batches are cut by prompt and must be of equal size"
         )
     if config.model.num_heads > 0 and config.model.hidden_size % config.model.num_heads:
-        found.append(
+        errors.append(
             f"model.hidden_size={config.model.hidden_size} is not a multiple of num_heads={config.model.num_heads}"
         )
     if not 0 <= config.optim.min_lr_ratio <= 1:
-        found.append(f"optim.min_lr_ratio={config.optim.min_lr_ratio} must be between 0 and 1: it is a share of lr")
+        errors.append(f"optim.min_lr_ratio={config.optim.min_lr_ratio} must be between 0 and 1: it is a share of lr")
     for name, beta in (("beta1", config.optim.beta1), ("beta2", config.optim.beta2)):
         if not 0 <= beta < 1:
-            found.append(f"optim.{name}={beta} must be at least 0 and below 1: 0.9 and 0.999 are usual")
+            errors.append(f"optim.{name}={beta} must be at least 0 and below 1: 0.9 and 0.999 are usual")
     grouped = config.algorithm.baseline in GROUP_BASELINES or config.algorithm.normalize is Normalize.group_std
     if grouped and config.rollout.n < 2:
-        found.append(
+        errors.append(
             "rollout.n=1 has no group to compare with: set rollout.n to 2 or more, or baseline and normalize to none"
         )
-    return found
+    return errors
 
 
 def _stop_errors(config: TrialConfig) -> Iterator[str]:
     """Stop rules with a metric that no trial logs, or with a value that is never reached."""
     rules = [("stop_at", config.trainer.stop_at), ("stop_below", config.trainer.stop_below)]
-    for name, metric, bound in ((name, *rule) for name, found in rules for rule in found.items()):
+    for name, metric, bound in ((name, *rule) for name, bounds in rules for rule in bounds.items()):
         if metric.startswith(_custom_metrics(config)):
             continue
         if (unknown := unlogged(metric, config.evaluation.k)) is not None:
@@ -330,124 +337,124 @@ def algorithm_errors(config: TrialConfig) -> Iterator[str]:
 
 def _algorithm_errors(a: AlgorithmConfig) -> Sequence[str]:
     """Why this combination of settings has no meaning, the most important reason first."""
-    found: list[str] = []
+    errors: list[str] = []
 
-    def refuse(when: bool, text: str) -> None:
-        if when:
-            found.append(text)
+    def reject_if(condition: bool, message: str) -> None:
+        if condition:
+            errors.append(message)
 
     clipped = a.clip_ratio_low is not None or a.clip_ratio_high is not None
     filtering = not (a.keep_all_correct and a.keep_all_wrong)
-    refuse(
+    reject_if(
         a.ratio is Ratio.none and clipped,
         "algorithm.clip_ratio_low/high bound a ratio, but algorithm.ratio is none: "
         "set algorithm.ratio=token, or both bounds to null",
     )
-    refuse(
+    reject_if(
         a.loss is None and (a.clip_ratio_low is None) != (a.clip_ratio_high is None),
         "algorithm.clip_ratio_low and clip_ratio_high go together: set both or neither (null)",
     )
-    refuse(
+    reject_if(
         a.clip_ratio_low is not None and not 0 < a.clip_ratio_low < 1,
         "algorithm.clip_ratio_low must be between 0 and 1: 0.2 is usual",
     )
-    refuse(
+    reject_if(
         a.clip_ratio_high is not None and a.clip_ratio_high <= 0,
         "algorithm.clip_ratio_high must be above 0: 0.2 is usual, 0.28 is clip-higher",
     )
-    refuse(
+    reject_if(
         a.loss is None and a.clip_ratio_c is not None and not clipped,
         "algorithm.clip_ratio_c (dual clip) needs clip bounds: set algorithm.clip_ratio_low and clip_ratio_high, "
         "or clip_ratio_c=null",
     )
-    refuse(
+    reject_if(
         a.clip_ratio_c is not None and a.clip_ratio_c <= 1,
         "algorithm.clip_ratio_c must be above 1: 3.0 is usual",
     )
-    refuse(
+    reject_if(
         a.normalize is Normalize.group_std and a.baseline not in GROUP_BASELINES and not _drops_zero_variance(a),
         "algorithm.normalize=group_std divides by zero on groups of equal rewards: set algorithm.baseline=group_mean, "
         "or drop those groups with keep_all_correct=false keep_all_wrong=false",
     )
-    refuse(
+    reject_if(
         a.normalize in (Normalize.batch_std, Normalize.reward_std) and a.baseline is Baseline.none,
         f"algorithm.normalize={a.normalize} needs a baseline (a step of equal rewards would divide by zero): "
         "set algorithm.baseline=group_mean or batch_mean",
     )
-    refuse(
+    reject_if(
         a.normalize is Normalize.group_mean and a.reward is not Reward.zero_one,
         f"algorithm.normalize=group_mean divides by the share of correct responses, which the mean of "
         f"algorithm.reward={a.reward} is not: set algorithm.reward=zero_one",
     )
-    refuse(
+    reject_if(
         a.normalize is Normalize.group_mean and a.baseline is Baseline.batch_mean,
         "algorithm.normalize=group_mean divides by zero on groups without a correct response: "
         "set algorithm.baseline=group_mean or none",
     )
-    refuse(
+    reject_if(
         a.random_removal and filtering,
         "algorithm.random_removal is the control for filtering and removes as many groups itself: "
         "set keep_all_correct=true keep_all_wrong=true",
     )
-    refuse(
+    reject_if(
         a.rejected is Rejected.zero_advantage and a.denominator is Denominator.kept,
         "algorithm.rejected=zero_advantage keeps rejected samples in the loss: set algorithm.denominator=all",
     )
-    refuse(
+    reject_if(
         a.sign is not Sign.both and a.baseline is not Baseline.none,
         f"algorithm.sign={a.sign} trains on {'correct' if a.sign is Sign.positive else 'wrong'} samples only, "
         "for which a baseline has no contrast: set algorithm.baseline=none",
     )
-    refuse(
+    reject_if(
         a.sign is Sign.negative and a.reward is not Reward.pm1,
         "algorithm.sign=negative trains on wrong samples only, each of which is worth -1: set algorithm.reward=pm1",
     )
-    refuse(
+    reject_if(
         (a.reward is Reward.weighted) != (a.positive_weight is not None),
         "algorithm.positive_weight (lambda) belongs to algorithm.reward=weighted: set both or neither. "
         "With task.reward, set algorithm.reward yourself: it is score by default",
     )
-    refuse(
+    reject_if(
         a.random_reward is not None and not 0 <= a.random_reward <= 1,
         "algorithm.random_reward must be a probability from 0 to 1: 0.5 is usual, null gives the true rewards",
     )
-    refuse(
+    reject_if(
         a.positive_weight is not None and a.positive_weight <= 0,
         "algorithm.positive_weight must be above 0",
     )
-    refuse(
+    reject_if(
         a.tis_clip is not None and a.tis_clip <= 0,
         "algorithm.tis_clip must be above 0: 2.0 is usual, null switches it off",
     )
-    refuse(
+    reject_if(
         a.sign is Sign.positive and a.normalize is Normalize.whiten,
         "algorithm.normalize=whiten subtracts a mean, and algorithm.sign=positive trains on correct samples only, for "
         "which that has no contrast: set algorithm.normalize=none",
     )
-    refuse(
+    reject_if(
         a.kl_loss_type is KlLossType.k1 and a.kl_loss_coef > 0,
         "algorithm.kl_loss_type=k1 has no effect, because its mean gradient is zero: set it to k2, whose "
         "gradient is that of the KL, or to k3, the default",
     )
-    refuse(a.std_epsilon <= 0, "algorithm.std_epsilon must be above 0: 1e-6 is usual")
-    refuse(
+    reject_if(a.std_epsilon <= 0, "algorithm.std_epsilon must be above 0: 1e-6 is usual")
+    reject_if(
         a.std_epsilon != AlgorithmConfig.std_epsilon and a.normalize in (Normalize.none, Normalize.whiten),
         f"algorithm.std_epsilon has no effect with algorithm.normalize={a.normalize}: leave it out",
     )
-    refuse(a.kl_loss_coef < 0, "algorithm.kl_loss_coef must not be negative: 0 switches the KL loss off")
-    refuse(a.kl_reward_coef < 0, "algorithm.kl_reward_coef must not be negative: 0 switches the KL penalty off")
-    refuse(
+    reject_if(a.kl_loss_coef < 0, "algorithm.kl_loss_coef must not be negative: 0 switches the KL loss off")
+    reject_if(a.kl_reward_coef < 0, "algorithm.kl_reward_coef must not be negative: 0 switches the KL penalty off")
+    reject_if(
         a.kl_reward_coef > 0 and a.normalize is Normalize.group_mean,
         "algorithm.normalize=group_mean divides by the share of correct responses, which a reward less a KL penalty is "
         "not: set algorithm.kl_reward_coef=0",
     )
-    refuse(
+    reject_if(
         a.kl_reward_coef > 0 and a.zero_variance_weight is not None,
         "algorithm.zero_variance_weight is for groups of equal rewards, and the KL penalty leaves none: set "
         "algorithm.kl_reward_coef=0, or zero_variance_weight=null",
     )
-    refuse(a.entropy_coeff < 0, "algorithm.entropy_coeff must not be negative: 0 switches the bonus off")
-    return found
+    reject_if(a.entropy_coeff < 0, "algorithm.entropy_coeff must not be negative: 0 switches the bonus off")
+    return errors
 
 
 def _custom_errors(a: AlgorithmConfig) -> Iterator[str]:
@@ -464,10 +471,10 @@ def _custom_errors(a: AlgorithmConfig) -> Iterator[str]:
         f"baseline={a.baseline}": a.baseline is not Baseline.none,
         f"normalize={a.normalize}": a.normalize not in (Normalize.none, Normalize.whiten),
     }
-    for written, differs in replaced.items():
+    for override, differs in replaced.items():
         if a.advantage is not None and differs:
             yield (
-                f"algorithm.advantage={a.advantage} takes the place of algorithm.{written}: "
+                f"algorithm.advantage={a.advantage} takes the place of algorithm.{override}: "
                 "set algorithm.baseline=none algorithm.normalize=none (algorithm=reinforce has both)"
             )
 
@@ -525,7 +532,7 @@ def _preference_errors(config: TrialConfig) -> Iterator[str]:
         yield "algorithm.dpo_beta must be above 0: 0.1 is usual"
     if config.trainer.shuffle_responses:
         yield "trainer.shuffle_responses=true would separate the two responses that DPO compares: set it to false"
-    only = {
+    required = {
         "keep_all_correct": True,  # a zero-variance group never has a pair
         "keep_all_wrong": True,
         "random_removal": False,
@@ -547,10 +554,10 @@ def _preference_errors(config: TrialConfig) -> Iterator[str]:
         "advantage": None,
         "loss": None,
     }
-    for name, value in only.items():
-        if (found := getattr(a, name)) != value:
+    for name, value in required.items():
+        if (actual := getattr(a, name)) != value:
             yield (
-                f"algorithm.{name}={_written(found)} means nothing with algorithm.objective=dpo: "
+                f"algorithm.{name}={_written(actual)} means nothing with algorithm.objective=dpo: "
                 f"set algorithm.{name}={_written(value)}, as algorithm=dpo does"
             )
     if config.rollout.n < 2:

@@ -23,17 +23,19 @@ ALLOWED = ".allowed_code.json"  # in a runs folder: the hash of each module that
 
 def code_of(task: TaskConfig) -> dict[str, str]:
     """The hash of each module outside the trainer that a task runs. Imports the task's module."""
-    own = task_source_hash(task.name)
-    found = {} if own is None else {str(module_of(task.name)): own}
-    found |= task_function_code(task)
-    return found | {module: foreign_source_hash(module, file) for module, file in foreign_modules(task).items()}
+    task_hash = task_source_hash(task.name)
+    hashes = {} if task_hash is None else {str(module_of(task.name)): task_hash}
+    hashes |= task_function_code(task)
+    return hashes | {module: foreign_source_hash(module, file) for module, file in foreign_modules(task).items()}
 
 
 def noted_folder(task: TaskConfig, trial: Path) -> dict[str, str]:
     """The entry for the environment.json of a new trial: where its task's code was found, seen from its folder."""
     modules = [name.partition(":")[0] for name in code_names(task)]
-    found = next((it for module in modules for it in searched_folders() if is_found_in(it, module)), None)
-    return {} if found is None else {FOLDER: os.path.relpath(found.resolve(), trial.resolve())}
+    folder = next(
+        (candidate for module in modules for candidate in searched_folders() if is_found_in(candidate, module)), None
+    )
+    return {} if folder is None else {FOLDER: os.path.relpath(folder.resolve(), trial.resolve())}
 
 
 def code_names(task: TaskConfig) -> list[str]:
@@ -42,7 +44,7 @@ def code_names(task: TaskConfig) -> list[str]:
 
 
 def is_found_in(folder: Path, module: str) -> bool:
-    """Unlike `file_in`, it also follows a path that leaves the folder."""
+    """Whether the module or file exists relative to `folder`. Its path may lead out of the folder."""
     return (folder / module).is_file() if is_file_name(module) else module_file(module, folder) is not None
 
 
@@ -57,30 +59,30 @@ def may_run(module: str, file: Path, runs_dir: Path) -> bool:
     Imports nothing.
     """
     try:
-        now = foreign_source_hash(module, file)
+        current_hash = foreign_source_hash(module, file)
     except ConfigError:  # not valid Python, which the later import reports
         return False
-    if entries(runs_dir / ALLOWED).get(module) == now:
+    if entries(runs_dir / ALLOWED).get(module) == current_hash:
         return True
-    return any(_code_in(each).get(module) == now for each in sorted(runs_dir.glob("*/*/environment.json")))
+    return any(_code_in(path).get(module) == current_hash for path in sorted(runs_dir.glob("*/*/environment.json")))
 
 
 def remember(module: str, file: Path, runs_dir: Path) -> None:
     """Records that the user has allowed the present version of `module`."""
     if runs_dir.is_dir():  # without a runs folder there is no place to keep the answer
-        agreed = {**entries(runs_dir / ALLOWED), module: foreign_source_hash(module, file)}
-        write_atomically(runs_dir / ALLOWED, json.dumps(agreed, indent=1))
+        approved = {**entries(runs_dir / ALLOWED), module: foreign_source_hash(module, file)}
+        write_atomically(runs_dir / ALLOWED, json.dumps(approved, indent=1))
 
 
 def _code_in(environment: Path) -> dict[str, Any]:
-    found = entries(environment).get(CODE)
-    return found if isinstance(found, dict) else {}
+    hashes = entries(environment).get(CODE)
+    return hashes if isinstance(hashes, dict) else {}
 
 
 def entries(file: Path) -> dict[str, Any]:
     """The entries of a JSON object. Empty if the file is missing or damaged, which `minrl doctor` reports."""
     try:
-        found = json.loads(file.read_text())
+        content = json.loads(file.read_text())
     except (OSError, ValueError):
         return {}
-    return found if isinstance(found, dict) else {}
+    return content if isinstance(content, dict) else {}

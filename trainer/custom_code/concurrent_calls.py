@@ -74,12 +74,12 @@ def answers(calls: Sequence[Call], config: TaskConfig, limited: bool = True) -> 
     Raises `FailedCallError` for an error in the code, and `ServiceError` for a network error that does not go away.
     """
     try:
-        found: list[Any] = _run(_all(calls, config, config.timeout_s if limited else None))
+        values: list[Any] = _run(_all(calls, config, config.timeout_s if limited else None))
     except SystemExit as error:  # in a task that a call has created; asyncio passes it to no one who waits
         if not is_failure(error):
             raise
         raise FailedCallError(None, error) from error
-    return found
+    return values
 
 
 def results(
@@ -94,50 +94,53 @@ def results(
     Calls of a plain function run one after the other, unless it is `threaded`.
     batch_size: the number of responses, if one call grades them all. `task.timeout_s` then does not apply.
     """
-    calls = [_bind_arguments(function, positional, named) for positional, named in arguments]
+    calls = [_bind_arguments(function, args, kwargs) for args, kwargs in arguments]
     limit_s = config.hang_timeout_s * max(1, (batch_size or 1) / RESPONSES_PER_LIMIT)
     if threaded and not is_async(function):
         calls = [partial(in_thread, call) for call in calls]
-    elif not is_async(function) and (found := _call_in_order(calls, limit_s)) is not None:
-        return found
+    elif not is_async(function) and (values := _call_in_order(calls, limit_s)) is not None:
+        return values
     if batch_size is None:
         return answers(calls, config)
     with interrupt_hangs(limit_s):
         return answers(calls, config, limited=False)
 
 
-def _bind_arguments(function: Callable[..., Any], positional: Sequence[Any], named: Mapping[str, Any]) -> Call:
-    call = partial(function, *positional, **named)
-    episode = named.get("episode")
+def _bind_arguments(function: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]) -> Call:
+    call = partial(function, *args, **kwargs)
+    episode = kwargs.get("episode")
     if isinstance(episode, Episode) and not is_async(function) and getattr(function, "threaded", True):
         return partial(grade_in_episode_thread, episode, call)
     return call
 
 
 def _call_in_order(calls: Sequence[Call], limit_s: float) -> list[Any] | None:
-    """None if the function turns out to be a plain decorator around an `async` one."""
-    found = []
+    """Runs the calls one after another, and returns their results.
+
+    Returns None if the function turns out to be a plain decorator around an `async` one.
+    """
+    values = []
     with interrupt_hangs(limit_s) as restart_time:
-        for place, call in enumerate(calls):
+        for index, call in enumerate(calls):
             restart_time()
             try:
-                found.append(call())
+                values.append(call())
             except BaseException as error:
                 if not is_failure(error):
                     raise
-                raise FailedCallError(place, error) from error
-            if place == 0 and inspect.iscoroutine(found[0]):
-                found[0].close()
+                raise FailedCallError(index, error) from error
+            if index == 0 and inspect.iscoroutine(values[0]):
+                values[0].close()
                 return None
-    return found
+    return values
 
 
 def finish(call: Call) -> None:
     """Runs a function, which may be `async`, in the event loop of the calls."""
 
     async def run() -> None:
-        if inspect.isawaitable(found := call()):
-            await found
+        if inspect.isawaitable(result := call()):
+            await result
 
     _run(run())
 
@@ -148,18 +151,18 @@ def event_loop() -> asyncio.AbstractEventLoop:
     return asyncio.new_event_loop()
 
 
-def _run(work: Coroutine[Any, Any, Any]) -> Any:
+def _run(coroutine: Coroutine[Any, Any, Any]) -> Any:
     loop, outer = event_loop(), asyncio._get_running_loop()
     asyncio._set_running_loop(None)  # a notebook runs its own loop in this thread, which waits for the cell anyway
-    running = loop.create_task(work)
+    task = loop.create_task(coroutine)
     try:
-        return loop.run_until_complete(running)
+        return loop.run_until_complete(task)
     finally:
-        if not running.done():  # after Ctrl-C or an exit, no call may continue in the next step
-            running.cancel()
-            running.add_done_callback(lambda done: done.cancelled() or done.exception())
+        if not task.done():  # after Ctrl-C or an exit, no call may continue in the next step
+            task.cancel()
+            task.add_done_callback(lambda done: done.cancelled() or done.exception())
             with suppress(SystemExit):
-                loop.run_until_complete(asyncio.wait([running], timeout=1))
+                loop.run_until_complete(asyncio.wait([task], timeout=1))
         asyncio._set_running_loop(outer)
 
 
@@ -183,21 +186,21 @@ async def in_thread(call: Call, thread: WorkerThread | None = None) -> Any:
 
 
 async def _all(calls: Sequence[Call], config: TaskConfig, timeout_s: float | None) -> list[Any]:
-    free, warned = asyncio.Semaphore(config.concurrency), asyncio.Event()
+    semaphore, warned = asyncio.Semaphore(config.concurrency), asyncio.Event()
 
-    async def one(place: int, call: Call) -> Any:
-        async with free:
+    async def run_call(index: int, call: Call) -> Any:
+        async with semaphore:
             try:
                 return await _persistently(call, config, timeout_s, warned)
             except BaseException as error:
                 task = asyncio.current_task()
                 if not is_failure(error) or (isinstance(error, asyncio.CancelledError) and task and task.cancelling()):
                     raise
-                raise FailedCallError(place, error) from error
+                raise FailedCallError(index, error) from error
 
     try:
         async with asyncio.TaskGroup() as group:  # the first error cancels all other calls
-            tasks = [group.create_task(one(place, call)) for place, call in enumerate(calls)]
+            tasks = [group.create_task(run_call(index, call)) for index, call in enumerate(calls)]
     except ExceptionGroup as errors:
         raise errors.exceptions[0] from None
     return [task.result() for task in tasks]
@@ -208,22 +211,22 @@ async def _persistently(call: Call, config: TaskConfig, timeout_s: float | None,
     for attempt in range(config.retries + 1):
         try:
             async with asyncio.timeout(timeout_s):
-                found = call()
-                return await found if inspect.isawaitable(found) else found
+                result = call()
+                return await result if inspect.isawaitable(result) else result
         except Exception as error:
             if not is_of_the_network(error):
                 raise
-            told = " ".join(f"{type(error).__name__}: {error}".split()).rstrip(": ")
+            reason = " ".join(f"{type(error).__name__}: {error}".split()).rstrip(": ")
             if attempt == config.retries:
                 raise ServiceError(
-                    f"the service of a reward or tool has failed {attempt + 1} times in a row ({told}): check the "
+                    f"the service of a reward or tool has failed {attempt + 1} times in a row ({reason}): check the "
                     "service, then run the same command again to resume"
                 ) from error
             if not warned.is_set():
                 warned.set()
-                log.warning("the service of a reward or tool has failed, and is called again (%s)", told)
-            pause = _pause(error, attempt)
-        await asyncio.sleep(pause)
+                log.warning("the service of a reward or tool has failed, and is called again (%s)", reason)
+            delay = _pause(error, attempt)
+        await asyncio.sleep(delay)
     raise AssertionError("the last attempt returns or raises")
 
 
@@ -232,20 +235,20 @@ def is_of_the_network(error: Exception) -> bool:
     status = status_of(error)
     if status is not None:
         return status in AGAIN or status >= 500
-    return isinstance(error, OF_THE_NETWORK) or any(each.__name__ in NAMED for each in type(error).__mro__)
+    return isinstance(error, OF_THE_NETWORK) or any(cls.__name__ in NAMED for cls in type(error).__mro__)
 
 
 def status_of(error: BaseException) -> int | None:
     """The HTTP status code in an error of any HTTP library; None if it has none."""
-    places = (error, "status_code"), (error, "status"), (getattr(error, "response", None), "status_code")
-    return next((found for place, name in places if isinstance(found := getattr(place, name, None), int)), None)
+    candidates = (error, "status_code"), (error, "status"), (getattr(error, "response", None), "status_code")
+    return next((code for owner, name in candidates if isinstance(code := getattr(owner, name, None), int)), None)
 
 
 def _pause(error: Exception, attempt: int) -> float:
     """Seconds until the next attempt: as the service asks, or 0.25, 0.5, 1, ...; plus a random share."""
     source = error if hasattr(error, "headers") else getattr(error, "response", None)
     try:
-        asked = float(getattr(source, "headers", {})["retry-after"])
+        delay = float(getattr(source, "headers", {})["retry-after"])
     except (KeyError, TypeError, ValueError):  # missing, or a date
-        asked = min(2.0 ** (attempt - 2), LONGEST_PAUSE_S)
-    return min(asked, LONGEST_ASKED_S) * random.SystemRandom().uniform(1.0, 1.25)
+        delay = min(2.0 ** (attempt - 2), LONGEST_PAUSE_S)
+    return min(delay, LONGEST_ASKED_S) * random.SystemRandom().uniform(1.0, 1.25)

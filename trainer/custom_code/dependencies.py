@@ -39,7 +39,7 @@ FILE = "file "  # before the setting that names a file
 
 def local_modules(config: TrialConfig) -> dict[str, Path]:
     """The trial's custom modules and all local ones that they import, by name. Imports only a custom task's module."""
-    return {name: file for own, helpers in _modules(config) for name, file in (own | helpers).items()}
+    return {name: file for sources, helpers in _modules(config) for name, file in (sources | helpers).items()}
 
 
 def imported_modules(config: TrialConfig) -> dict[str, ModuleType]:
@@ -49,8 +49,8 @@ def imported_modules(config: TrialConfig) -> dict[str, ModuleType]:
 
 def modules_from(module: str, file: Path) -> dict[str, Path]:
     """One custom module and the local ones that it imports, by name. Imports nothing."""
-    own, helpers = _with_helpers(module, file)
-    return own | helpers
+    sources, helpers = _with_helpers(module, file)
+    return sources | helpers
 
 
 def modules_in(sources: Iterable[Path]) -> dict[str, ModuleType]:
@@ -68,7 +68,7 @@ def modules_in(sources: Iterable[Path]) -> dict[str, ModuleType]:
 
 def helper_hashes(config: TrialConfig) -> dict[str, str]:
     """The hash of each local module that the hashes of the custom modules do not cover."""
-    helpers = {name: file for _, each in _modules(config) for name, file in each.items()}
+    helpers = {name: file for _, files in _modules(config) for name, file in files.items()}
     return {f"module {name}": code for name, file in helpers.items() if (code := _read(name, file, file_mark(file))[1])}
 
 
@@ -81,23 +81,23 @@ def _with_helpers(module: str, file: Path) -> tuple[dict[str, Path], dict[str, P
     name = import_name(module, file)
     root = import_root(name, file)
     try:
-        own = _reached(name, file, file_mark(file))
-        return own, {} if is_installed(root) else _helpers(own, [root, *_local_folders()])
+        sources = _reached(name, file, file_mark(file))
+        return sources, {} if is_installed(root) else _helpers(sources, [root, *_local_folders()])
     except (SyntaxError, ValueError, OSError) as error:
         raise ConfigError(f"module {module}: a source that it imports cannot be read: {error}") from error
 
 
-def _helpers(own: Mapping[str, Path], folders: list[Path]) -> dict[str, Path]:
-    found, waiting = dict(own), dict(own)
-    while waiting:
-        name, file = waiting.popitem()
+def _helpers(sources: Mapping[str, Path], folders: list[Path]) -> dict[str, Path]:
+    modules, pending = dict(sources), dict(sources)
+    while pending:
+        name, file = pending.popitem()
         imported = (name, *_read(name, file, file_mark(file))[0])
-        packages = {each.rsplit(".", up)[0] for each in imported for up in range(each.count(".") + 1)}
-        for each in sorted(packages - found.keys()):
-            files = (module_file(each, folder) for folder in folders if not _is_minrl(each, folder))
+        packages = {module.rsplit(".", depth)[0] for module in imported for depth in range(module.count(".") + 1)}
+        for module in sorted(packages - modules.keys()):
+            files = (module_file(module, folder) for folder in folders if not _is_minrl(module, folder))
             if (helper := next(filter(None, files), None)) is not None:
-                found[each] = waiting[each] = helper
-    return {name: file for name, file in found.items() if name not in own}
+                modules[module] = pending[module] = helper
+    return {name: file for name, file in modules.items() if name not in sources}
 
 
 def _is_minrl(module: str, folder: Path) -> bool:
@@ -106,23 +106,26 @@ def _is_minrl(module: str, folder: Path) -> bool:
 
 
 def _local_folders() -> list[Path]:
-    of_path = [folder for folder in pythonpath() if not is_installed(folder) and not any(folder.glob("*.dist-info"))]
-    folders = [Path.cwd(), *of_path]
-    beside = looked_beside()
-    return folders if beside is None else [beside, *folders]
+    from_pythonpath = [
+        folder for folder in pythonpath() if not is_installed(folder) and not any(folder.glob("*.dist-info"))
+    ]
+    folders = [Path.cwd(), *from_pythonpath]
+    sweep_folder = looked_beside()
+    return folders if sweep_folder is None else [sweep_folder, *folders]
 
 
 def file_mark(file: Path) -> tuple[int, int]:
-    return (found := file.stat()).st_mtime_ns, found.st_size
+    stat = file.stat()
+    return stat.st_mtime_ns, stat.st_size
 
 
 @lru_cache(1024)  # a sweep asks for each of its trials
-def _reached(name: str, file: Path, mark: tuple[int, int]) -> dict[str, Path]:
+def _reached(name: str, file: Path, mtime_and_size: tuple[int, int]) -> dict[str, Path]:
     return reached(name, file)
 
 
 @lru_cache(1024)
-def _read(name: str, file: Path, mark: tuple[int, int]) -> tuple[tuple[str, ...], str | None]:
+def _read(name: str, file: Path, mtime_and_size: tuple[int, int]) -> tuple[tuple[str, ...], str | None]:
     """What a module imports, and its hash; None for a file without statements."""
     return tuple(imported_by(name, file)), file_code(name, file) if parsed(file).body else None
 
@@ -133,22 +136,28 @@ def _read(name: str, file: Path, mark: tuple[int, int]) -> tuple[tuple[str, ...]
 def custom_parameters(config: TrialConfig) -> dict[str, Any]:
     """The parameters of custom code, by their setting."""
     algorithm, task = config.algorithm, config.task
-    given = {f"algorithm.{name}_params": getattr(algorithm, f"{name}_params") for name in ("step", "advantage", "loss")}
-    given |= {"optim.optimizer_params": config.optim.optimizer_params, "task.reward_params": task.reward_params}
-    given["task.tool_params"] = task.tool_params
+    parameters = {
+        f"algorithm.{name}_params": getattr(algorithm, f"{name}_params") for name in ("step", "advantage", "loss")
+    }
+    parameters |= {"optim.optimizer_params": config.optim.optimizer_params, "task.reward_params": task.reward_params}
+    parameters["task.tool_params"] = task.tool_params
     if task_file(task.name) is not None:  # those in its `DATA` are in the id already
-        given["task.params"] = {key: it for key, it in task.params.items() if key not in data_parameters(task.name)}
-    return given
+        parameters["task.params"] = {
+            key: value for key, value in task.params.items() if key not in data_parameters(task.name)
+        }
+    return parameters
 
 
 def parameter_hashes(config: TrialConfig) -> dict[str, str]:
     """The hash of each existing file or folder that a parameter of custom code names, by `FILE` and its setting."""
-    given = custom_parameters(config)
-    found = {}
-    for setting, text in (each for name, values in given.items() for each in texts_in(values, name)):
+    parameters = custom_parameters(config)
+    digests = {}
+    for setting, text in (pair for name, values in parameters.items() for pair in texts_in(values, name)):
         if files := _files(setting, os.path.expanduser(text) if "\0" not in text else ""):
-            found[f"{FILE}{setting}={text}"] = hashlib.sha256(repr(sorted(hashes(files).items())).encode()).hexdigest()
-    return found
+            digests[f"{FILE}{setting}={text}"] = hashlib.sha256(
+                repr(sorted(hashes(files).items())).encode()
+            ).hexdigest()
+    return digests
 
 
 def texts_in(value: Any, setting: str) -> Iterator[tuple[str, str]]:
@@ -164,7 +173,10 @@ def texts_in(value: Any, setting: str) -> Iterator[tuple[str, str]]:
 
 
 def _files(setting: str, text: str) -> dict[str, Path]:
-    """A folder that contains the current one, such as ``.``, has the runs, too, and does not count."""
+    """The files at the path `text`, by their relative paths.
+
+    A folder that contains the current one, such as ``.``, is ignored, because it also contains the runs.
+    """
     if os.path.isfile(text):
         return {"": Path(text)}
     if not os.path.isdir(text) or Path.cwd().is_relative_to(Path(text).resolve()):

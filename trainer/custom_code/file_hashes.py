@@ -36,25 +36,25 @@ def file_hash(file: Path) -> str:
 
 def hashes(files: Mapping[str, Path]) -> dict[str, str]:
     """The SHA-256 of each file in hex, by its name in `files`. Raises `ConfigError` if one cannot be read."""
-    found: dict[str, str] = {}
-    unread: dict[str, Path] = {}
-    kept = _read_kept()
+    digests: dict[str, str] = {}
+    uncached: dict[str, Path] = {}
+    cache = _read_kept()
     for name, file in files.items():
-        known = kept.get(os.path.realpath(file), [])
-        mark = _mark(file)
-        if mark[0] >= LARGE and known[:-1] == mark:
-            found[name] = str(known[-1])
+        entry = cache.get(os.path.realpath(file), [])
+        signature = _mark(file)
+        if signature[0] >= LARGE and entry[:-1] == signature:
+            digests[name] = str(entry[-1])
         else:
-            unread[name] = file
-    size = sum(_mark(file)[0] for file in unread.values())
+            uncached[name] = file
+    size = sum(_mark(file)[0] for file in uncached.values())
     if size >= WORTH_TELLING:
-        folder = os.path.commonpath([file.parent for file in unread.values()])
+        folder = os.path.commonpath([file.parent for file in uncached.values()])
         log.warning(
             "reading %.1f GB in %s, for their checksums; this happens once, until they change", size / 1e9, folder
         )
-    for name, file in unread.items():
-        found[name] = _read(file)
-    return found
+    for name, file in uncached.items():
+        digests[name] = _read(file)
+    return digests
 
 
 def files_in(folder: Path, without: Iterable[str] = (".*",)) -> dict[str, Path]:
@@ -65,42 +65,44 @@ def files_in(folder: Path, without: Iterable[str] = (".*",)) -> dict[str, Path]:
     return {file.relative_to(folder).as_posix(): file for file in sorted(_walk(folder, tuple(without), frozenset()))}
 
 
-def _walk(folder: Path, without: tuple[str, ...], above: frozenset[tuple[int, int]]) -> Iterator[Path]:
-    """`above` holds the parent folders: a link to one of them would cause an endless loop."""
+def _walk(folder: Path, without: tuple[str, ...], ancestors: frozenset[tuple[int, int]]) -> Iterator[Path]:
+    """Yields the files below `folder`. A link to one of its `ancestors` is skipped, because it would loop forever."""
     try:
-        there = folder.stat()
-        entries = [each for each in folder.iterdir() if not any(fnmatchcase(each.name, name) for name in without)]
-        folders = {each for each in entries if each.is_dir()}
-        files = [each for each in entries if each.is_file()]
+        stat = folder.stat()
+        entries = [
+            entry for entry in folder.iterdir() if not any(fnmatchcase(entry.name, pattern) for pattern in without)
+        ]
+        folders = {entry for entry in entries if entry.is_dir()}
+        files = [entry for entry in entries if entry.is_file()]
     except OSError as error:
         raise _unreadable(folder, error) from error
-    if (there.st_dev, there.st_ino) in above:
+    if (stat.st_dev, stat.st_ino) in ancestors:
         return
     yield from files
-    for each in folders:
-        yield from _walk(each, without, above | {(there.st_dev, there.st_ino)})
+    for entry in folders:
+        yield from _walk(entry, without, ancestors | {(stat.st_dev, stat.st_ino)})
 
 
 def _read(file: Path) -> str:
     started_ns, before = time.time_ns(), _mark(file)
     try:
         with open(file, "rb") as content:
-            found = hashlib.file_digest(content, "sha256").hexdigest()
+            digest = hashlib.file_digest(content, "sha256").hexdigest()
     except OSError as error:
         raise _unreadable(file, error) from error
     size, changed_ns = before[0], max(before[1], before[2])
     if size >= LARGE and changed_ns < started_ns - YOUNG_NS and _mark(file) == before:
-        _keep(os.path.realpath(file), [*before, found])
-    return found
+        _keep(os.path.realpath(file), [*before, digest])
+    return digest
 
 
 def _mark(file: Path) -> list[int]:
     """What shows whether a file has changed: size in bytes, times of the last change in ns, inode and device."""
     try:
-        found = file.stat()
+        stat = file.stat()
     except OSError as error:
         raise _unreadable(file, error) from error
-    return [found.st_size, found.st_mtime_ns, found.st_ctime_ns, found.st_ino, found.st_dev]
+    return [stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns, stat.st_ino, stat.st_dev]
 
 
 def _unreadable(path: Path, error: OSError) -> ConfigError:
@@ -118,9 +120,9 @@ def _kept_in() -> Path | None:
 
 def _read_kept() -> Kept:
     """The cached hashes. Empty if the file is missing or damaged, and then all files are read again."""
-    place = _kept_in()
+    cache_file = _kept_in()
     try:
-        content = json.loads(place.read_bytes()) if place is not None else {}
+        content = json.loads(cache_file.read_bytes()) if cache_file is not None else {}
     except (OSError, ValueError):
         return {}
     if not isinstance(content, dict):
@@ -128,16 +130,16 @@ def _read_kept() -> Kept:
     return {path: entry for path, entry in content.items() if isinstance(entry, list) and _is_hash(entry[-1:])}
 
 
-def _is_hash(found: list[object]) -> bool:
-    return all(isinstance(each, str) and len(each) == 64 for each in found) and bool(found)
+def _is_hash(values: list[object]) -> bool:
+    return all(isinstance(value, str) and len(value) == 64 for value in values) and bool(values)
 
 
 def _keep(path: str, entry: list[object]) -> None:
-    place = _kept_in()
-    if place is None:
+    cache_file = _kept_in()
+    if cache_file is None:
         return
-    kept = {**{each: value for each, value in _read_kept().items() if each != path}, path: entry}
+    cache = {**{key: value for key, value in _read_kept().items() if key != path}, path: entry}
     try:
-        write_json(place, dict(list(kept.items())[-MOST_KEPT:]))
+        write_json(cache_file, dict(list(cache.items())[-MOST_KEPT:]))
     except OSError:  # a full or read-only home folder only makes the next command slower
         return

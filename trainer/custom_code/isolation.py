@@ -56,7 +56,9 @@ def fresh_code(config: TrialConfig, force: bool = False) -> None:
     with suppress(ConfigError):
         _seed(0)
         modules = imported_modules(config)
-        if force or any(_as_imported.get(it) not in (None, _variables(it, modules)) for it in modules.values()):
+        if force or any(
+            _as_imported.get(module) not in (None, _variables(module, modules)) for module in modules.values()
+        ):
             for name in modules:
                 package, _, last = name.rpartition(".")
                 getattr(sys.modules.get(package), "__dict__", {}).pop(last, None)
@@ -74,30 +76,35 @@ class Watch:
 
     def __init__(self, config: TrialConfig, task: object = None) -> None:
         self._config, self._task = config, task
-        self._variables, self._files = self._now(), parameter_hashes(config)
+        self._variables, self._files = self._take_snapshot(), parameter_hashes(config)
 
-    def _now(self) -> Variables:
+    def _take_snapshot(self) -> Variables:
         modules = imported_modules(self._config)
-        found = {name: it for module in modules.values() for name, it in _variables(module, modules).items()}
+        snapshot = {
+            name: summary for module in modules.values() for name, summary in _variables(module, modules).items()
+        }
         if type(self._task).__module__ in modules:
-            found |= _summaries(f"{type(self._task).__name__}.", getattr(self._task, "__dict__", {}), modules)
-        return found
+            snapshot |= _summaries(f"{type(self._task).__name__}.", getattr(self._task, "__dict__", {}), modules)
+        return snapshot
 
-    def _is_changed(self, name: str, now: object) -> bool:
-        """A new attribute of a task is a cached property, and a new module was imported within a function."""
+    def _is_changed(self, name: str, current: object) -> bool:
+        """Whether a variable has changed since the first snapshot.
+
+        A task's new attribute (a cached property) and a module that a function has imported do not count.
+        """
         if name in self._variables:
-            return self._variables[name] != now
+            return self._variables[name] != current
         owner = name.rpartition(".")[0]
-        return now is not None and owner != type(self._task).__name__ and f"{owner}." in self._variables
+        return current is not None and owner != type(self._task).__name__ and f"{owner}." in self._variables
 
     def written_files(self) -> list[str]:
         """The keys of `parameter_hashes` that are new or have changed."""
-        return [key for key, now in parameter_hashes(self._config).items() if self._files.get(key) != now]
+        return [key for key, current in parameter_hashes(self._config).items() if self._files.get(key) != current]
 
     def warnings(self, differs: Sequence[str] = ()) -> list[str]:
-        """differs: what two equal steps have not agreed in."""
+        """Warnings about changed variables and files. `differs` names what differed when a step was repeated."""
         lines = []
-        if changed := [name for name, now in self._now().items() if self._is_changed(name, now)]:
+        if changed := [name for name, current in self._take_snapshot().items() if self._is_changed(name, current)]:
             lines.append(
                 f"custom code changes {few(changed, 3)}, which no checkpoint has, so a resumed trial may differ. Keep "
                 "such values in step.state of a step function (algorithm.step), or use functools.cache for a cache"
@@ -114,45 +121,49 @@ class Watch:
         ]
 
 
-def _variables(module: ModuleType, own: Collection[str]) -> Variables:
+def _variables(module: ModuleType, custom_modules: Collection[str]) -> Variables:
     name = Path(module.__file__ or "").stem if "." not in module.__name__ else module.__name__
-    return _summaries(f"{module.__name__ if name == '__init__' else name}.", vars(module), own)
+    return _summaries(f"{module.__name__ if name == '__init__' else name}.", vars(module), custom_modules)
 
 
-def _summaries(prefix: str, values: Mapping[str, Any], own: Collection[str]) -> Variables:
-    """The prefix alone marks that the module or object is there."""
-    named = {prefix + name: _Summary(own).of(it) for name, it in dict(values).items() if not name.startswith("__")}
-    return {prefix: None, **named}
+def _summaries(prefix: str, values: Mapping[str, Any], custom_modules: Collection[str]) -> Variables:
+    """Summarizes each variable under its prefixed name. The key `prefix` marks that the module or object exists."""
+    summaries = {
+        prefix + name: _Summary(custom_modules).of(value)
+        for name, value in dict(values).items()
+        if not name.startswith("__")
+    }
+    return {prefix: None, **summaries}
 
 
 class _Summary:
-    """Turns a value into something small that can be compared. Objects of other packages are all None.
+    """Turns a value into something small that can be compared.
 
-    own: the names of the custom modules.
+    Objects of other packages than the custom modules all become None.
     """
 
-    def __init__(self, own: Collection[str]) -> None:
-        self._own = own
-        self._left = _MOST_VALUES
+    def __init__(self, custom_modules: Collection[str]) -> None:
+        self._custom_modules = custom_modules
+        self._values_left = _MOST_VALUES
         self._seen = dict[int, object]()
 
     def of(self, value: Any, depth: int = 0) -> object:
-        self._left -= 1
+        self._values_left -= 1
         if isinstance(value, bool | int | float | np.generic | count):
             return repr(value)
         if isinstance(value, str | bytes):
             return hash(value)
-        if self._left < 0 or depth > _DEEPEST or id(value) in self._seen:
+        if self._values_left < 0 or depth > _DEEPEST or id(value) in self._seen:
             return None
         self._seen[id(value)] = value
-        if (numbers := _numbers(value)) is not None:
-            return numbers
-        if (items := self._items(value)) is None:
+        if (state := _numbers(value)) is not None:
+            return state
+        if (items := self._list_children(value)) is None:
             return None
-        ends = items if len(items) <= 2 * _ENDS else items[:_ENDS] + items[-_ENDS:]
-        return len(items), [self.of(each, depth + 1) for each in ends]
+        edge_items = items if len(items) <= 2 * _ENDS else items[:_ENDS] + items[-_ENDS:]
+        return len(items), [self.of(item, depth + 1) for item in edge_items]
 
-    def _items(self, value: Any) -> list[Any] | None:
+    def _list_children(self, value: Any) -> list[Any] | None:
         if isinstance(value, dict):
             return list(dict(value).items())
         if isinstance(value, list | tuple | deque | set | frozenset):
@@ -160,15 +171,15 @@ class _Summary:
         if isinstance(value, torch.nn.Module):
             return list(value.parameters())
         if isinstance(value, FunctionType):
-            cells = [each.cell_contents for each in value.__closure__ or () if "empty" not in repr(each)[-8:]]
+            cells = [cell.cell_contents for cell in value.__closure__ or () if "empty" not in repr(cell)[-8:]]
             return (
                 [vars(value), value.__defaults__, value.__kwdefaults__, cells]
-                if value.__module__ in self._own
+                if value.__module__ in self._custom_modules
                 else None
             )
-        kind = value if isinstance(value, type) else type(value)
-        if kind.__module__ in self._own or kind is SimpleNamespace:
-            return [it for name, it in dict(getattr(value, "__dict__", {})).items() if not name.startswith("__")]
+        cls = value if isinstance(value, type) else type(value)
+        if cls.__module__ in self._custom_modules or cls is SimpleNamespace:
+            return [item for name, item in dict(getattr(value, "__dict__", {})).items() if not name.startswith("__")]
         return None
 
 

@@ -52,14 +52,14 @@ def names_in(value: str) -> list[str]:
 
 def task_functions(task: TaskConfig) -> list[tuple[str, str]]:
     """Each setting with the ``module:name`` of a function that grades responses, or of a tool."""
-    named = []
+    functions = []
     if task.reward:
-        named += [("task.reward", name) for name in names_in(task.reward)]
+        functions += [("task.reward", name) for name in names_in(task.reward)]
         if task.correct_by and ":" in task.correct_by:
-            named.append(("task.correct_by", task.correct_by))
+            functions.append(("task.correct_by", task.correct_by))
     if task.tools:
-        named += [("task.tools", name) for name in names_in(task.tools)]
-    return named
+        functions += [("task.tools", name) for name in names_in(task.tools)]
+    return functions
 
 
 def is_file_name(module: str) -> bool:
@@ -87,12 +87,12 @@ def make_importable() -> None:
     console script does not.
     """
     search_checkout_last()
-    here, beside = os.getcwd(), looked_beside()
-    if here not in sys.path:
-        sys.path.append(here)
-    first = next(place for place, folder in enumerate(sys.path) if folder in ("", here))
-    if beside is not None and str(beside) not in sys.path[: first + 1]:
-        sys.path.insert(first, str(beside))
+    cwd, sweep_folder = os.getcwd(), looked_beside()
+    if cwd not in sys.path:
+        sys.path.append(cwd)
+    cwd_index = next(index for index, folder in enumerate(sys.path) if folder in ("", cwd))
+    if sweep_folder is not None and str(sweep_folder) not in sys.path[: cwd_index + 1]:
+        sys.path.insert(cwd_index, str(sweep_folder))
 
 
 def hide_no_package() -> None:
@@ -119,10 +119,10 @@ def pythonpath() -> list[Path]:
 def module_file(module: str, folder: Path) -> Path | None:
     """The file of ``a.b`` in `folder`: a/b/__init__.py or a/b.py. A named file must be inside it. Imports nothing."""
     if is_file_name(module):
-        named = Path(os.path.abspath(folder / local_path(module, "file")))
-        return named if named.is_relative_to(os.path.abspath(folder)) and named.is_file() else None
-    place = folder.joinpath(*module.split("."))
-    return next((file for file in (place / "__init__.py", place.with_name(f"{place.name}.py")) if file.is_file()), None)
+        path = Path(os.path.abspath(folder / local_path(module, "file")))
+        return path if path.is_relative_to(os.path.abspath(folder)) and path.is_file() else None
+    stem = folder.joinpath(*module.split("."))
+    return next((file for file in (stem / "__init__.py", stem.with_name(f"{stem.name}.py")) if file.is_file()), None)
 
 
 def package_spec(package: str) -> ModuleSpec | None:
@@ -140,41 +140,41 @@ def custom_file(name: str) -> tuple[str, Path]:
         return module, _named_file(name, module)
     make_importable()
     package = package_spec(module.partition(".")[0]) if is_module_name(module) else None
-    places = [Path(each).parent for each in (package.submodule_search_locations or ())] if package else []
-    origin = [Path(package.origin).parent] if package and package.origin and not places else []
-    found = next((file for place in (*places, *origin) if (file := module_file(module, place)) is not None), None)
-    if found is None:
+    roots = [Path(location).parent for location in (package.submodule_search_locations or ())] if package else []
+    origin = [Path(package.origin).parent] if package and package.origin and not roots else []
+    source = next((file for root in (*roots, *origin) if (file := module_file(module, root)) is not None), None)
+    if source is None:
         raise ConfigError(f"{name}: there is no module {module!r} here or on PYTHONPATH")
-    return module, found
+    return module, source
 
 
-def load_custom(setting: str, name: str, wanted: str) -> Any:
+def load_custom(setting: str, name: str, expected: str) -> Any:
     """The object named ``module:name``. Raises `ConfigError` if `setting` names nothing that can be imported."""
     module, _, attribute = name.partition(":")
     if not ((is_module_name(module) or is_file_name(module)) and attribute.isidentifier()):
-        raise ConfigError(f"{setting}={name!r} names no {wanted}")
+        raise ConfigError(f"{setting}={name!r} names no {expected}")
     make_importable()
     if setting.startswith("task."):  # a reward function's module may also have the tools
         start_recording_reads()
     return attribute_of(f"{setting}={name}", module, attribute)
 
 
-def attribute_of(given: str, module_name: str, attribute: str) -> Any:
-    """An attribute of a module. `given` is the setting as the user wrote it, for one-line error messages."""
-    file = _named_file(given, module_name) if is_file_name(module_name) else None
-    own = None if file else own_module(module_name)
+def attribute_of(label: str, module_name: str, attribute: str) -> Any:
+    """An attribute of a module. `label` is the setting as the user wrote it, for one-line error messages."""
+    file = _named_file(label, module_name) if is_file_name(module_name) else None
+    built_in = None if file else own_module(module_name)
     try:
-        module = _import_file(module_name, file) if file else importlib.import_module(own or module_name)
+        module = _import_file(module_name, file) if file else importlib.import_module(built_in or module_name)
     except ModuleNotFoundError as error:
-        raise ConfigError(f"{given}: there is no module {error.name!r} here or on PYTHONPATH") from error
+        raise ConfigError(f"{label}: there is no module {error.name!r} here or on PYTHONPATH") from error
     except (Exception, SystemExit) as error:  # a user's file may raise anything
-        said = " ".join(str(error).split())
-        raise ConfigError(f"{given}: module {module_name} raised {type(error).__name__}: {said}") from error
-    if own is None and (source := getattr(module, "__file__", None)):
+        message = " ".join(str(error).split())
+        raise ConfigError(f"{label}: module {module_name} raised {type(error).__name__}: {message}") from error
+    if built_in is None and (source := getattr(module, "__file__", None)):
         _loaded.add(source)
     if not hasattr(module, attribute):
         hint = nearest(attribute, dir(module))
-        raise ConfigError(f"{given}: module {module_name!r} has no {attribute!r}{hint}")
+        raise ConfigError(f"{label}: module {module_name!r} has no {attribute!r}{hint}")
     return getattr(module, attribute)
 
 
@@ -207,13 +207,13 @@ def searched_folders() -> list[Path]:
     return [folder for folder in (looked_beside(), Path.cwd(), *pythonpath()) if folder is not None]
 
 
-def _named_file(given: str, path: str) -> Path:
+def _named_file(label: str, path: str) -> Path:
     folders = searched_folders()
-    named = local_path(path, "file")
-    found = next((folder / named for folder in folders if (folder / named).is_file()), None)
-    if found is None:
-        raise ConfigError(f"{given}: file {path} not found in {' or '.join(dict.fromkeys(map(str, folders[:2])))}")
-    return found.resolve()
+    relative = local_path(path, "file")
+    file = next((folder / relative for folder in folders if (folder / relative).is_file()), None)
+    if file is None:
+        raise ConfigError(f"{label}: file {path} not found in {' or '.join(dict.fromkeys(map(str, folders[:2])))}")
+    return file.resolve()
 
 
 def _import_file(path: str, file: Path) -> ModuleType:
@@ -226,10 +226,10 @@ def _import_file(path: str, file: Path) -> ModuleType:
     if str(root) not in sys.path:
         sys.path.append(str(root))
     importlib.invalidate_caches()
-    for each in _IMPORT.findall(file.read_text(errors="replace")):
-        other = elsewhere(each, root) if module_file(each, root) else None
+    for imported in _IMPORT.findall(file.read_text(errors="replace")):
+        other = elsewhere(imported, root) if module_file(imported, root) else None
         if other is not None and os.path.isabs(other) and not other.startswith((sys.prefix, sys.base_prefix)):
-            raise ImportError(f"{each} next to it is hidden by {other}: give one of them another name")
+            raise ImportError(f"{imported} next to it is hidden by {other}: give one of them another name")
     hidden_by = elsewhere(name.partition(".")[0], root)
     if hidden_by is None:
         return importlib.import_module(name)
@@ -255,8 +255,8 @@ def elsewhere(package: str, folder: Path) -> str | None:
         spec = package_spec(package)
     except ValueError:  # for a module that was created without a file, like __main__
         return "one that is running"
-    found = None if spec is None else next(iter(spec.submodule_search_locations or ()), spec.origin)
-    return None if found is not None and Path(found).parent.resolve() == folder else str(found)
+    location = None if spec is None else next(iter(spec.submodule_search_locations or ()), spec.origin)
+    return None if location is not None and Path(location).parent.resolve() == folder else str(location)
 
 
 # --- errors -----------------------------------------------------------------------------------------------------------
@@ -286,25 +286,30 @@ def is_thread_error(error: BaseException) -> bool:
 def place_of(error: BaseException) -> str:
     """The last line in the user's files before an error: ``rewards.py line 3``."""
     frames = traceback.extract_tb(error.__traceback__)
-    others = ("<", str(OWN), sys.prefix, sys.base_prefix)
-    last = ([each for each in frames if each.filename in _loaded or not each.filename.startswith(others)] or frames)[-1]
+    library_prefixes = ("<", str(OWN), sys.prefix, sys.base_prefix)
+    user_frames = [
+        frame for frame in frames if frame.filename in _loaded or not frame.filename.startswith(library_prefixes)
+    ]
+    last = (user_frames or frames)[-1]
     return f"{Path(last.filename).name} line {last.lineno}"
 
 
-def failure(who: str, error: BaseException, hint: str, at: str = "") -> ConfigError:
+def failure(function_name: str, error: BaseException, hint: str, at: str = "") -> ConfigError:
     """One line about an error of custom code: what was raised, where, and what to do."""
-    said = shorten(str(error), LONGEST, placeholder=" ...")
+    message = shorten(str(error), LONGEST, placeholder=" ...")
     if isinstance(error, SystemExit):
         hint = "custom code must not exit; run generated code in another process, or catch SystemExit"
     if is_thread_error(error):
         hint = THREAD_ADVICE
-    where = ", ".join(filter(None, [at, place_of(error)]))
-    return ConfigError(f"{who} raised {type(error).__name__}{f' ({said})' if said else ''} at {where}: {hint}")
+    location = ", ".join(filter(None, [at, place_of(error)]))
+    return ConfigError(
+        f"{function_name} raised {type(error).__name__}{f' ({message})' if message else ''} at {location}: {hint}"
+    )
 
 
 @contextmanager
-def reported_at_line(given: str, passing: type[Exception] = DivergedError) -> Iterator[None]:
-    """Names the user's line in an error of the function `given`, also if minrl raises it for one of its calls.
+def reported_at_line(label: str, passing: type[Exception] = DivergedError) -> Iterator[None]:
+    """Names the user's line in an error of the function `label`, also if minrl raises it for one of its calls.
 
     Errors of training itself, and those of the type `passing`, stay as they are.
     """
@@ -313,11 +318,11 @@ def reported_at_line(given: str, passing: type[Exception] = DivergedError) -> It
     except (DivergedError, RankDiedError, passing):
         raise
     except ConfigError as error:
-        raise type(error)(f"{given}, at {place_of(error)}: {error}") from error
+        raise type(error)(f"{label}, at {place_of(error)}: {error}") from error
     except BaseException as error:
         if not is_failure(error):
             raise
-        raise failure(given, error, "correct the code, then run the same command again") from error
+        raise failure(label, error, "correct the code, then run the same command again") from error
 
 
 @contextmanager
@@ -326,8 +331,8 @@ def custom_errors(kind: type[BaseException] = BaseException) -> Iterator[None]:
     try:
         yield
     except kind as error:
-        called = [each for each in traceback.extract_tb(error.__traceback__) if each.filename in _loaded]
-        if not called or not is_failure(error):
+        custom_frames = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename in _loaded]
+        if not custom_frames or not is_failure(error):
             raise
-        who = f"{Path(called[0].filename).stem}:{called[0].name}"
-        raise failure(who, error, "correct the code, then run the same command again") from error
+        function_name = f"{Path(custom_frames[0].filename).stem}:{custom_frames[0].name}"
+        raise failure(function_name, error, "correct the code, then run the same command again") from error

@@ -58,36 +58,39 @@ def _is_method(name: str) -> bool:
     return stored_name(name).startswith(METHODS) and own_module(name.partition(":")[0]) is not None
 
 
-def _permit(module: str, told: str, allowed: Collection[str], folder: Path | None) -> None:
+def _permit(module: str, label: str, allowed: Collection[str], folder: Path | None) -> None:
     if is_file_name(module):
-        _permit_file(module, told, allowed, folder)
+        _permit_file(module, label, allowed, folder)
         return
-    if any(module == each or module.startswith(f"{each}.") for each in allowed):
+    if any(module == package or module.startswith(f"{package}.") for package in allowed):
         return
     if not is_module_name(module):
-        raise ConfigError(f"{told}: {module!r} is no module's name: write module:Class, e.g. parity:Parity")
+        raise ConfigError(f"{label}: {module!r} is no module's name: write module:Class, e.g. parity:Parity")
     if on_pythonpath(module) and (folder is None or module_file(module, folder) is None):
         return  # anyone who sets the environment can run anything
     if folder is None:
-        raise ConfigError(f"{told}: the record alone names module {module}: if you trust it, add {OPTION} {module}")
+        raise ConfigError(f"{label}: the record alone names module {module}: if you trust it, add {OPTION} {module}")
     if module_file(module, folder) is None:
         raise ConfigError(
-            f"{told}: module {module} is not next to the file that names it: put it there, or add "
+            f"{label}: module {module} is not next to the file that names it: put it there, or add "
             f"{OPTION} {module} if you trust it"
         )
     look_beside(folder)
     hidden_by = elsewhere(module.partition(".")[0], folder.resolve())
     if hidden_by is not None:
-        raise ConfigError(f"{told}: module {module} next to the file is hidden by {hidden_by}: give it another name")
+        raise ConfigError(f"{label}: module {module} next to the file is hidden by {hidden_by}: give it another name")
 
 
-def _permit_file(path: str, told: str, allowed: Collection[str], folder: Path | None) -> None:
-    """`_permit` for a file. It must be inside `folder` or a folder of PYTHONPATH, so ``../`` leads nowhere else."""
+def _permit_file(path: str, label: str, allowed: Collection[str], folder: Path | None) -> None:
+    """Raises `ConfigError` unless the file is allowed, or is inside `folder` or a folder of PYTHONPATH.
+
+    So a path with ``../`` cannot reach other folders.
+    """
     if folder is not None and (folder / path).is_file():
         look_beside(folder)
     if path in allowed or path.removesuffix(".py") in allowed:
         return
-    trusted = [file.resolve() for each in (folder, *pythonpath()) if each and (file := module_file(path, each))]
+    trusted = [file.resolve() for root in (folder, *pythonpath()) if root and (file := module_file(path, root))]
     if not trusted or custom_file(path)[1] not in trusted:
-        why = f"the record alone names {path}" if folder is None else f"{path} is not next to the file that names it"
-        raise ConfigError(f"{told}: {why}: if you trust it, add {OPTION} {path}")
+        reason = f"the record alone names {path}" if folder is None else f"{path} is not next to the file that names it"
+        raise ConfigError(f"{label}: {reason}: if you trust it, add {OPTION} {path}")

@@ -11,8 +11,8 @@ def as_number(value: Any) -> float:
     if isinstance(value, str | bytes):
         return math.nan
     try:
-        plain = value.item() if hasattr(value, "item") else value
-        return math.nan if isinstance(plain, str | bytes) else float(plain)
+        scalar = value.item() if hasattr(value, "item") else value
+        return math.nan if isinstance(scalar, str | bytes) else float(scalar)
     except (TypeError, ValueError, RuntimeError, OverflowError):
         return math.nan
 

@@ -26,14 +26,14 @@ def parsed(file: Path) -> ast.Module:
         return ast.parse(file.read_bytes())
 
 
-def modules_hash(files: Mapping[str, Path], more: Iterable[str] = ()) -> str:
-    """16 hex digits over the top-level statements of `files`, which are given by module name, and over `more`."""
+def modules_hash(files: Mapping[str, Path], extra: Iterable[str] = ()) -> str:
+    """16 hex digits over the top-level statements of `files`, which are given by module name, and over `extra`."""
     modules = _Modules(files)
-    return _digest([_hash(modules, modules), *sorted(more)])
+    return _digest([_hash(modules, modules), *sorted(extra)])
 
 
-def _hash(chosen: Iterable[str], modules: Mapping[str, _Module]) -> str:
-    return _digest(sorted(each for name in chosen for each in _statements(name, modules)))
+def _hash(names: Iterable[str], modules: Mapping[str, _Module]) -> str:
+    return _digest(sorted(digest for name in names for digest in _statements(name, modules)))
 
 
 @dataclass
@@ -48,10 +48,10 @@ class _Module:
     def read(cls, file: Path) -> _Module:
         module = cls()
         for node in parsed(file).body:
-            told, used = list[str](), set[str]()
-            _tell(node, told, used, module.imported)
-            if told:
-                module.statements.append((_digest(told), used))
+            tokens, used = list[str](), set[str]()
+            _tell(node, tokens, used, module.imported)
+            if tokens:
+                module.statements.append((_digest(tokens), used))
                 module.definitions |= dict.fromkeys(_names(node), module.statements[-1][0])
         return module
 
@@ -61,12 +61,12 @@ class _Modules(Mapping[str, _Module]):
 
     def __init__(self, files: Mapping[str, Path]) -> None:
         self._files = files
-        self._read = dict[str, _Module]()
+        self._cache = dict[str, _Module]()
 
     def __getitem__(self, name: str) -> _Module:
-        if name not in self._read:
-            self._read[name] = _Module.read(self._files[name])
-        return self._read[name]
+        if name not in self._cache:
+            self._cache[name] = _Module.read(self._files[name])
+        return self._cache[name]
 
     def __contains__(self, name: object) -> bool:
         return name in self._files
@@ -80,19 +80,21 @@ class _Modules(Mapping[str, _Module]):
 
 def _statements(name: str, modules: Mapping[str, _Module]) -> Iterator[str]:
     """The digest of each statement of a module, including what the names in it refer to."""
-    for said, used in modules[name].statements:
-        found = {each: _origin(each, name, modules) for each in used}
-        yield _digest([said, *(f"{each}={origin}" for each, origin in sorted(found.items()) if origin is not None)])
+    for digest, used in modules[name].statements:
+        origins = {symbol: _origin(symbol, name, modules) for symbol in used}
+        yield _digest(
+            [digest, *(f"{symbol}={origin}" for symbol, origin in sorted(origins.items()) if origin is not None)]
+        )
 
 
 def _origin(name: str, module: str, modules: Mapping[str, _Module]) -> str | None:
     """What `name` refers to in `module`: the digest of a definition in `modules`, or the address of anything else."""
-    there = modules[module]
-    if name in there.definitions:
-        return there.definitions[name]
-    if name not in there.imported:
+    content = modules[module]
+    if name in content.definitions:
+        return content.definitions[name]
+    if name not in content.imported:
         return None  # a builtin, or a local variable of the statement
-    source, original = there.imported[name]
+    source, original = content.imported[name]
     if source not in modules:
         return f"{source}:{original}"
     return _origin(original, source, modules) or original  # a module has no digest, so its name counts
@@ -110,16 +112,16 @@ def _names(node: ast.AST) -> list[str]:
     return [part.id for target in targets for part in ast.walk(target) if isinstance(part, ast.Name)]
 
 
-def _tell(node: ast.AST, told: list[str], used: set[str], imported: dict[str, tuple[str, str]]) -> None:
-    """Appends a syntax tree to `told`, and its names to `used` and `imported`.
+def _tell(node: ast.AST, tokens: list[str], used: set[str], imported: dict[str, tuple[str, str]]) -> None:
+    """Appends a syntax tree to `tokens`, and its names to `used` and `imported`.
 
     Skips statements that do not count, and empty fields, because these differ between versions of Python.
     """
     if isinstance(node, ast.stmt) and _says_nothing(node, used, imported):
         return
-    told.append(node.__class__.__name__)
+    tokens.append(node.__class__.__name__)
     if isinstance(node, ast.Constant):
-        told.append(repr(node.value))
+        tokens.append(repr(node.value))
         return
     if isinstance(node, ast.Name):
         used.add(node.id)
@@ -127,27 +129,27 @@ def _tell(node: ast.AST, told: list[str], used: set[str], imported: dict[str, tu
         value = getattr(node, name, None)
         if value is None or value == [] or name == "ctx":  # whether a name is read or set follows from its place
             continue
-        told.append(name)
-        for each in value if isinstance(value, list) else (value,):
-            if isinstance(each, ast.AST):
-                _tell(each, told, used, imported)
+        tokens.append(name)
+        for child in value if isinstance(value, list) else (value,):
+            if isinstance(child, ast.AST):
+                _tell(child, tokens, used, imported)
             else:
-                told.append(repr(each))
-    told.append(")")
+                tokens.append(repr(child))
+    tokens.append(")")
 
 
 def _says_nothing(node: ast.stmt, used: set[str], imported: dict[str, tuple[str, str]]) -> bool:
     """Whether a statement does not count: a docstring, `__all__`, or an import, which is added to `imported`."""
     if isinstance(node, ast.ImportFrom):
         source = "." * node.level + (node.module or "")
-        imported |= {each.asname or each.name: (source, each.name) for each in node.names}
+        imported |= {alias.asname or alias.name: (source, alias.name) for alias in node.names}
         return True
     if isinstance(node, ast.Import):
-        imported |= {each.asname or each.name: (each.name, "") for each in node.names}
+        imported |= {alias.asname or alias.name: (alias.name, "") for alias in node.names}
         return True
     if isinstance(node, ast.If) and isinstance(node.test, ast.Name) and node.test.id == "TYPE_CHECKING":
-        for each in node.body:
-            _tell(each, [], used, imported)
+        for statement in node.body:
+            _tell(statement, [], used, imported)
         return True
     if isinstance(node, ast.Expr):
         return isinstance(node.value, ast.Constant) and isinstance(node.value.value, str)

@@ -30,12 +30,12 @@ _BY_TEXT = {"getattr", "attrgetter", "vars", "globals", "asdict", "__dict__", "t
 def settings_read(config: TrialConfig) -> set[str]:
     """The `OPERATIONAL` settings that the trial's custom code may read, from `step.config` or `trainer_state`."""
     names = names_in_code(config)
-    found = set()
+    settings = set()
     if config.algorithm.step is not None and "config" in names:
-        found = {key for key in operational_settings() if names.issuperset(key.split("."))}
+        settings = {key for key in operational_settings() if names.issuperset(key.split("."))}
     if {"trainer_state", "max_steps"} <= names:
-        found.add("trainer.steps")
-    return found
+        settings.add("trainer.steps")
+    return settings
 
 
 def names_in_code(config: TrialConfig) -> set[str]:
@@ -45,11 +45,11 @@ def names_in_code(config: TrialConfig) -> set[str]:
 
 def import_hashes(config: TrialConfig) -> dict[str, str]:
     """For each custom function, the hash of the imports that `modules_hash` misses, if there are any."""
-    found = {}
+    imports = {}
     for function, files in _custom_code(config):
         module = files[0][0]
-        found[f"an import for {module}:{function}"] = _deciding_imports(function, files)
-    return {key: hashlib.sha256(repr(lines).encode()).hexdigest()[:16] for key, lines in found.items() if lines}
+        imports[f"an import for {module}:{function}"] = _deciding_imports(function, files)
+    return {key: hashlib.sha256(repr(lines).encode()).hexdigest()[:16] for key, lines in imports.items() if lines}
 
 
 def _custom_code(config: TrialConfig) -> Iterator[tuple[str, Files]]:
@@ -57,7 +57,7 @@ def _custom_code(config: TrialConfig) -> Iterator[tuple[str, Files]]:
     for _, name in custom_settings(config):
         with suppress(ConfigError, ValueError):  # it has no file, like a notebook's __main__, or loading reports it
             modules = modules_from(*custom_file(name))
-            yield name.partition(":")[2], tuple((it, file, file_mark(file)) for it, file in modules.items())
+            yield name.partition(":")[2], tuple((module, file, file_mark(file)) for module, file in modules.items())
 
 
 @lru_cache(256)  # a sweep asks for each of its trials
@@ -79,12 +79,16 @@ def _reachable(function: str, statements: list[ast.stmt]) -> list[ast.AST]:
     aliases = [node for statement in statements for node in ast.walk(statement) if isinstance(node, ast.alias)]
     names = {function}
     while True:
-        before = len(names)
+        num_names = len(names)
         names |= {alias.name for alias in aliases if alias.asname in names}
-        reached = [it for it in statements if not isinstance(it, _DEFINITIONS) or it.decorator_list or it.name in names]
+        reached = [
+            statement
+            for statement in statements
+            if not isinstance(statement, _DEFINITIONS) or statement.decorator_list or statement.name in names
+        ]
         nodes = [node for statement in reached for node in ast.walk(statement)]
         names |= _mentioned(nodes)
-        if len(names) == before:
+        if len(names) == num_names:
             return nodes
 
 
@@ -100,28 +104,29 @@ def _mentioned(nodes: Iterable[ast.AST]) -> set[str]:
 
 @lru_cache(256)
 def _deciding_imports(function: str, files: Files) -> tuple[str, ...]:
-    """`modules_hash` covers an import through the statements that use its name, and only the last one of that name.
+    """The imports that decide which code runs, but that the hash of the modules misses.
 
-    So it misses a name that is only passed on, a name with several meanings, and which local module an alias means.
+    That hash covers an import through the statements that use its name, and only the last import of that name. So it
+    misses a name that is only re-exported, a name with several meanings, and which local module an alias means.
     """
     trees = {module: parsed(file) for module, file, _ in files}
-    wanted = set()
+    requested = set()
     for node in (node for tree in trees.values() for node in ast.walk(tree)):
         if isinstance(node, ast.Attribute):
-            wanted.add(node.attr)
+            requested.add(node.attr)
         elif isinstance(node, ast.ImportFrom):
-            wanted |= {each.name for each in node.names if _may_pass_on(node, trees)}
+            requested |= {alias.name for alias in node.names if _may_pass_on(node, trees)}
     for tree in trees.values():
         if "*" in _bindings(tree):
-            wanted |= _mentioned(ast.walk(tree))
+            requested |= _mentioned(ast.walk(tree))
     lines = []
-    for place, tree in enumerate(trees.values()):
-        offered = {function} | wanted if place else {function}  # the first module is the one that the setting names
+    for index, tree in enumerate(trees.values()):
+        exported = {function} | requested if index else {function}  # the first module is the one that the setting names
         used = {node.id for node in ast.walk(tree) if isinstance(node, ast.Name)}
         for name, origins in _bindings(tree).items():
-            is_passed_on = name in offered and name not in used and origins[-1] not in ("", name)
+            is_reexported = name in exported and name not in used and origins[-1] not in ("", name)
             is_alias = len(trees) > 2 and origins[-1] != name and origins[-1] in trees
-            if is_passed_on or is_alias or len(set(origins)) > 1:
+            if is_reexported or is_alias or len(set(origins)) > 1:
                 lines.append(f"{name}={origins}")
     return tuple(sorted(lines))
 
@@ -138,13 +143,13 @@ def _may_pass_on(node: ast.ImportFrom, trees: Mapping[str, ast.Module]) -> bool:
 
 def _bindings(tree: ast.Module) -> dict[str, list[str]]:
     """Where each name comes from, in the order of the file. A definition has the origin ""."""
-    found: dict[str, list[str]] = defaultdict(list)
+    origins: dict[str, list[str]] = defaultdict(list)
     for statement in tree.body:
         if isinstance(statement, _DEFINITIONS):
-            found[statement.name].append("")
+            origins[statement.name].append("")
         for node in ast.walk(statement):
             if isinstance(node, ast.Import | ast.ImportFrom):
                 source = f"{'.' * node.level}{node.module or ''}." if isinstance(node, ast.ImportFrom) else ""
                 for alias in node.names:
-                    found[alias.asname or alias.name].append(source + alias.name)
-    return found
+                    origins[alias.asname or alias.name].append(source + alias.name)
+    return origins

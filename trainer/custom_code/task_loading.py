@@ -48,15 +48,15 @@ def cleans_files(config: TaskConfig) -> bool:
 
 def data_paths(config: TaskConfig, parameter: str) -> dict[str, Path]:
     """The files or folders that a parameter in the task's `DATA` names, by their key or else by their own name."""
-    given = config.params.get(parameter)
-    if isinstance(given, Mapping):
-        named = dict(given)
-    elif isinstance(given, list | tuple):
-        named = {Path(str(each)).name: each for each in given}
+    value = config.params.get(parameter)
+    if isinstance(value, Mapping):
+        paths = dict(value)
+    elif isinstance(value, list | tuple):
+        paths = {Path(str(item)).name: item for item in value}
     else:
-        named = {Path(str(given)).name: given}
-    where = f"task.params.{parameter}"
-    return {name: local_path(path, where) for name, path in named.items() if path and isinstance(path, str)}
+        paths = {Path(str(value)).name: value}
+    setting = f"task.params.{parameter}"
+    return {name: local_path(path, setting) for name, path in paths.items() if path and isinstance(path, str)}
 
 
 def load_task(config: TaskConfig) -> Task:
@@ -85,8 +85,8 @@ def close(task: Task) -> None:
     close_ungraded_episodes(task)
     if isinstance(task, BatchVerifier):
         task.close()
-    elif is_verify_concurrent(task) and callable(end := getattr(task, "close", None)):
-        finish(end)
+    elif is_verify_concurrent(task) and callable(close_method := getattr(task, "close", None)):
+        finish(close_method)
 
 
 def is_verify_concurrent(task: Task) -> bool:
@@ -99,17 +99,17 @@ def task_class(name: str) -> Any:
 
 
 def _known_as_task(name: str) -> type[Any]:
-    """`task_class`, checked before it is called: raises `ConfigError` unless it is a class with a task's methods."""
-    found = task_class(name)
-    if not inspect.isclass(found):
+    """Imports a task's class. Raises `ConfigError` unless it is a class with the methods of a task."""
+    cls = task_class(name)
+    if not inspect.isclass(cls):
         raise ConfigError(
             f"task.name={name} is not a task: it must be a class with {'(), '.join(METHODS)}(). "
             f"For a reward function, write task.reward={name}"
         )
-    lacking = [method for method in METHODS if not callable(getattr(found, method, None))]
-    if lacking:
-        raise ConfigError(f"task.name={name} is not a task: it lacks {', '.join(lacking)}()")
-    return found
+    missing = [method for method in METHODS if not callable(getattr(cls, method, None))]
+    if missing:
+        raise ConfigError(f"task.name={name} is not a task: it lacks {', '.join(missing)}()")
+    return cls
 
 
 def offered_modules() -> frozenset[str]:
@@ -132,13 +132,13 @@ def _listed(name: str, attribute: str, example: str) -> tuple[str, ...]:
     """The parameters in this attribute of a task's class. Raises `ConfigError` if it holds anything else."""
     factory = task_class(name)
     declared = getattr(factory, attribute, ())
-    if not isinstance(declared, tuple | list) or not all(isinstance(each, str) for each in declared):
+    if not isinstance(declared, tuple | list) or not all(isinstance(key, str) for key in declared):
         raise ConfigError(
             f"task.name={name}: its {attribute} must list names of parameters, as {attribute} = {example}"
         )
     parameters = inspect.signature(factory).parameters if declared else {}
     takes_any = any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters.values())
-    unknown = [each for each in declared if each not in parameters and not takes_any]
+    unknown = [key for key in declared if key not in parameters and not takes_any]
     if unknown:
         hint = nearest(unknown[0], list(parameters))
         raise ConfigError(
@@ -149,8 +149,8 @@ def _listed(name: str, attribute: str, example: str) -> tuple[str, ...]:
 
 def base_parameters(name: str, params: Mapping[str, Any]) -> dict[str, Any]:
     """The parameters that a trained base model depends on: all but those that the class lists in `NOT_IN_THE_BASE`."""
-    others = _listed(name, "NOT_IN_THE_BASE", '("difficulty",)')
-    return {key: value for key, value in params.items() if key not in others}
+    excluded = _listed(name, "NOT_IN_THE_BASE", '("difficulty",)')
+    return {key: value for key, value in params.items() if key not in excluded}
 
 
 def foreign_modules(config: TaskConfig) -> dict[str, Path]:
@@ -178,8 +178,8 @@ def one_name(name: str) -> str:
     what is installed here.
     """
     target = _targets().get(name, stored_name(name))
-    own = {value: entry for entry, value in _targets().items() if own_module(value.partition(":")[0])}
-    return own.get(target, target)
+    built_in_names = {value: entry for entry, value in _targets().items() if own_module(value.partition(":")[0])}
+    return built_in_names.get(target, target)
 
 
 def _targets() -> dict[str, str]:

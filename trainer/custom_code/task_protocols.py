@@ -21,7 +21,7 @@ class Task(Protocol):
     then called for many responses at the same time, and again after network errors
     (`trainer.custom_code.concurrent_calls`).
 
-    A task has several turns if it has a list of functions `tools`, or a method ``reply(problem, episode)``
+    A task is multi-turn if it has a list of functions `tools`, or a method ``reply(problem, episode)``
     (`trainer.sampling.multi_turn`). `verify` then gets the text of the last turn, and the episode if it has a parameter
     `episode`.
 

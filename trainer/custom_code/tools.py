@@ -46,7 +46,7 @@ class Tool:
 
     @cached_property
     def schema(self) -> Schema:
-        """What the model reads. Raises `ConfigError` if a type hint or a description is missing."""
+        """The JSON schema that the model reads. Raises `ConfigError` if a type hint or a description is missing."""
         from transformers.utils import DocstringParsingException, TypeHintParsingException, get_json_schema
 
         try:
@@ -64,9 +64,9 @@ class Tool:
 
         hidden = {EPISODE, *self.params, *(self.function.keywords if isinstance(self.function, partial) else ())}
         signature = inspect.signature(self.function)
-        parameters = [each for name, each in signature.parameters.items() if name not in hidden]
+        parameters = [parameter for name, parameter in signature.parameters.items() if name not in hidden]
         original = _unwrap_partial(self.function)
-        shown = {"return", *(each.name for each in parameters)}
+        shown = {"return", *(parameter.name for parameter in parameters)}
         visible.__name__ = self.name
         visible.__doc__ = self.function.__doc__
         visible.__annotations__ = {name: hint for name, hint in original.__annotations__.items() if name in shown}
@@ -83,25 +83,27 @@ def tools_of(task: object, config: TaskConfig) -> list[Tool]:
     """
     functions = [("the task's tools", function) for function in own_tools(task)] + load_named_tools(config)
     tools: dict[str, Tool] = {}
-    known: list[str] = []
-    for given, function in functions:
+    known_keywords: list[str] = []
+    for label, function in functions:
         original = _unwrap_partial(function)
         if not (inspect.isfunction(original) or inspect.ismethod(original)):
-            raise ConfigError(f"{given}: {shortened(repr(function))} is not a function: wrap it in one")
+            raise ConfigError(f"{label}: {shortened(repr(function))} is not a function: wrap it in one")
         if function.__name__ in tools:
-            raise ConfigError(f"{given}: two tools have the name {function.__name__}: rename one")
+            raise ConfigError(f"{label}: two tools have the name {function.__name__}: rename one")
         names = _list_keywords(function)
         params = {name: deepcopy(value) for name, value in config.tool_params.items() if name in names}
         tools[function.__name__] = Tool(function, params)
-        known += names
+        known_keywords += names
     for key in config.tool_params:
-        if tools and key not in known:
-            raise ConfigError(f"unknown key 'task.tool_params.{key}' for {', '.join(tools)}{nearest(key, known)}")
+        if tools and key not in known_keywords:
+            raise ConfigError(
+                f"unknown key 'task.tool_params.{key}' for {', '.join(tools)}{nearest(key, known_keywords)}"
+            )
     return list(tools.values())
 
 
 def load_named_tools(config: TaskConfig) -> list[tuple[str, Callable[..., Any]]]:
-    """Each function of `task.tools`, after the setting that names it."""
+    """Imports the functions of `task.tools`. Returns pairs of the setting and the function."""
     if not config.tools:
         return []
     functions = []
@@ -166,6 +168,6 @@ def schemas_of(task: object, config: TaskConfig) -> Sequence[Schema]:
     """The descriptions of all tools. Raises `ConfigError` for a tool without one."""
     if isinstance(task, RemoteTurns) and task.has_turns:
         if config.tools:
-            raise ConfigError(f"task.tools cannot add to an environment with several turns: leave out {config.tools}")
+            raise ConfigError(f"task.tools cannot add to a multi-turn environment: leave out {config.tools}")
         return task.tool_schemas
     return [tool.schema for tool in tools_of(task, config)]

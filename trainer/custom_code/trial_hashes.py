@@ -77,7 +77,7 @@ def task_packages(name: str) -> dict[str, str]:
 
 @cache
 def foreign_source_hash(module: str, file: Path) -> str:
-    """The same hash for any other module that a trial runs, without importing it."""
+    """The hash of a module and of the modules next to it that it imports. Imports nothing."""
     return _sources_hash(module, file, f"module {module}")
 
 
@@ -90,7 +90,7 @@ def algorithm_code(config: TrialConfig) -> dict[str, str]:
 
 
 def task_function_code(task: TaskConfig) -> dict[str, str]:
-    """`algorithm_code` for the functions that grade responses, and for those of `task.tools`."""
+    """The hash of each custom module with a function that grades responses, or with a tool of `task.tools`."""
     return _code(name for _, name in task_functions(task))
 
 
@@ -100,19 +100,19 @@ def tool_texts(task: TaskConfig) -> list[str]:
     A task is created for this only if its sources mention tools.
     """
     file = task_file(task.name)
-    own: Sequence[Any] = ()
+    task_tools: Sequence[Any] = ()
     if file is not None and _mentions_tools(module_of(task.name) or "", file):
-        own = _own_tools(task_class(task.name), task.name, json.dumps(task.params))
-    return [str(function.__doc__) for function in (*own, *(tool for _, tool in load_named_tools(task)))]
+        task_tools = _own_tools(task_class(task.name), task.name, json.dumps(task.params))
+    return [str(function.__doc__) for function in (*task_tools, *(tool for _, tool in load_named_tools(task)))]
 
 
 def _mentions_tools(module: str, file: Path) -> bool:
-    return any(_TOOLS.search(each.read_bytes()) for each in reached(import_name(module, file), file).values())
+    return any(_TOOLS.search(source.read_bytes()) for source in reached(import_name(module, file), file).values())
 
 
 @cache
-def _own_tools(kind: type, name: str, params: str) -> Sequence[Any]:
-    """kind: the task's class, which is another one after its file was reloaded."""
+def _own_tools(cls: type, name: str, params: str) -> Sequence[Any]:
+    """Creates the task to read its tools. `cls` is only a cache key: it changes when the task's file is reloaded."""
     try:
         task = load_task(TaskConfig(name, json.loads(params)))
     except ConfigError:  # no trial can start, and the check of the task reports why
@@ -126,16 +126,17 @@ def _code(names: Iterable[str]) -> dict[str, str]:
 
 
 def _is_custom(name: str) -> bool:
-    return is_file_name(module := name.partition(":")[0]) or not own_module(module)
+    module = name.partition(":")[0]
+    return is_file_name(module) or not own_module(module)
 
 
 def custom_settings(config: TrialConfig) -> list[tuple[str, str]]:
     """Each setting with the ``module:name`` of code outside the trainer. Imports nothing."""
     task_name = one_name(config.task.name)
-    named = [*task_functions(config.task), *custom_functions(config).items()]
+    settings = [*task_functions(config.task), *custom_functions(config).items()]
     if ":" in task_name:
-        named.insert(0, ("task.name", task_name))
-    return [(setting, name) for setting, name in named if _is_custom(name)]
+        settings.insert(0, ("task.name", task_name))
+    return [(setting, name) for setting, name in settings if _is_custom(name)]
 
 
 def has_custom_code(config: TrialConfig) -> bool:
@@ -146,8 +147,12 @@ def has_custom_code(config: TrialConfig) -> bool:
 def custom_files(config: TrialConfig) -> dict[str, Path]:
     """The file of each module outside the trainer that the settings name. Imports only a custom task's module."""
     task = task_file(config.task.name)
-    named = dict(custom_file(name) for setting, name in custom_settings(config) if setting != "task.name")
-    return ({} if task is None else {module_of(config.task.name) or "": task}) | named | foreign_modules(config.task)
+    function_files = dict(custom_file(name) for setting, name in custom_settings(config) if setting != "task.name")
+    return (
+        ({} if task is None else {module_of(config.task.name) or "": task})
+        | function_files
+        | foreign_modules(config.task)
+    )
 
 
 def file_code(module: str, file: Path) -> str:
@@ -165,33 +170,34 @@ def _installed_folders() -> set[Path]:
     return {Path(sysconfig.get_path(name)).resolve() for name in INSTALLED}
 
 
-def _sources_hash(module: str, file: Path, told: str) -> str:
+def _sources_hash(module: str, file: Path, label: str) -> str:
     try:
         files = reached(import_name(module, file), file)
         return modules_hash(files, _with_docstrings(files))
     except (SyntaxError, ValueError, OSError) as error:
         if isinstance(error, ConfigError):
             raise
-        raise ConfigError(f"{told}: a source that it imports cannot be read: {error}") from error
+        raise ConfigError(f"{label}: a source that it imports cannot be read: {error}") from error
 
 
 def reached(module: str, file: Path) -> dict[str, Path]:
-    """The files that the hash includes, by module name."""
+    """The files of a module and of the modules next to it that it imports, also indirectly, by module name."""
     root = import_root(module, file)
     installed = is_installed(root)
-    own_package = module.partition(".")[0]
-    of_minrl = ("minrl", *PACKAGES) if root == OWN.parent.resolve() else ("minrl",)
-    files, waiting = dict[str, Path](), {module: file}
-    while waiting:
-        name, file = waiting.popitem()
+    top_package = module.partition(".")[0]
+    minrl_packages = ("minrl", *PACKAGES) if root == OWN.parent.resolve() else ("minrl",)
+    files: dict[str, Path] = {}
+    pending = {module: file}
+    while pending:
+        name, file = pending.popitem()
         files[name] = file
-        for each in imported_by(name, file):
-            package = each.partition(".")[0]
-            if each in files or package in of_minrl or (installed and package != own_package):
+        for imported in imported_by(name, file):
+            package = imported.partition(".")[0]
+            if imported in files or package in minrl_packages or (installed and package != top_package):
                 continue
-            found = module_file(each, root)
-            if found is not None:
-                waiting[each] = found
+            imported_file = module_file(imported, root)
+            if imported_file is not None:
+                pending[imported] = imported_file
     return files
 
 
@@ -200,11 +206,13 @@ def imported_by(module: str, file: Path) -> Iterator[str]:
     package = module if file.name == "__init__.py" else module.rpartition(".")[0]
     for node in ast.walk(parsed(file)):
         if isinstance(node, ast.Import):
-            yield from (each.name for each in node.names)
+            yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
             parts = package.split(".")[: len(package.split(".")) - node.level + 1] if node.level else []
             source = ".".join(filter(None, [*parts, node.module]))
-            yield from (name for name in (source, *(f"{source}.{each.name}" for each in node.names)) if name.strip("."))
+            yield from (
+                name for name in (source, *(f"{source}.{alias.name}" for alias in node.names)) if name.strip(".")
+            )
 
 
 def _with_docstrings(files: dict[str, Path]) -> list[str]:

@@ -16,7 +16,7 @@ MOST_NAMED = 3
 
 
 def describe_undeclared_files(config: TrialConfig, task: object = None) -> list[str]:
-    """A warning for each such file.
+    """A warning for each file that a multi-turn task has read, and that no setting names.
 
     task: the running trial's. Without it, only reads during imports count, because others may belong to other trials.
     """
@@ -53,8 +53,8 @@ def _find_undeclared_files(config: TrialConfig, only_imports: bool) -> dict[str,
         for path, is_import in paths.copy().items():
             if only_imports and not is_import:
                 continue
-            places = {os.path.realpath(place) for place in (Path(path), *Path(path).parents)}
-            if declared.isdisjoint(places) and os.path.isfile(path):
+            path_and_parents = {os.path.realpath(candidate) for candidate in (Path(path), *Path(path).parents)}
+            if declared.isdisjoint(path_and_parents) and os.path.isfile(path):
                 files.setdefault(path, os.path.basename(source))
             elif not is_import:
                 del paths[path]  # the next trial in this process may name another file
@@ -62,7 +62,7 @@ def _find_undeclared_files(config: TrialConfig, only_imports: bool) -> dict[str,
 
 
 def _list_declared_paths(config: TrialConfig) -> set[str]:
-    """A folder that contains the current one is not in the id, so it declares nothing."""
+    """The paths that parameters name, except folders that contain the current one: those are not in the id."""
     texts = [text for _, text in texts_in([custom_parameters(config), config.task.params], "") if "\0" not in text]
     paths = {os.path.realpath(os.path.expanduser(text)) for text in texts}
     return {path for path in paths if not Path.cwd().is_relative_to(path)}

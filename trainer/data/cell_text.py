@@ -1,4 +1,4 @@
-"""Turns values in published data sets into text: numbers, lists and formatted answers get one form. Pure."""
+"""Turns values in published datasets into text: numbers, lists and formatted answers get one form. Pure."""
 
 from __future__ import annotations
 
@@ -83,9 +83,9 @@ def _answer(text: str) -> str | None:
         return None
     if any(mark in text for mark in MARKS):
         return last_boxed(text)
-    marked = _DOLLARS.fullmatch(text)
-    if marked:
-        text = marked.group(1) or ""
+    in_dollars = _DOLLARS.fullmatch(text)
+    if in_dollars:
+        text = in_dollars.group(1) or ""
     return text.strip()
 
 

@@ -125,18 +125,18 @@ def _notes_on_sets(config: TrialConfig) -> list[str]:
 def _evaluated(config: TrialConfig, task: Task, heldout: Sequence[Problem]) -> list[Problem]:
     """The problems of the evaluations during training, and the further ones of the final evaluation."""
     settings = config.evaluation
-    during = evaluated_in_training(task, settings.problems, settings.tuning)
+    during_training = evaluated_in_training(task, settings.problems, settings.tuning)
     if settings.final_k is None:
-        return during
-    known = {(problem.id, problem.prompt) for problem in during}
+        return during_training
+    seen = {(problem.id, problem.prompt) for problem in during_training}
     final = fixed_sample(heldout, settings.final_problems)
-    return during + [problem for problem in final if (problem.id, problem.prompt) not in known]
+    return during_training + [problem for problem in final if (problem.id, problem.prompt) not in seen]
 
 
 def _check_prompts(
     config: TrialConfig, task: Task, files: Path | None, training: Sequence[Problem], evaluated: Sequence[Problem]
 ) -> Fitting:
-    """files: None for a toy model that is not trained yet."""
+    """Checks the prompts' lengths, tokens and templates. `files` is None for a toy model not yet trained."""
     problems = [*training, *evaluated]
     if files is None:
         check_prefixes(config, None, problems)
@@ -145,54 +145,58 @@ def _check_prompts(
     from minrl.trainer.models.build import load_shape, load_tokenizer
     from minrl.trainer.models.eos_tokens import ends_of, read_generation
 
-    shape = load_shape(files)
+    model_config = load_shape(files)
     tokenizer = load_tokenizer(files, config.model.chat_template_kwargs)
-    room = prompt_room(config.rollout, positions_of(shape), "the model" if is_given(config.model) else TOY)
+    prompt_limit = prompt_room(
+        config.rollout, positions_of(model_config), "the model" if is_given(config.model) else TOY
+    )
     check_prefixes(config, tokenizer, problems)
     notes = []
     if has_turns(task, config.task):
-        ends = ends_of(read_generation(files, shape), shape, tokenizer)
-        notes = notes_on_model(dialogue_of(task, config.task, tokenizer, ends), problems)
-    prompts = fit_prompts(tokenizer, room, training, evaluated)
-    _refuse_unknown_tokens(tokenizer, shape.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated])
+        eos_tokens = ends_of(read_generation(files, model_config), model_config, tokenizer)
+        notes = notes_on_model(dialogue_of(task, config.task, tokenizer, eos_tokens), problems)
+    prompts = fit_prompts(tokenizer, prompt_limit, training, evaluated)
+    _refuse_unknown_tokens(
+        tokenizer, model_config.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated]
+    )
     return replace(prompts, notes=[*notes, *check_template_marks(tokenizer, problems), *prompts.notes])
 
 
 def check_template_marks(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[str]:
     """A warning for a prompt with the chat template of another model, or with a template inside the model's own."""
     template = str(tokenizer.chat_template or "")
-    known = template + "".join(token.content for token in tokenizer.added_tokens_decoder.values())
+    model_markup = template + "".join(token.content for token in tokenizer.added_tokens_decoder.values())
     for problem in problems:
         if (mark := TEMPLATE_MARK.search(problem.prompt)) is None:
             continue
         start = f"problem {problem.id} has {mark[0]}"
         if template and problem.chat is not False:
             return [f"{start}, and also gets the model's chat template: remove it, or set task.params.chat=false"]
-        if mark[0] not in known:
+        if mark[0] not in model_markup:
             return [f"{start} from the chat template of another model: set task.params.question to the bare question"]
     return []
 
 
-def _refuse_unknown_tokens(tokenizer: PreTrainedTokenizerBase, embeddings: int, problems: Sequence[Problem]) -> None:
+def _refuse_unknown_tokens(tokenizer: PreTrainedTokenizerBase, vocab_size: int, problems: Sequence[Problem]) -> None:
     """Raises `ConfigError` for a prompt with a token that was added to the tokenizer, but not to the model."""
-    unknown = [token.content for number, token in tokenizer.added_tokens_decoder.items() if number >= embeddings]
+    unknown = [token.content for token_id, token in tokenizer.added_tokens_decoder.items() if token_id >= vocab_size]
     if not unknown:
         return
     pattern = re.compile("|".join(map(re.escape, unknown)))
     for problem in problems:
         for message in problem.messages:
-            if found := pattern.search(message["content"]):
+            if match := pattern.search(message["content"]):
                 raise ConfigError(
-                    f"problem {problem.id} has the token {found[0]!r}, for which the model has no embedding: remove "
+                    f"problem {problem.id} has the token {match[0]!r}, for which the model has no embedding: remove "
                     "it from the data, or resize the model's embeddings"
                 )
 
 
-def _refuse_too_few(config: TrialConfig, task: Task, problems: int) -> None:
+def _refuse_too_few(config: TrialConfig, task: Task, num_problems: int) -> None:
     per_step = config.rollout.prompts_per_step
-    if problems >= per_step:
+    if num_problems >= per_step:
         return
-    message = f"{problems} training problems are fewer than rollout.prompts_per_step={per_step}: lower it"
+    message = f"{num_problems} training problems are fewer than rollout.prompts_per_step={per_step}: lower it"
     if isinstance(task, CleaningTask):
         message += ". Copies of a question count once: raise rollout.n instead, or keep them with task=data"
     raise ConfigError(message)

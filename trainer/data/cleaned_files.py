@@ -49,10 +49,12 @@ def clean_file(
         with suppress(OSError, ValueError, KeyError, TypeError):  # not there yet, or damaged
             stored = json.loads(cache.read_text())
             left_out = set(stored["left_out"])
-            return CleanedFile([each for each in file.problems if each.id not in left_out], list(stored["notes"]))
+            return CleanedFile(
+                [problem for problem in file.problems if problem.id not in left_out], list(stored["notes"])
+            )
     result = _clean(file, expects, is_benchmark, processes, version)
     if cache is not None:
-        left_out = {each.id for each in file.problems} - {each.id for each in result.problems}
+        left_out = {problem.id for problem in file.problems} - {problem.id for problem in result.problems}
         with suppress(OSError):  # without a cache, it only takes longer
             write_json(cache, {"left_out": sorted(left_out), "notes": result.notes})
     return result
@@ -81,53 +83,55 @@ def read_uncleaned(file: DataFile, is_benchmark: bool, keeps_repeats: bool) -> C
 
 
 def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int, version: int) -> CleanedFile:
-    ledger = Ledger()
+    cleaning_log = Ledger()
     bad_rows = [] if is_benchmark and version != LOOSE_CLEANING else file.bad_rows
     for row in bad_rows:
-        ledger.name(row.why, row.id, row.answer)
-    bad = {row.id for row in bad_rows}
-    usable = [problem for problem in file.problems if problem.id not in bad]
+        cleaning_log.record_row(row.why, row.id, row.answer)
+    bad_ids = {row.id for row in bad_rows}
+    usable = [problem for problem in file.problems if problem.id not in bad_ids]
     if file.is_exact:
-        kept = usable if is_benchmark else without_repeats(usable, None, ledger, version)
+        kept = usable if is_benchmark else without_repeats(usable, None, cleaning_log, version)
     else:
         with CheckerPool(processes) as pool:
-            kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), ledger, is_benchmark, version)
+            kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), cleaning_log, is_benchmark, version)
     notes = []
-    for why, rows in ledger.told()["rows"].items():
-        reason = {"doubtful": DOUBTFUL, "untested": UNTESTED}.get(why) or f"left out, {LOSSES[why]}"
+    for reason_key, rows in cleaning_log.told()["rows"].items():
+        reason = {"doubtful": DOUBTFUL, "untested": UNTESTED}.get(reason_key) or f"left out, {LOSSES[reason_key]}"
         example = shown({**rows[0], "place": rows[0]["id"].replace("-", " ")})
-        notes.append(f"{reason}: {plural(getattr(ledger.counts, why), 'row')}, such as the answer {example}")
-    needs_other_grading = ledger.has_many_unreadable(len(file.problems))
+        notes.append(
+            f"{reason}: {plural(getattr(cleaning_log.counts, reason_key), 'row')}, such as the answer {example}"
+        )
+    needs_other_grading = cleaning_log.has_many_unreadable(len(file.problems))
     if needs_other_grading:
         notes.append(OTHER_GRADING)
-    elif ledger.counts.untested:
+    elif cleaning_log.counts.untested:
         notes.append("to leave out all unreadable answers, prepare the file with `minrl data prepare own`")
     if any(row.why == "unparsable_gold" for row in bad_rows):
         notes.append("nearly all answers are numbers. To keep the others, add task.params.expects=expression")
-    if ledger.counts.duplicates:
-        notes.append(f"left out, repeated question: {plural(ledger.counts.duplicates, 'row')}")
+    if cleaning_log.counts.duplicates:
+        notes.append(f"left out, repeated question: {plural(cleaning_log.counts.duplicates, 'row')}")
     if note := frequent_words(kept):
         notes.append(note)
     if is_benchmark:
         notes += describe_kept_repeats(kept)
-    distinct = len(first_copies(usable))
-    if version == LOOSE_CLEANING and len(group_repeats(usable, version)) < distinct:
+    num_distinct = len(first_copies(usable))
+    if version == LOOSE_CLEANING and len(group_repeats(usable, version)) < num_distinct:
         notes.append(
             "task.clean_version=1 takes questions that differ in spacing or case for repeats, as minrl 0.5 did. "
             "For new trials that keep them, set task.clean_version=2"
         )
-    elif ledger.counts.contradictory:
+    elif cleaning_log.counts.contradictory:
         notes.append(
             "if other columns tell the repeated questions apart, add them with task.params.question or "
             "task.params.choices"
         )
-    if 0 < len(kept) < distinct and not needs_other_grading:
+    if 0 < len(kept) < num_distinct and not needs_other_grading:
         notes.append("to turn cleaning off, set task.clean=false")
     return CleanedFile(kept, notes)
 
 
 def _cache_file(file: DataFile, expects: str, is_benchmark: bool, version: int) -> Path | None:
-    """Its name is a hash of the rows as they were read, because settings can read one file in several ways."""
+    """The path of the cached result. It hashes the parsed rows, because settings change how a file is read."""
     folder = cache_folder()
     if folder is None:
         return None

@@ -1,6 +1,6 @@
 r"""Finds the question and the reference answer in a table if the user names no columns.
 
-verl, DAPO and most data sets for RL have the question in ``prompt``, as a list of messages, and the reference answer in
+verl, DAPO and most datasets for RL have the question in ``prompt``, as a list of messages, and the reference answer in
 ``reward_model.ground_truth``.
 """
 
@@ -35,7 +35,7 @@ log = logging.getLogger(__name__)
 WORKED_OUT = "####"  # the mark before the answer in GSM8K's solutions; no answer contains it
 DECIMAL_COMMA = "a decimal comma"
 _TOTALS = ("total", "totals", "grand total", "sum", "average", "mean", "summe", "gesamt")
-MOSTLY = 0.9  # smallest share of numbers among the references for which the data set counts as asking for numbers
+MOSTLY = 0.9  # smallest share of numbers among the references for which the dataset counts as asking for numbers
 GROUND_TRUTH = "reward_model.ground_truth"
 CONVERSATIONS = ("messages", "conversations")
 # The first group with a column in the table counts. Two columns of the same group are ambiguous.
@@ -67,8 +67,8 @@ _BETWEEN_THOUSANDS = r"[.'\u2019\s]"  # where the comma marks decimals: 1.001,5 
 _WITH_DECIMAL_COMMA = re.compile(
     rf"(?P<whole>[-+]?(?:\d+|\d{{1,3}}(?:{_BETWEEN_THOUSANDS}\d{{3}})+)),(?P<decimals>\d+)(?:\s?[%€])?"
 )
-# Requests for a form of answer that data sets put around a question. They are removed, because minrl adds its own
-# `instruction`, and the two would contradict each other. From the scripts that create the data sets of verl and DAPO,
+# Requests for a form of answer that datasets put around a question. They are removed, because minrl adds its own
+# `instruction`, and the two would contradict each other. From the scripts that create the datasets of verl and DAPO,
 # and from Qwen's model cards.
 _FRAMES = (
     re.compile(
@@ -86,7 +86,7 @@ _FRAMES = (
 
 
 class Chat(NamedTuple):
-    """What a row asks, with the fields of a `Problem`. `question` is the user's last message; None if it is empty."""
+    """The messages of a row's prompt. `question` is the user's last message; None if it is empty."""
 
     system: str | None
     turns: tuple[Turn, ...]
@@ -102,24 +102,24 @@ def read_chat(value: object, system: object = None, *, solved: bool = False) -> 
 
     Raises TypeError for what cannot be a prompt: images, tool calls, two different system messages, no question.
     """
-    given = text_of(system)
+    system_message = text_of(system)
     messages = messages_in(value)
     if messages is None:
-        return Chat(given, (), _read_question(value))
+        return Chat(system_message, (), _read_question(value))
     turns = [_turn(message) for message in messages]
     if turns[0].role == "system":
-        own = turns.pop(0).content
-        if given is not None and given != own.strip():
+        inline_system = turns.pop(0).content
+        if system_message is not None and system_message != inline_system.strip():
             raise TypeError("two different system messages, in the messages and in a column, instead of one")
-        given = own
+        system_message = inline_system
     if solved and turns and turns[-1].role == "assistant":
         turns.pop()
         _report_solutions()
     if turns and turns[-1].role == "assistant":
-        raise TypeError("a last message of the assistant, which minrl cannot continue, instead of the user's question")
+        raise TypeError("a last message of the assistant instead of the user's question")
     if not turns or turns[-1].role != "user":
         raise TypeError("messages that do not end with the user's question")
-    return Chat(given, tuple(turns[:-1]), _read_question(turns[-1].content))
+    return Chat(system_message, tuple(turns[:-1]), _read_question(turns[-1].content))
 
 
 def _read_question(value: object) -> str | None:
@@ -130,22 +130,24 @@ def _read_question(value: object) -> str | None:
 
 
 def has_solutions(column: str) -> bool:
-    """Whether a column has whole conversations, as data sets for SFT do, and not only prompts."""
+    """Whether a column has whole conversations, as datasets for SFT do, and not only prompts."""
     return bool(choose([column], [CONVERSATIONS]))
 
 
 def without_frame(question: str | None) -> str | None:
-    """The question without a request for a form of answer around it."""
-    frame = next((found for pattern in _FRAMES if question and (found := pattern.fullmatch(question))), None)
-    return frame[1] if frame else question
+    """Removes a known instruction about the answer's format from around a question."""
+    first_match = next((match for pattern in _FRAMES if question and (match := pattern.fullmatch(question))), None)
+    return first_match[1] if first_match else question
 
 
 def system_column(columns: Sequence[str]) -> str | None:
     """The column of system messages, if there is one. Raises `ConfigError` if there are several."""
-    found = choose(columns, SYSTEMS)
-    if len(found) > 1:
-        raise ConfigError(f"both {' and '.join(found[:2])} may hold the system message: rename or remove one column")
-    return found[0] if found else None
+    candidates = choose(columns, SYSTEMS)
+    if len(candidates) > 1:
+        raise ConfigError(
+            f"both {' and '.join(candidates[:2])} may hold the system message: rename or remove one column"
+        )
+    return candidates[0] if candidates else None
 
 
 @cache
@@ -181,15 +183,15 @@ def is_unpacked(value: object) -> bool:
 
 def describe_unpacked(answers: Mapping[str, object]) -> str:
     """Reports the answers that were read as lists. `answers` has their cells by place."""
-    place, cell = next(iter(answers.items()))
+    row_label, cell = next(iter(answers.items()))
     return (
-        f"the answer is read as a list in {plural(len(answers), 'row')}: in {place}, {str(cell)[:80]!r} becomes "
+        f"the answer is read as a list in {plural(len(answers), 'row')}: in {row_label}, {str(cell)[:80]!r} becomes "
         f"{(reference_text(cell) or '')[:80]!r}"
     )
 
 
 def _number(value: object) -> object:
-    """The number in a text such as 27.0, as programs write columns of numbers. So all files give 27."""
+    """Converts a printed float such as "27.0" to a number, so that all file formats give the answer 27."""
     if isinstance(value, str):
         with suppress(ValueError):
             number = float(value)
@@ -203,26 +205,26 @@ def names_a_number(text: str) -> bool:
     if len(text) > MAX_ANSWER_CHARACTERS:
         return False
     return not _IN_BRACKETS.fullmatch(text) and any(
-        isinstance(getattr(each, "value", each), Quantity | Clock) for each in read_reference(text, True)
+        isinstance(getattr(parsed, "value", parsed), Quantity | Clock) for parsed in read_reference(text, True)
     )
 
 
 def mostly_decimal_commas(references: Sequence[str]) -> bool:
     """Whether the references are numbers, some of them with a decimal comma, which would be read as a list of two."""
-    others = [text for text in references if not names_a_number(text)]
-    unexplained = sum(DECIMAL_COMMA not in damage(text) for text in others)
-    return unexplained < len(others) and unexplained <= (1 - MOSTLY) * len(references)
+    non_numeric = [text for text in references if not names_a_number(text)]
+    unexplained = sum(DECIMAL_COMMA not in damage(text) for text in non_numeric)
+    return unexplained < len(non_numeric) and unexplained <= (1 - MOSTLY) * len(references)
 
 
 def damage(text: str) -> str:
-    """What a spreadsheet or a program may have done to a former number; empty if nothing is visible."""
+    """Describes how a spreadsheet or a program may have corrupted a number. Empty if there is no sign of that."""
     if is_date(text):
         return "a date: a spreadsheet makes one of 1-5 or 1/5"
     if _IN_BRACKETS.fullmatch(text):
         return "5 or, as accountants write it, -5: leave the brackets out".replace("5", text.strip("() "))
-    if found := _WITH_DECIMAL_COMMA.fullmatch(text):
-        whole = re.sub(_BETWEEN_THOUSANDS, "", found["whole"])
-        return f"{DECIMAL_COMMA}: write {whole}.{found['decimals']}"
+    if match := _WITH_DECIMAL_COMMA.fullmatch(text):
+        whole = re.sub(_BETWEEN_THOUSANDS, "", match["whole"])
+        return f"{DECIMAL_COMMA}: write {whole}.{match['decimals']}"
     return "a truth value" if text.lower() in ("true", "false") else ""
 
 
@@ -233,11 +235,11 @@ def report_total(path: Path, question: str) -> None:
 
 
 def choose(columns: Sequence[str], groups: Sequence[Sequence[str]]) -> list[str]:
-    """The columns that may be meant: one if it is clear, several if not, none if no column has such a name."""
+    """Returns the columns that match the first group of names with any match. Several results are ambiguous."""
     for group in groups:
         keys = {name_key(name) for name in group}
-        if found := [column for column in columns if name_key(column) in keys]:
-            return found
+        if candidates := [column for column in columns if name_key(column) in keys]:
+            return candidates
     return []
 
 
@@ -245,19 +247,20 @@ def resolve(name: str, columns: Sequence[str]) -> str | None:
     """The column with this name, or else the only one that differs just in case or spaces."""
     if name in columns:
         return name
-    found = [column for column in columns if name_key(column) == name_key(name)]
-    return found[0] if len(found) == 1 else None
+    candidates = [column for column in columns if name_key(column) == name_key(name)]
+    return candidates[0] if len(candidates) == 1 else None
 
 
 def with_nested(columns: Iterable[str], rows: Iterable[Mapping[str, Any]]) -> list[str]:
     """The columns, each followed by the dotted names of fields in its cells, like ``reward_model.ground_truth``."""
-    rows, found = list(rows), list[str]()
+    rows = list(rows)
+    names: list[str] = []
     for column in columns:
         fields = dict.fromkeys(
             key for row in rows if isinstance(cell := structure(row.get(column)), dict) for key in cell
         )
-        found += [column, *with_nested([f"{column}.{key}" for key in fields], [_flat(column, row) for row in rows])]
-    return found
+        names += [column, *with_nested([f"{column}.{key}" for key in fields], [_flat(column, row) for row in rows])]
+    return names
 
 
 def field(row: Mapping[str, Any], name: str) -> Any:
@@ -265,33 +268,33 @@ def field(row: Mapping[str, Any], name: str) -> Any:
     if name in row or "." not in name:
         return row.get(name)
     column, _, rest = name.partition(".")
-    inside = structure(row.get(column))
-    return field(inside, rest) if isinstance(inside, dict) else None
+    nested = structure(row.get(column))
+    return field(nested, rest) if isinstance(nested, dict) else None
 
 
 def first_rows(columns: Sequence[str], rows: Sequence[Mapping[str, Any]]) -> str:
     """The content of the first rows by column, for messages: ``question ('1+1?', '2+2?'), answer ('2', '4')``."""
 
-    def shown(value: object) -> str:
+    def format_cell(value: object) -> str:
         if value is None:
             return "empty"
         text = " ".join(str(value).split())
         return repr(text if len(text) <= LONGEST else f"{text[:LONGEST]}...")
 
-    return ", ".join(f"{name} ({', '.join(shown(field(row, name)) for row in rows[:SHOWN])})" for name in columns)
+    return ", ".join(f"{name} ({', '.join(format_cell(field(row, name)) for row in rows[:SHOWN])})" for name in columns)
 
 
-def unclear(what: str, found: Sequence[str], shown: str, where: str) -> ConfigError:
-    """The error if it is unclear which column has the `what`: the question or the answer."""
-    why = f"both {' and '.join(found[:2])} may hold" if found else "no column has a usual name for"
-    return ConfigError(f"{where}: {why} the {what}; add --{what}-column NAME. Its first rows: {shown}")
+def unclear(role: str, candidates: Sequence[str], preview: str, source: str) -> ConfigError:
+    """The error if it is unclear which column has the `role`: the question or the answer."""
+    reason = f"both {' and '.join(candidates[:2])} may hold" if candidates else "no column has a usual name for"
+    return ConfigError(f"{source}: {reason} the {role}; add --{role}-column NAME. Its first rows: {preview}")
 
 
 def messages_in(value: object) -> list[Mapping[str, Any]] | None:
     value = structure(value)
     if not isinstance(value, list | tuple) or not value:
         return None
-    is_chat = all(isinstance(each, Mapping) and ("role" in each or "from" in each) for each in value)
+    is_chat = all(isinstance(message, Mapping) and ("role" in message or "from" in message) for message in value)
     return list(value) if is_chat else None
 
 
@@ -317,7 +320,7 @@ def _part(part: object) -> str:
 
 
 def structure(value: object) -> object:
-    """The value of a cell in which a CSV file has a list or an object as text, in JSON or as Python prints it."""
+    """Parses a cell that has a dictionary, or a list of them, as JSON or Python text. Other values stay."""
     return _parsed(value) if isinstance(value, str) and re.match(r"""\s*(?:\[\s*)?\{\s*['"]""", value) else value
 
 
@@ -333,9 +336,9 @@ def parse_collection(value: object) -> object:
 
 def _parsed(text: str) -> object:
     """The value of a text in JSON or as Python prints it; the text itself if it is neither."""
-    for read in (json.loads, ast.literal_eval):
+    for parse in (json.loads, ast.literal_eval):
         with suppress(ValueError, TypeError, SyntaxError, RecursionError, MemoryError):
-            return read(text.strip())
+            return parse(text.strip())
     return text
 
 

@@ -60,19 +60,21 @@ def read_report(folder: Path) -> ColumnReport | None:
     return ColumnReport(str(folder), manifest["column_summary"], warnings)
 
 
-def summarize_columns(columns: Sequence[str], roles: Mapping[str, Sequence[str]], rest: str = "unused") -> str:
-    """``question: Body, Question; answer: Answer; unused: ID``."""
+def summarize_columns(columns: Sequence[str], roles: Mapping[str, Sequence[str]], unused_label: str = "unused") -> str:
+    """Lists the columns by role: ``question: Body, Question; answer: Answer; unused: ID``."""
     unused = _find_unused(columns, roles)
     outermost = [name for name in unused if not any(name.startswith(f"{other}.") for other in unused)]
-    parts = {**roles, rest: outermost or ["none"]}
+    parts = {**roles, unused_label: outermost or ["none"]}
     return "; ".join(f"{role}: {', '.join(names)}" for role, names in parts.items() if names)
 
 
-def report_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]], rest: str = "unused") -> ColumnReport:
-    """The report on a dataset. `other_roles` are further columns that the caller uses. `rest` labels all others."""
+def report_columns(
+    reader: RowReader, other_roles: Mapping[str, Sequence[str]], unused_label: str = "unused"
+) -> ColumnReport:
+    """Builds the report on a dataset's columns. `other_roles` are further columns that the caller uses."""
     roles = {"question": reader.question.columns, "choices": reader.choices.columns, "answer": reader.answer.columns}
     roles |= other_roles
-    summary = summarize_columns(reader.columns, roles, rest)
+    summary = summarize_columns(reader.columns, roles, unused_label)
     if reader.settings.choices is not None and not reader.choices.columns:
         summary += f". Every row has the choices {reader.settings.choices}"
     if reader.answer_format is not None:
@@ -85,9 +87,9 @@ def report_columns(reader: RowReader, other_roles: Mapping[str, Sequence[str]], 
         if empty := sum(is_empty(field(row, column)) for _, row in reader.sample):
             summary += f". {column} is empty in {empty:,} of the first {len(reader.sample):,} rows"
     # A template for the answer can read the choices without showing them.
-    shown = roles | {"answer": ()} if len(reader.answer.columns) > 1 else roles
-    tools = _find_tool_columns(reader, _find_unused(reader.columns, shown))
-    warnings = _warn_about_unused(reader, _find_unused(reader.columns, shown | {"tools": tools}))
+    visible_roles = roles | {"answer": ()} if len(reader.answer.columns) > 1 else roles
+    tools = _find_tool_columns(reader, _find_unused(reader.columns, visible_roles))
+    warnings = _warn_about_unused(reader, _find_unused(reader.columns, visible_roles | {"tools": tools}))
     warnings += _warn_about_cut_lists(reader)
     if tools:
         warnings.append(
@@ -120,14 +122,14 @@ def _warn_about_cut_lists(reader: RowReader) -> list[str]:
     warnings = []
     for column in filter(reader.has_collections, reader.question.columns):
         is_complete = {
-            place: _shows_list(field(row, column), _squeeze(str(reader.read(place, row).question)))
-            for place, row in reader.sample
+            row_label: _shows_list(field(row, column), _squeeze(str(reader.read(row_label, row).question)))
+            for row_label, row in reader.sample
             if isinstance(cell := parse_collection(field(row, column)), list) and not messages_in(cell)
         }
-        cut = [place for place, complete in is_complete.items() if not complete]
-        if 0 < len(cut) < len(is_complete):
+        truncated = [row_label for row_label, complete in is_complete.items() if not complete]
+        if 0 < len(truncated) < len(is_complete):
             warnings.append(
-                f"{reader.source}, {cut[0]}: the template shows only a part of the list {column!r}. "
+                f"{reader.source}, {truncated[0]}: the template shows only a part of the list {column!r}. "
                 "The filters `lettered` and `join` show all of it"
             )
     return warnings
@@ -217,7 +219,10 @@ def _is_shown(cells: Sequence[object], prompts: Sequence[str]) -> bool:
 
 
 def _may_have_choices(name: str, cells: Sequence[object], reader: RowReader) -> bool:
-    """False for keywords, and if the settings give the choices. Fixed choices such as [A,B,C,D] are only labels."""
+    """Whether an unused column could hold the choices of a multiple-choice question.
+
+    False for keywords, and if the settings give the choices. Fixed choices such as [A,B,C,D] are only labels.
+    """
     if reader.choices.columns:
         return False
     if _CHOICE_NAMES.search(name) or not any(isinstance(cell, list) for cell in cells):
@@ -296,8 +301,8 @@ def _is_passage(name: str, cells: Sequence[object], contents: Sequence[RowConten
         return is_ambiguous or not _has_keywords(name, cells)
     if _holds_for(0.7, (_ends_with_reference(text, content.answer) for text, content in rows)):
         return False
-    least = 2 if is_ambiguous else MIN_WORDS
-    return _holds_for(0.5, (len(_WORD.findall(text)) >= least for text, _ in rows))
+    min_words = 2 if is_ambiguous else MIN_WORDS
+    return _holds_for(0.5, (len(_WORD.findall(text)) >= min_words for text, _ in rows))
 
 
 def _has_keywords(name: str, cells: Sequence[object]) -> bool:

@@ -30,7 +30,7 @@ from minrl.trainer.models.templated_prompts import is_finished_prompt
 KEYS = ("question", "answer", "choices", "answer_format")
 TRAIN = "train"  # the training set's name in `task.params.columns`
 OPTIONS = "--"  # the prefix of the settings in `minrl data prepare`
-SAMPLE_ROWS = 1000  # first rows, by which the columns are judged
+SAMPLE_ROWS = 1000  # first rows, by which the columns are checked
 MIN_ROWS = 10  # from which a pattern in all rows is no accident
 CHOICE_ANSWERS = (
     column_detection.ANSWERS[0],
@@ -106,13 +106,13 @@ def parse_options(
     question: str | None, answer: str | None, choices: str | None, answer_format: str | None
 ) -> ColumnSettings:
     """The settings in the options of `minrl data prepare`. As in Hydra, members of a list need no quotes."""
-    listed: Any = choices
+    parsed_choices: Any = choices
     if choices is not None and choices.startswith("[") and choices.endswith("]"):
-        listed = column_detection.parse_collection(choices)
-        if not isinstance(listed, list):
-            listed = [member.strip(" '\"") for member in choices[1:-1].split(",")]
+        parsed_choices = column_detection.parse_collection(choices)
+        if not isinstance(parsed_choices, list):
+            parsed_choices = [member.strip(" '\"") for member in choices[1:-1].split(",")]
     position = int(answer) if answer is not None and answer.isdecimal() and len(answer) == 1 else answer
-    return ColumnSettings(question, position, listed, answer_format, OPTIONS)
+    return ColumnSettings(question, position, parsed_choices, answer_format, OPTIONS)
 
 
 def assign_settings(shared: ColumnSettings, by_set: object, held_out: Iterable[str]) -> dict[str, ColumnSettings]:
@@ -121,12 +121,12 @@ def assign_settings(shared: ColumnSettings, by_set: object, held_out: Iterable[s
     if not isinstance(by_set, Mapping | None):
         raise ConfigError(f"task.params.columns={by_set} must name a set: write task.params.columns.SET.question=...")
     for name, values in (by_set or {}).items():
-        where = f"task.params.columns.{name}"
+        setting = f"task.params.columns.{name}"
         if name not in settings:
-            raise ConfigError(f"{where} names an unknown set: the sets are {', '.join(settings)}")
+            raise ConfigError(f"{setting} names an unknown set: the sets are {', '.join(settings)}")
         if not isinstance(values, Mapping) or not set(values) <= set(KEYS):
-            raise ConfigError(f"{where}={values} can only have the keys {', '.join(KEYS)}")
-        settings[name] = ColumnSettings(**values, prefix=f"{where}.")
+            raise ConfigError(f"{setting}={values} can only have the keys {', '.join(KEYS)}")
+        settings[name] = ColumnSettings(**values, prefix=f"{setting}.")
     return settings
 
 
@@ -139,7 +139,7 @@ class RowContent(NamedTuple):
 
 
 class RowPart(NamedTuple):
-    """The columns that a part of a problem uses, and a function of a row and its place that returns the part."""
+    """Reads the question, the answer or the choices. `read` takes a row and its label, and uses `columns`."""
 
     columns: Sequence[str]
     read: Callable[[Row, str], Any]
@@ -155,7 +155,7 @@ class _ListCell(list[Any]):
 
 
 class RowReader:
-    """Reads the rows of one dataset. `read_rows` returns them with their places, such as "row 3".
+    """Reads the rows of one dataset. `read_rows` returns them with their labels, such as "row 3".
 
     `settings` must name the question. Raises `ConfigError` if they do not fit the rows.
     """
@@ -169,9 +169,9 @@ class RowReader:
     ) -> None:
         self.source, self.columns, self.settings = source, columns, settings
         self.sample = list(islice(read_rows(), SAMPLE_ROWS))
-        self.question = self._compile("question", settings.question)
-        self.answer = self._compile("answer", settings.answer)
-        self.choices = self._compile("choices", settings.choices)
+        self.question = self._compile_field("question", settings.question)
+        self.answer = self._compile_field("answer", settings.answer)
+        self.choices = self._compile_field("choices", settings.choices)
         self.answer_format = settings.answer_format
         self.shuffles = False
         if self.sample and not settings.has_header:
@@ -182,21 +182,25 @@ class RowReader:
         if self.sample and settings.choices is not None and settings.answer is not None:
             self._inspect_references(read_rows())
 
-    def read(self, place: str, row: Row) -> RowContent:
-        place = f"{self.source}, {place}"
-        question, answer = self.question.read(row, place), self.answer.read(row, place)
+    def read(self, row_label: str, row: Row) -> RowContent:
+        row_label = f"{self.source}, {row_label}"
+        question, answer = self.question.read(row, row_label), self.answer.read(row, row_label)
         if self.settings.choices is None or is_empty(question):
             return RowContent(question, answer)
         if not isinstance(question, str | int | float) or column_detection.messages_in(question):
-            raise ConfigError(f"{place}: a question with choices must be a text: set {self.settings.name('question')}")
+            raise ConfigError(
+                f"{row_label}: a question with choices must be a text: set {self.settings.name('question')}"
+            )
         try:
-            choices = read_choices(self.choices.read(row, place))
+            choices = read_choices(self.choices.read(row, row_label))
         except TypeError as error:
-            return RowContent(question, None, f"{place} has {error}")
+            return RowContent(question, None, f"{row_label} has {error}")
         question, order = str(question), list(range(len(choices.texts)))
         if not shows_choices(question, choices):
             if is_finished_prompt(question):
-                raise ConfigError(f"{place} has a finished chat prompt: place its choices with the filter `lettered`")
+                raise ConfigError(
+                    f"{row_label} has a finished chat prompt: place its choices with the filter `lettered`"
+                )
             order = shuffle_order(question, choices.texts) if self.shuffles else order
             question = append_choices(question, [choices.texts[index] for index in order])
         if self.answer_format is None or is_empty(answer):
@@ -204,12 +208,12 @@ class RowReader:
         position = find_choice(answer, choices, self.answer_format)
         if position is None:
             expected = f"{ANSWER_FORMATS[self.answer_format]} ({len(order)} choices)"
-            return RowContent(question, answer=None, fault=f"{place} has {answer!r} instead of {expected}")
+            return RowContent(question, answer=None, fault=f"{row_label} has {answer!r} instead of {expected}")
         return RowContent(question, LETTERS[order.index(position)])
 
     def has_list_answers(self) -> bool:
         """Whether all answers are lists. Otherwise a text that looks like one may be meant literally."""
-        answers = (self.answer.read(row, f"{self.source}, {place}") for place, row in self.sample)
+        answers = (self.answer.read(row, f"{self.source}, {row_label}") for row_label, row in self.sample)
         return all(
             is_empty(cell) or isinstance(column_detection.parse_collection(cell), list | dict) for cell in answers
         )
@@ -227,28 +231,29 @@ class RowReader:
 
     def _inspect_references(self, rows: Iterable[tuple[str, Row]]) -> None:
         """Finds the format of the references, and whether they all name the same position."""
-        settings, fault = self.settings, f"{self.source} has no answers in {self.settings.answer}"
+        settings = self.settings
+        fault = f"{self.source} has no answers in {self.settings.answer}"
         references: list[tuple[object, Choices]] = []
         is_shown = False
-        for place, row in rows:
-            where = f"{self.source}, {place}"
+        for row_label, row in rows:
+            full_label = f"{self.source}, {row_label}"
             try:
-                choices = read_choices(self.choices.read(row, where))
+                choices = read_choices(self.choices.read(row, full_label))
             except TypeError as error:
-                fault = f"{where} has {error}"
+                fault = f"{full_label} has {error}"
                 continue
             if not references:
-                is_shown = shows_choices(str(self.question.read(row, where)), choices)
-            if not is_empty(answer := self.answer.read(row, where)):
+                is_shown = shows_choices(str(self.question.read(row, full_label)), choices)
+            if not is_empty(answer := self.answer.read(row, full_label)):
                 references.append((answer, choices))
         if not references:
             raise ConfigError(f"{fault}: check {settings.name('choices')} and {settings.name('answer')}")
         is_position = not self.answer.columns and str(settings.answer).isdecimal()
-        self.answer_format = self.answer_format or ("index0" if is_position else self._detect_format(references))
+        self.answer_format = self.answer_format or ("index0" if is_position else self._detect_answer_format(references))
         positions = {find_choice(*reference, self.answer_format) for reference in references} - {None}
         self.shuffles = not is_shown and len(positions) == 1 and (is_position or len(references) >= MIN_ROWS)
 
-    def _detect_format(self, references: Sequence[tuple[object, Choices]]) -> str:
+    def _detect_answer_format(self, references: Sequence[tuple[object, Choices]]) -> str:
         formats = find_answer_formats(references)
         if len(formats) == 1:
             return formats[0]
@@ -256,30 +261,30 @@ class RowReader:
             meanings = " or ".join(ANSWER_FORMATS[name] for name in formats)
             remedy = " or ".join(self.settings.format("answer_format", name) for name in formats)
             raise ConfigError(f"{self.source}: an answer such as {references[0][0]!r} can be {meanings}: add {remedy}")
-        unread = [row for row in references if not find_answer_formats([row])] or references
+        unfit = [row for row in references if not find_answer_formats([row])] or references
         raise ConfigError(
-            f"{self.source}: answers such as {str(unread[0][0])[:40]!r} must all be the letter, the text or the index "
+            f"{self.source}: answers such as {str(unfit[0][0])[:40]!r} must all be the letter, the text or the index "
             f"of one choice: set {self.settings.name('answer')} to another column or a template"
         )
 
-    def _compile(self, key: str, value: Any) -> RowPart:
+    def _compile_field(self, key: str, value: Any) -> RowPart:
         if value is None:
-            return RowPart((), lambda row, place: None)
+            return RowPart((), lambda row, row_label: None)
         if isinstance(value, list):
             if not any(str(member) in self.columns or is_template(member) for member in value):
-                return RowPart((), lambda row, place: value)
-            parts = [self._compile(key, member) for member in value]
+                return RowPart((), lambda row, row_label: value)
+            parts = [self._compile_field(key, member) for member in value]
             used = [column for part in parts for column in part.columns]
-            return RowPart(used, lambda row, place: [part.read(row, place) for part in parts])
+            return RowPart(used, lambda row, row_label: [part.read(row, row_label) for part in parts])
         text = str(value)
         if key == "choices" and text.endswith(".text") and text.removesuffix("text") + "label" in self.columns:
             text = text.removesuffix(".text")  # the references name these labels
         if text in self.columns:
-            return RowPart([text], lambda row, place: column_detection.field(row, text))
+            return RowPart([text], lambda row, row_label: column_detection.field(row, text))
         if is_template(text):
             return self._compile_template(key, text)
         if key == "answer" and text.isdecimal() and self.settings.choices is not None:
-            return RowPart((), lambda row, place: text)
+            return RowPart((), lambda row, row_label: text)
         hint = nearest(text, self.columns) + f". It has {', '.join(self.columns)}"
         if not self.settings.has_header:
             hint = ". Name all columns by position, as in {{row[0]}}, or none"
@@ -296,11 +301,11 @@ class RowReader:
         roots = [column for column in self.columns if column in needed]
         collections = {column for column in roots if self.has_collections(column)}
 
-        def render(row: Row, place: str) -> str | None:
+        def render(row: Row, row_label: str) -> str | None:
             if used and all(is_empty(column_detection.field(row, column)) for column in used):
                 return None
             cells = {column: column_detection.field(row, column) for column in roots}
-            return template.render(cells | {column: _parse_cell(cells[column]) for column in collections}, place)
+            return template.render(cells | {column: _parse_cell(cells[column]) for column in collections}, row_label)
 
         return RowPart(used, render)
 
@@ -343,7 +348,7 @@ def describe_missing_header(
 def complete_settings(
     settings: ColumnSettings, source: str, columns: Sequence[str], rows: Sequence[Row]
 ) -> ColumnSettings:
-    """The settings with the usual columns where they name none. Raises `ConfigError` if these are unclear."""
+    """Detects unset question and answer columns by their usual names. Raises `ConfigError` if unclear."""
     candidates = {
         "question": column_detection.choose(columns, column_detection.QUESTIONS),
         "answer": find_answer_columns([name for name in columns if name != settings.question], rows, settings),
@@ -355,9 +360,9 @@ def complete_settings(
         if len(names) != 1:
             if message := describe_missing_header(settings, source, columns, rows):
                 raise ConfigError(message)
-            why = f"both {' and '.join(names[:2])} may hold" if names else "no column has a usual name for"
+            reason = f"both {' and '.join(names[:2])} may hold" if names else "no column has a usual name for"
             raise ConfigError(
-                f"{source}: {why} the {key}: add {settings.format(key, 'COLUMN')}, or a template over the columns. "
+                f"{source}: {reason} the {key}: add {settings.format(key, 'COLUMN')}, or a template over the columns. "
                 f"Its first rows: {column_detection.first_rows(columns, rows)}"
             )
         values[key] = names[0]

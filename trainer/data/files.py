@@ -110,14 +110,14 @@ def read_data_file(
     if is_exact:
         return file
     numbers = set(filter(names_a_number, {problem.answer for problem in problems}))
-    others = [problem for problem in distinct if problem.answer not in numbers]
-    with_comma = next((problem for problem in others if DECIMAL_COMMA in damage(problem.answer)), None)
+    non_numeric = [problem for problem in distinct if problem.answer not in numbers]
+    with_comma = next((problem for problem in non_numeric if DECIMAL_COMMA in damage(problem.answer)), None)
     if with_comma and expects != EXPRESSION and mostly_decimal_commas([problem.answer for problem in distinct]):
         raise ConfigError(
             f"{_place(path, with_comma)}: {with_comma.answer!r} seems to have {damage(with_comma.answer)}. If such "
             "answers are lists, add task.params.expects=expression"
         )
-    if len(others) > (1 - MOSTLY) * len(distinct):
+    if len(non_numeric) > (1 - MOSTLY) * len(distinct):
         return file
     if expects != EXPRESSION:
         bad_rows += [_no_number(path, problem) for problem in problems if problem.answer not in numbers]
@@ -128,11 +128,12 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
     """The rows that have a question and an answer, and the others."""
     table = open_table(path, has_header=settings.has_header)
     has_settings = bool(settings.given)
-    top = [row for _, row in islice(table.rows(), TOP)]
-    columns = with_nested(table.columns, top)
-    settings = complete_settings(settings, str(path), columns, top)
+    first_rows = [row for _, row in islice(table.rows(), TOP)]
+    columns = with_nested(table.columns, first_rows)
+    settings = complete_settings(settings, str(path), columns, first_rows)
     reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in table.rows()), settings)
-    system, solved = system_column(table.columns), has_solutions(str(settings.question))
+    system = system_column(table.columns)
+    solved = has_solutions(str(settings.question))
     # Stored trials have no settings for columns, and must keep their references.
     unpack_lists = not is_exact and (not has_settings or reader.has_list_answers())
     problems, bad_rows, unpacked = [], [], {}
@@ -141,7 +142,7 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
         part = "question"
         try:
             chat = read_chat(content.question, row.get(system) if system else None, solved=solved)
-            asked = without_frame(chat.question)
+            question = without_frame(chat.question)
             part = "answer"
             reference = _read_exact(content.answer) if is_exact else reference_text(content.answer, unpack_lists)
         except TypeError as error:
@@ -152,16 +153,16 @@ def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile
         if unpack_lists and is_unpacked(content.answer):
             unpacked[f"row {number}"] = content.answer
         id = f"row-{number}"
-        if asked and reference:
-            problems.append(PreparedProblem(id, asked, reference, "data", "data", "", chat.system, chat.turns))
+        if question and reference:
+            problems.append(PreparedProblem(id, question, reference, "data", "data", "", chat.system, chat.turns))
         else:
-            lacking = "answer" if asked else "question"
-            fault = content.fault or f"{path}, row {number} has no {lacking} in {getattr(settings, lacking)!r}"
+            missing = "answer" if question else "question"
+            fault = content.fault or f"{path}, row {number} has no {missing} in {getattr(settings, missing)!r}"
             cell = "" if is_empty(content.answer) else str(content.answer)
-            if asked and cell:
+            if question and cell:
                 fault += f" ({cell[:40]!r} counts as empty, except with task.params.checker=exact)"
-            message = f"{fault}: set {settings.name(lacking)} to another column, {_prepare(path)}"
-            bad_rows.append(BadRow(f"no_{lacking}", id, reference or cell, message))
+            message = f"{fault}: set {settings.name(missing)} to another column, {_prepare(path)}"
+            bad_rows.append(BadRow(f"no_{missing}", id, reference or cell, message))
     list_note = describe_unpacked(unpacked) if unpacked else ""
     return DataFile(path, problems, bad_rows, EXPRESSION, reader, is_exact, list_note)
 
@@ -172,7 +173,7 @@ def _read_exact(cell: object) -> str | None:
 
 
 def first_copies(problems: Sequence[PreparedProblem]) -> list[PreparedProblem]:
-    """The first problem of those with exactly the same messages."""
+    """Keeps the first of all problems that have exactly the same messages."""
     first: dict[object, PreparedProblem] = {}
     for problem in problems:
         first.setdefault((problem.system, problem.turns, problem.prompt), problem)
@@ -191,13 +192,13 @@ def _place(path: Path, problem: PreparedProblem) -> str:
 
 @cache
 def has_chats(path: Path) -> bool:
-    """Whether a row of a data set has a system message or earlier turns. False for a missing or unusable one."""
+    """Whether a row of a dataset has a system message or earlier turns. False for a missing or unusable one."""
     try:
         table = open_table(path / PROBLEMS if path.is_dir() else path)
         if set(COLUMNS) <= set(table.columns):
             return not {SYSTEM, TURNS}.isdisjoint(table.columns)
-        top = [row for _, row in islice(table.rows(), TOP)]
-        [question], system = choose(with_nested(table.columns, top), QUESTIONS), system_column(table.columns)
+        first_rows = [row for _, row in islice(table.rows(), TOP)]
+        [question], system = choose(with_nested(table.columns, first_rows), QUESTIONS), system_column(table.columns)
         solved = has_solutions(question)
         chats = (
             read_chat(field(row, question), row.get(system) if system else None, solved=solved)

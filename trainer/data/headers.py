@@ -1,4 +1,4 @@
-"""Judges whether the first row of a table is its header. The result only leads to messages. Pure."""
+"""Guesses whether the first row of a table is its header. The result only leads to messages. Pure."""
 
 from __future__ import annotations
 

@@ -52,9 +52,9 @@ def read_choices(value: object) -> Choices:
         texts.pop()
     if not 2 <= len(texts) <= len(LETTERS):
         raise TypeError(f"a list of {len(texts)} instead of 2 to {len(LETTERS)} choices")
-    bare = [re.sub(f"(?i)^{_LABEL.format(LETTERS[index])}", "", text) for index, text in enumerate(texts)]
-    if all(short != text for short, text in zip(bare, texts, strict=True)) and any(bare):
-        return Choices(bare, list(LETTERS[: len(texts)]))
+    unlabelled = [re.sub(f"(?i)^{_LABEL.format(LETTERS[index])}", "", text) for index, text in enumerate(texts)]
+    if all(short != text for short, text in zip(unlabelled, texts, strict=True)) and any(unlabelled):
+        return Choices(unlabelled, list(LETTERS[: len(texts)]))
     return Choices(texts, [str(label).upper() for label in labels][: len(texts)])
 
 
@@ -127,8 +127,8 @@ def _find_text(reference: str, texts: Sequence[str]) -> int | None:
     if reference in texts:
         return texts.index(reference)
     for index, text in enumerate(texts):
-        bare = re.sub(f"^{_LABEL.format(LETTERS[index])}", "", reference).casefold()
-        if text.casefold() in (bare, _TRUTH_VALUES.get(bare)):
+        unlabelled = re.sub(f"^{_LABEL.format(LETTERS[index])}", "", reference).casefold()
+        if text.casefold() in (unlabelled, _TRUTH_VALUES.get(unlabelled)):
             return index
     return None
 
@@ -151,10 +151,10 @@ def reduce_to_letter(answer: str, prompt: str) -> str:
     The answer checker does not know the choices. It reads ``(B) -5`` as a formula, and ``B. Vitamin C`` as two choices.
     """
     labelled = re.compile(r"\(?([A-Za-z])(?:[).:](.*?))?\.?")
-    given = labelled.fullmatch(_MARKUP.sub("", answer))
-    if given is None:
+    match = labelled.fullmatch(_MARKUP.sub("", answer))
+    if match is None:
         return answer
     lines = filter(None, (labelled.fullmatch(_MARKUP.sub("", line).casefold()) for line in prompt.splitlines()))
-    if not given[2] or (given[1].lower(), given[2].casefold()) in (line.groups() for line in lines):
-        return given[1].upper()
+    if not match[2] or (match[1].lower(), match[2].casefold()) in (line.groups() for line in lines):
+        return match[1].upper()
     return answer

@@ -20,7 +20,9 @@ class ProblemOrder:
         self.problems = problems
         self._per_step = per_step
         self._seed = seed
-        self._order = lru_cache(maxsize=1)(self._shuffled)  # shuffling a large data set takes as long as a small step
+        self._epoch_order = lru_cache(maxsize=1)(
+            self._shuffle_epoch
+        )  # shuffling a large dataset takes as long as a small step
 
     def has(self, problem: Problem) -> bool:
         """Whether this is one of the problems, without any change."""
@@ -35,20 +37,20 @@ class ProblemOrder:
 
     def batch(self, step: int) -> list[Problem]:
         """The problems of step 1, 2, ... An epoch's incomplete last batch is left out, so no batch has duplicates."""
-        return [self.problems[row] for row in self._rows(step)]
+        return [self.problems[index] for index in self._batch_indices(step)]
 
     def further(self, step: int) -> list[Problem]:
         """All problems except those of `batch(step)`, in an order for this step. Used to replace rejected groups."""
-        taken = set(self._rows(step))
-        rows = [row for row in range(len(self.problems)) if row not in taken]
-        random.Random(derive(self._seed, "further", step)).shuffle(rows)
-        return [self.problems[row] for row in rows]
+        in_batch = set(self._batch_indices(step))
+        indices = [index for index in range(len(self.problems)) if index not in in_batch]
+        random.Random(derive(self._seed, "further", step)).shuffle(indices)
+        return [self.problems[index] for index in indices]
 
-    def _rows(self, step: int) -> list[int]:
+    def _batch_indices(self, step: int) -> list[int]:
         epoch, position = divmod(step - 1, len(self.problems) // self._per_step)
-        return self._order(epoch)[position * self._per_step : (position + 1) * self._per_step]
+        return self._epoch_order(epoch)[position * self._per_step : (position + 1) * self._per_step]
 
-    def _shuffled(self, epoch: int) -> list[int]:
+    def _shuffle_epoch(self, epoch: int) -> list[int]:
         order = list(range(len(self.problems)))
         random.Random(derive(self._seed, "epoch", epoch)).shuffle(order)
         return order

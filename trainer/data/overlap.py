@@ -11,18 +11,18 @@ from minrl.trainer.rollout import Problem
 def overlap(train: Sequence[Problem], heldout: Sequence[Problem]) -> list[Problem]:
     """The held-out problems with exactly the same messages as a training problem."""
     prompts = {problem.prompt for problem in heldout}
-    asked = {problem.asked for problem in train if problem.prompt in prompts}
-    return [problem for problem in heldout if problem.asked in asked]
+    train_messages = {problem.asked for problem in train if problem.prompt in prompts}
+    return [problem for problem in heldout if problem.asked in train_messages]
 
 
 def refuse_overlap(task: str, train: Sequence[Problem], heldout: Sequence[Problem]) -> None:
     """Raises `ConfigError` if a problem of `task` is both held out and trained on."""
-    shared = overlap(train, heldout)
-    if shared:
+    leaked = overlap(train, heldout)
+    if leaked:
         remedy = "leave them out of train()"
         if len({problem.prompt for problem in heldout}) < len({problem.answer for problem in heldout}):
             remedy = "if problems differ only in what the model finds out later, give that as Problem(hidden=...)"
         raise ConfigError(
-            f"{len(shared)} of the {len(heldout)} held-out problems of task {task} are training problems too, e.g. "
-            f"{shared[0].id!r}: {remedy}"
+            f"{len(leaked)} of the {len(heldout)} held-out problems of task {task} are training problems too, e.g. "
+            f"{leaked[0].id!r}: {remedy}"
         )

@@ -1,7 +1,7 @@
-"""Reads and writes prepared data sets: folders with problems.parquet and manifest.json.
+"""Reads and writes prepared datasets: folders with problems.parquet and manifest.json.
 
 The manifest records where the problems come from, what they ask for, what was left out and why, and which versions
-checked the answers. It also has the SHA-256 of the Parquet file, which represents the data set in ids.
+checked the answers. It also has the SHA-256 of the Parquet file, which represents the dataset in ids.
 """
 
 from __future__ import annotations
@@ -27,10 +27,10 @@ PROBLEMS, MANIFEST = "problems.parquet", "manifest.json"
 COLUMNS = ("id", "prompt", "answer", "source", "difficulty")
 TOLERANCE = "tolerance"  # a column that custom and older files may lack
 SCHEMA = pa.schema([(name, pa.string()) for name in (*COLUMNS, TOLERANCE)])
-# Columns that exist only if a row has a value, so that other data sets keep their hashes. Turns are messages in JSON.
+# Columns that exist only if a row has a value, so that other datasets keep their hashes. Turns are messages in JSON.
 SYSTEM, TURNS = "system", "turns"
 KNOWN = (*SCHEMA.names, SYSTEM, TURNS)
-NUMBER, EXPRESSION = "number", "expression"  # the kinds of answers that a data set asks for
+NUMBER, EXPRESSION = "number", "expression"  # the kinds of answers that a dataset asks for
 BATCH = 8192  # rows that are read at a time
 AGAIN = "make it with `minrl data prepare`"
 UNREADABLE = (pa.ArrowException, OSError, UnicodeDecodeError)  # raised for a damaged Parquet file
@@ -40,7 +40,7 @@ UNREADABLE = (pa.ArrowException, OSError, UnicodeDecodeError)  # raised for a da
 class PreparedProblem:
     """One row. `prompt` is the published question; instructions and chat templates are added before sampling.
 
-    `tolerance` is how far a numerical answer may be from the reference, like ``1e-1``. Empty if the data set has none.
+    `tolerance` is how far a numerical answer may be from the reference, like ``1e-1``. Empty if the dataset has none.
     `system` and `turns` are the messages before the question.
     """
 
@@ -57,7 +57,7 @@ class PreparedProblem:
 def write_prepared(folder: Path, problems: Sequence[PreparedProblem], manifest: Mapping[str, Any]) -> None:
     """Writes both files atomically. Adds the number of problems and the hash to `manifest`.
 
-    Both files record what the questions ask for. It changes verdicts, so data sets that differ in it must have
+    Both files record what the questions ask for. It changes verdicts, so datasets that differ in it must have
     different hashes.
     """
     columns = {name: [getattr(problem, name) for problem in problems] for name in SCHEMA.names}
@@ -83,19 +83,19 @@ def check_prepared(path: Path) -> Path:
     if not file.is_file():
         raise ConfigError(f"{path} holds no {PROBLEMS}: {AGAIN}")
     try:
-        described = pq.ParquetFile(file)
+        parquet = pq.ParquetFile(file)
     except UNREADABLE as error:
         raise ConfigError(f"{file} is no Parquet file ({first_line(error)}): {AGAIN}") from error
-    lacking = [name for name in COLUMNS if name not in described.schema_arrow.names]
-    if lacking:
-        raise ConfigError(f"{file} has no column {', '.join(lacking)}; it needs {', '.join(COLUMNS)}: {AGAIN}")
-    there = [name for name in KNOWN if name in described.schema_arrow.names]
-    odd = [name for name in there if not _is_text(described.schema_arrow.field(name).type)]
-    if odd:
+    missing = [name for name in COLUMNS if name not in parquet.schema_arrow.names]
+    if missing:
+        raise ConfigError(f"{file} has no column {', '.join(missing)}; it needs {', '.join(COLUMNS)}: {AGAIN}")
+    present = [name for name in KNOWN if name in parquet.schema_arrow.names]
+    non_text = [name for name in present if not _is_text(parquet.schema_arrow.field(name).type)]
+    if non_text:
         raise ConfigError(
-            f"{file}: column {odd[0]} holds {described.schema_arrow.field(odd[0]).type}, not text: {AGAIN}"
+            f"{file}: column {non_text[0]} holds {parquet.schema_arrow.field(non_text[0]).type}, not text: {AGAIN}"
         )
-    if described.metadata.num_rows == 0:
+    if parquet.metadata.num_rows == 0:
         raise ConfigError(f"{file} has no rows: {AGAIN}")
     return file
 
@@ -108,8 +108,8 @@ def read_prepared(path: Path) -> list[PreparedProblem]:
         raise ConfigError(f"{file} is not the file that its {MANIFEST} describes: {AGAIN} once more")
     problems: list[PreparedProblem] = []
     try:
-        there = [name for name in KNOWN if name in pq.read_schema(file).names]
-        for batch in pq.ParquetFile(file).iter_batches(batch_size=BATCH, columns=there):
+        present = [name for name in KNOWN if name in pq.read_schema(file).names]
+        for batch in pq.ParquetFile(file).iter_batches(batch_size=BATCH, columns=present):
             for row in batch.to_pylist():
                 problems.append(_problem(row, file, len(problems)))
     except UNREADABLE as error:
@@ -135,20 +135,22 @@ def _problem(row: Mapping[str, Any], file: Path, number: int) -> PreparedProblem
     )
 
 
-def _turns(text: str, where: str) -> tuple[Turn, ...]:
+def _turns(text: str, row_label: str) -> tuple[Turn, ...]:
     try:
         return tuple(Turn(str(message["role"]), str(message["content"])) for message in json.loads(text))
     except (ValueError, TypeError, KeyError):
-        raise ConfigError(f"{where}: {TURNS} must be a JSON list of messages with role and content: {AGAIN}") from None
+        raise ConfigError(
+            f"{row_label}: {TURNS} must be a JSON list of messages with role and content: {AGAIN}"
+        ) from None
 
 
-def leak_keys(problem: PreparedProblem, spelling: Callable[[str], str] = str) -> tuple[object, object]:
-    """Two keys. If a training problem shares one with a held-out problem, it gives that problem away.
+def leak_keys(problem: PreparedProblem, normalize: Callable[[str], str] = str) -> tuple[object, object]:
+    """Returns two keys. A training problem leaks a held-out problem if they share one of them.
 
     It has the same conversation then, and the same system message or the same answer.
     """
-    asked = (*((role, spelling(content)) for role, content in problem.turns), spelling(problem.prompt))
-    return (asked, SYSTEM, problem.system), (asked, "answer", problem.answer)
+    conversation = (*((role, normalize(content)) for role, content in problem.turns), normalize(problem.prompt))
+    return (conversation, SYSTEM, problem.system), (conversation, "answer", problem.answer)
 
 
 def sha256_of(path: Path) -> str | None:
@@ -174,24 +176,26 @@ def read_expects(path: Path) -> str:
     metadata = pq.read_schema(file).metadata or {}
     manifest = read_manifest(path) or {}
     in_file = metadata.get(b"expects", b"").decode(errors="replace") or None
-    told = check_expects(manifest.get("expects") or in_file or EXPRESSION, f"{path / MANIFEST}: expects")
-    if in_file not in (None, told):
-        raise ConfigError(f"{path / MANIFEST} says that {told} is expected, {file.name} says {in_file}: {AGAIN} again")
-    return told
+    expects = check_expects(manifest.get("expects") or in_file or EXPRESSION, f"{path / MANIFEST}: expects")
+    if in_file not in (None, expects):
+        raise ConfigError(
+            f"{path / MANIFEST} says that {expects} is expected, {file.name} says {in_file}: {AGAIN} again"
+        )
+    return expects
 
 
-def check_expects(word: object, where: str) -> str:
-    if word not in (NUMBER, EXPRESSION):
-        raise ConfigError(f"{where} {word!r} is unknown: write {NUMBER} or {EXPRESSION}")
-    return str(word)
+def check_expects(value: object, setting: str) -> str:
+    if value not in (NUMBER, EXPRESSION):
+        raise ConfigError(f"{setting} {value!r} is unknown: write {NUMBER} or {EXPRESSION}")
+    return str(value)
 
 
 def judged_by(path: Path) -> dict[str, str]:
     """The versions of the packages that checked the references of a prepared set, as far as its manifest has them."""
     manifest = read_manifest(path) or {}
-    judge = manifest.get("judge")
-    if isinstance(judge, dict):
-        return {str(package): str(version) for package, version in judge.items()}
+    versions = manifest.get("judge")
+    if isinstance(versions, dict):
+        return {str(package): str(version) for package, version in versions.items()}
     return {"math-verify": str(manifest["math_verify"])} if "math_verify" in manifest else {}
 
 
@@ -220,7 +224,7 @@ def read_manifest(path: Path) -> dict[str, Any] | None:
     except ValueError as error:
         raise ConfigError(f"{file} is not JSON: {AGAIN} once more") from error
     if not isinstance(content, dict):
-        raise ConfigError(f"{file} is not the manifest of a data set: {AGAIN} once more")
+        raise ConfigError(f"{file} is not the manifest of a dataset: {AGAIN} once more")
     return content
 
 

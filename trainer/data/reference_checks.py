@@ -17,7 +17,7 @@ _CHOICES = re.compile(r"\bA\s?[).:].*\bB\s?[).:]|\b(?:options|choices|which of)\
 
 
 def check_references(problems: Sequence[PreparedProblem], source: str) -> list[str]:
-    """Warnings on a sample of the problems."""
+    """Returns warnings if the references of a sample are constant, mislabelled, or given in the questions."""
     sample = problems[:: len(problems) // SAMPLE_ROWS + 1]
     if len(sample) < MIN_ROWS:
         return []

@@ -51,17 +51,19 @@ class RowTemplate:
             remedy = f"write {format_variable(spaced[0])} for that column" if spaced else "correct the template"
             raise ConfigError(f"{setting} has an error in line {error.lineno} ({error.message}): {remedy}") from None
 
-    def render(self, row: Mapping[str, Any], place: str) -> str:
-        """The text for a row. Raises `ConfigError` with the row's `place` if the template fails."""
+    def render(self, row: Mapping[str, Any], row_label: str) -> str:
+        """The text for a row. Raises `ConfigError` with the row's `row_label` if the template fails."""
         try:
             return self._template.render({ROW: row, **row})
         except UndefinedError as error:
             names = re.findall(r"'([^']*)'", str(error))
             hint = nearest(names[-1], self._columns) if names else ""
             columns = ", ".join(self._columns)
-            raise ConfigError(f"{place}: in {self._setting}, {error}{hint}. The columns are {columns}") from None
+            raise ConfigError(f"{row_label}: in {self._setting}, {error}{hint}. The columns are {columns}") from None
         except Exception as error:  # the user's expressions can raise anything
-            raise ConfigError(f"{place}: {self._setting} fails ({error}): correct the template or the row") from None
+            raise ConfigError(
+                f"{row_label}: {self._setting} fails ({error}): correct the template or the row"
+            ) from None
 
 
 class _Sandbox(ImmutableSandboxedEnvironment):

@@ -27,7 +27,9 @@ class Engine(Protocol):
         The scores of a model that is not among `models` are empty.
         """
 
-    def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
+    def update(
+        self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float
+    ) -> Mapping[str, float]:
         """Takes one optimizer step on a mini-batch with at least one sample. Returns the actor/* and critic/* metrics.
 
         Sample.index points into `scores`. Raises `DivergedError` if anything is not finite. If it is the loss or a
@@ -47,7 +49,7 @@ class Engine(Protocol):
         """Replaces the trained parameters: all, or only the adapters. The optimizer's moments do not change."""
 
     def add_to_average(self, kept: float) -> None:
-        """Moves the average of the trained parameters towards them, and keeps this share of it. Gathers no weights."""
+        """Sets average = kept * average + (1 - kept) * weight for each trained parameter. Gathers no weights."""
 
     def average(self) -> dict[str, Tensor]:
         """A complete copy of the average, in float32 in the host's memory."""
@@ -73,4 +75,4 @@ class Engine(Protocol):
         """Writes the policy in Hugging Face format. With adapters, writes these, and the `merged` model on request."""
 
     def close(self) -> None:
-        """Releases what the engine holds besides memory. Called once at the end, before the generator's `close`."""
+        """Releases what the engine holds besides memory. Called once at the end, before the sampler's `close`."""

@@ -44,11 +44,8 @@ from minrl.trainer.models.lora_files import save_adapted
 from minrl.trainer.models.saving import save_model
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
-_BY_MODELS = (
-    "logprobs",
-    "entropies",
-    "ref_logprobs",
-)  # fields of Scores; `values` need a critic, which only the torch engine has
+# `Scores.values` needs a critic, which only the torch engine has.
+_BY_MODELS = ("logprobs", "entropies", "ref_logprobs")
 
 
 class DeepSpeedEngine:
@@ -77,9 +74,9 @@ class DeepSpeedEngine:
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         rows = [sample.index for sample in mini.samples]  # the scores of other mini-batches are not sent
         samples = tuple(replace(sample, index=index) for index, sample in enumerate(mini.samples))
-        kept = scores.of_rows(rows)
+        batch_scores = scores.of_rows(rows)
         metrics: list[Mapping[str, float]] = self._controller.call(
-            "shard.update", replace(mini, samples=samples), kept, algorithm, lr
+            "shard.update", replace(mini, samples=samples), batch_scores, algorithm, lr
         )
         return metrics[0]
 
@@ -112,7 +109,7 @@ class DeepSpeedEngine:
 
     def average(self) -> dict[str, Tensor]:
         parts = partial(self._controller.call, "shard.state.part_of_average")
-        return {name: from_parts(parts(name), shape) for name, shape in self._shapes().items()}
+        return {name: from_parts(parts(name), shape) for name, shape in self._parameter_shapes().items()}
 
     def set_average(self, weights: Mapping[str, Tensor]) -> None:
         for name in trained(self._shard.policy):
@@ -125,12 +122,12 @@ class DeepSpeedEngine:
     def state(self) -> dict[str, Any]:
         policy: dict[str, Tensor] = {}
         moments: dict[int, dict[str, Tensor]] = {}
-        for index, (name, weight, found) in enumerate(self._controller.stream("shard.state.gather")):
+        for index, (name, weight, parameter_moments) in enumerate(self._controller.stream("shard.state.gather")):
             policy[name] = weight
-            if found:
-                moments[index] = {"step": torch.tensor(float(self._shard.state.updates)), **found}
-        whole = {name: policy[first] for name, first in self._names().items()}
-        return {"policy": whole, "optimizer": {"state": moments, "param_groups": self._param_groups(len(policy))}}
+            if parameter_moments:
+                moments[index] = {"step": torch.tensor(float(self._shard.state.updates)), **parameter_moments}
+        weights = {name: policy[canonical] for name, canonical in self._canonical_parameter_names().items()}
+        return {"policy": weights, "optimizer": {"state": moments, "param_groups": self._param_groups(len(policy))}}
 
     def snapshot(self, trial: Path) -> tuple[dict[str, Any], WriteParts | None]:
         if self._config.engine.ranks == 1 or not all(self._controller.call("shard.state.sees", trial)):
@@ -138,14 +135,14 @@ class DeepSpeedEngine:
         self._controller.call("shard.state.stage")
         layout = {
             "files": [part_file(rank) for rank in range(self._config.engine.ranks)],
-            "names": self._names(),
-            "shapes": self._shapes(),
+            "names": self._canonical_parameter_names(),
+            "shapes": self._parameter_shapes(),
             "updates": self._shard.state.updates,
-            "param_groups": self._param_groups(len(self._shapes())),
+            "param_groups": self._param_groups(len(self._parameter_shapes())),
         }
-        return layout, self._write_parts
+        return layout, self._write_shards
 
-    def _write_parts(self, folder: Path) -> None:
+    def _write_shards(self, folder: Path) -> None:
         with self._controller.naming_the_dead():
             self._shard.state.write(folder)
 
@@ -154,8 +151,8 @@ class DeepSpeedEngine:
         moments = state["optimizer"]["state"]
         self._controller.call("shard.state.set_updates", int(moments[0]["step"]) if moments else 0)
         for index, name in enumerate(trained(self._shard.policy)):
-            found = {key: value for key, value in moments.get(index, {}).items() if key != "step"}
-            self._controller.call("shard.state.set", name, state["policy"][name], found)
+            parameter_moments = {key: value for key, value in moments.get(index, {}).items() if key != "step"}
+            self._controller.call("shard.state.set", name, state["policy"][name], parameter_moments)
 
     def save_policy(self, path: Path, merged: bool = True) -> None:
         policy = self._shard.policy
@@ -171,12 +168,15 @@ class DeepSpeedEngine:
         finally:  # also after a device error, because the other ranks wait for commands
             self._controller.close()
 
-    def _shapes(self) -> dict[str, tuple[int, ...]]:
+    def _parameter_shapes(self) -> dict[str, tuple[int, ...]]:
         """The complete shape of each trained parameter."""
-        return {name: tuple(getattr(p, "ds_shape", p.shape)) for name, p in trained(self._shard.policy).items()}
+        return {
+            name: tuple(getattr(parameter, "ds_shape", parameter.shape))
+            for name, parameter in trained(self._shard.policy).items()
+        }
 
-    def _names(self) -> dict[str, str]:
-        """The names of trained parameters, tied ones under each of theirs, with the first name of each."""
+    def _canonical_parameter_names(self) -> dict[str, str]:
+        """Maps each name of a trained parameter to its first name. They differ only for tied parameters."""
         names = self._shard.policy.named_parameters(remove_duplicate=False)
         first = {id(parameter): name for name, parameter in trained(self._shard.policy).items()}
         return {name: first[id(parameter)] for name, parameter in names if id(parameter) in first}
@@ -194,7 +194,7 @@ class DeepSpeedEngine:
 
 def _merged(shares: Sequence[tuple[Sequence[int], Scores]]) -> Scores:
     """The scores of all rows in order, from each rank's rows and their scores."""
-    place = {row: (scores, i) for rows, scores in shares for i, row in enumerate(rows)}
-    order = [place[row] for row in sorted(place)]
+    by_row = {row: (scores, i) for rows, scores in shares for i, row in enumerate(rows)}
+    order = [by_row[row] for row in sorted(by_row)]
     logprobs, entropies, references = ([getattr(scores, name)[i] for scores, i in order] for name in _BY_MODELS)
     return Scores(logprobs, entropies, references)

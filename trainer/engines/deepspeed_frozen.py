@@ -28,7 +28,7 @@ MOVED = "reference"
 
 
 class FrozenShare:
-    """The part of one rank. All ranks call the same method at the same time."""
+    """One rank's part of the frozen models. All ranks call the same method at the same time."""
 
     def __init__(self, config: TrialConfig, shard: Shard, device: torch.device, world: World) -> None:
         self._config = config
@@ -42,7 +42,7 @@ class FrozenShare:
         )
         self._others: dict[str, PreTrainedModel] = {}
         self._base: dict[str, Tensor] = {}
-        self._moved: dict[str, Tensor] = {}
+        self._moved_weights: dict[str, Tensor] = {}
 
     def load(self, name: str, path: Path) -> None:
         self._others[name] = load_frozen(path, self._config, self._device)
@@ -55,74 +55,79 @@ class FrozenShare:
 
     @torch.no_grad()
     def move(self, mix: float) -> None:
-        self._begin_at_base()
+        """Moves the reference towards the policy; all the way with a `mix` of 1."""
+        self._init_moved_weights()
         for name, weight in self._shard.weights():  # all ranks gather all of them
-            if name in self._moved:
-                self._moved[name].lerp_(weight.to("cpu", torch.float32), mix)
+            if name in self._moved_weights:
+                self._moved_weights[name].lerp_(weight.to("cpu", torch.float32), mix)
 
     def weight(self, name: str) -> Tensor | None:
-        return self._moved[name].clone() if name in self._moved else None
+        return self._moved_weights[name].clone() if name in self._moved_weights else None
 
     def set_weight(self, name: str, weight: Tensor) -> None:
-        self._begin_at_base()
-        if name in self._moved:
-            self._moved[name].copy_(weight)
+        self._init_moved_weights()
+        if name in self._moved_weights:
+            self._moved_weights[name].copy_(weight)
 
     def forget(self) -> None:
-        self._moved.clear()
+        """Discards the moved weights, so that the reference is the base model again."""
+        self._moved_weights.clear()
 
     def names(self) -> list[str]:
-        return [name for name, _, _ in self._parameters()]
+        return [name for name, _, _ in self._parameters_with_owners()]
 
-    def _begin_at_base(self) -> None:
-        for name, parameter, owner in self._parameters():
-            if owner == self._rank and name not in self._moved:
+    def _init_moved_weights(self) -> None:
+        for name, parameter, owner in self._parameters_with_owners():
+            if owner == self._rank and name not in self._moved_weights:
                 self._base[name] = parameter.detach().to("cpu", copy=True)
-                self._moved[name] = self._base[name].to(torch.float32, copy=True)
+                self._moved_weights[name] = self._base[name].to(torch.float32, copy=True)
 
-    def _parameters(self) -> Iterator[tuple[str, Tensor, int]]:
+    def _parameters_with_owners(self) -> Iterator[tuple[str, Tensor, int]]:
         """The parameters of the engine's reference, each with the rank that keeps its moved weight."""
         assert self._shard.reference is not None
-        for number, (name, parameter) in enumerate(self._shard.reference.named_parameters()):
-            yield name, parameter, number % self._ranks
+        for index, (name, parameter) in enumerate(self._shard.reference.named_parameters()):
+            yield name, parameter, index % self._ranks
 
     @contextmanager
     def _with_moved_weights(self) -> Iterator[PreTrainedModel]:
-        self._share_out(self._moved)
+        self._broadcast_into_reference(self._moved_weights)
         yield self._shard.reference
-        self._share_out(self._base)
+        self._broadcast_into_reference(self._base)
 
     @torch.no_grad()
-    def _share_out(self, weights: Mapping[str, Tensor]) -> None:
-        for name, parameter, owner in self._parameters():
+    def _broadcast_into_reference(self, weights: Mapping[str, Tensor]) -> None:
+        for name, parameter, owner in self._parameters_with_owners():
             if owner == self._rank:
                 parameter.copy_(weights[name])
             dist.broadcast(parameter.data, owner)
 
 
 class RankedFrozenModels(FrozenModels):
-    """Rank 0's view. With LoRA the engine has no reference, so a moved one stays a complete model on rank 0."""
+    """The frozen models as rank 0 uses them: each call runs on all ranks.
+
+    With LoRA the engine has no reference, so a moved one stays a complete model on rank 0.
+    """
 
     def __init__(
         self, config: TrialConfig, base: Path, others: Mapping[str, Path], device: torch.device, controller: Controller
     ) -> None:
         self._controller = controller
         self._moves_on_ranks = config.model.lora_rank == 0
-        self._on_ranks: dict[str, Path] = {}
+        self._distributed_paths: dict[str, Path] = {}
         super().__init__(config, base, others, device)
 
     def _add(self, name: str, path: Path) -> None:
         self._controller.call("frozen.load", name, path)
-        self._on_ranks[name] = path
+        self._distributed_paths[name] = path
 
     @property
     def has_reference(self) -> bool:
-        return MOVED in self._on_ranks or super().has_reference
+        return MOVED in self._distributed_paths or super().has_reference
 
     def score(self, name: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
-        if name not in self._on_ranks:
+        if name not in self._distributed_paths:
             return super().score(name, rollouts)
-        check_positions(name, load_shape(self._on_ranks[name]), rollouts)
+        check_positions(name, load_shape(self._distributed_paths[name]), rollouts)
         shares = self._controller.call("frozen.score", name, list(rollouts))
         by_row = {row: scores for share in shares for row, scores in share.items()}
         rows = [by_row[row] for row in range(len(rollouts))]
@@ -133,14 +138,14 @@ class RankedFrozenModels(FrozenModels):
             super().reset_reference(weights, mix)
             return
         self._controller.call("frozen.move", mix)
-        self._on_ranks[MOVED] = self._base
+        self._distributed_paths[MOVED] = self._base
 
     def state(self) -> dict[str, Tensor]:
-        if MOVED not in self._on_ranks:
+        if MOVED not in self._distributed_paths:
             return super().state()
         weights = {}
         for name in self._controller.served.frozen.names():
-            [weights[name]] = [found for found in self._controller.call("frozen.weight", name) if found is not None]
+            [weights[name]] = [weight for weight in self._controller.call("frozen.weight", name) if weight is not None]
         return weights
 
     def load_state(self, weights: Mapping[str, Tensor]) -> None:
@@ -148,7 +153,7 @@ class RankedFrozenModels(FrozenModels):
             super().load_state(weights)
             return
         self._controller.call("frozen.forget")
-        self._on_ranks.pop(MOVED, None)
+        self._distributed_paths.pop(MOVED, None)
         for name, weight in weights.items():
             self._controller.call("frozen.set_weight", name, weight)
-            self._on_ranks[MOVED] = self._base
+            self._distributed_paths[MOVED] = self._base

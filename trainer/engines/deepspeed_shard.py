@@ -55,7 +55,10 @@ class _Root(torch.nn.Module):
 
 
 class Shard:
-    """One rank's part. `policy` and `reference` have the trial's `compute_dtype`. DeepSpeed takes over the policy."""
+    """One rank's part of the DeepSpeed engine.
+
+    `policy` and `reference` have the dtype in which the trial computes. DeepSpeed takes over the policy.
+    """
 
     def __init__(
         self,
@@ -74,11 +77,11 @@ class Shard:
                 "engine.zero_stage=0 trains float32 weights, and these are bfloat16: "
                 "set engine.zero_stage to 1, 2 or 3, or engine.dtype=float32"
             )
-        self._clips_itself = clips_itself(config.engine, bf16)
+        self._deepspeed_clips = clips_itself(config.engine, bf16)
         self.policy = policy.eval()  # evaluation mode, for the same reasons as in the torch engine
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
         self._device = device
-        self._least_chunks = head_chunks(config.engine) if on_gpu(config) else 1
+        self._min_chunks = head_chunks(config.engine) if on_gpu(config) else 1
         self._pass_config = replace(config.engine, dtype=Dtype.float32)  # no autocast: the weights themselves are bf16
         self._passes = Passes(
             self._pass_config,
@@ -91,8 +94,10 @@ class Shard:
             config.rollout.temperature,
         )
         self._engine = _initialize(_Root(policy, device), config, bf16)
-        own_adam = config.engine.offload is not Offload.none
-        self.state = ShardState(self.policy, self._engine, self._stage, not self._clips_itself, own_adam, device, world)
+        uses_cpu_adam = config.engine.offload is not Offload.none
+        self.state = ShardState(
+            self.policy, self._engine, self._stage, not self._deepspeed_clips, uses_cpu_adam, device, world
+        )
 
     # --- training -----------------------------------------------------------------------------------------------------
 
@@ -101,33 +106,39 @@ class Shard:
         """This rank's share of the rows of `rollouts`, ascending, and their scores."""
         return self._passes.score(self.policy, self.reference, rollouts, models)
 
-    def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
+    def update(
+        self, mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float
+    ) -> Mapping[str, float]:
         """Like `Engine.update`. Raises `DivergedError` on all ranks or on none."""
-        passes = len(self._passes.share(self.policy, mini, algorithm))
-        totals = self._passes.differentiate(self.policy, mini, scores, algorithm, self._backward(passes))
+        num_passes = len(self._passes.share(self.policy, mini_batch, algorithm))
+        totals = self._passes.differentiate(
+            self.policy, mini_batch, scores, algorithm, self._make_backward_fn(num_passes)
+        )
         totals = joined(self._world.gather(totals))
-        norm = self._norm_before_step()
+        norm = self._clip_grad_norm()
         if not all_finite(norm, totals):
             raise DivergedError("the loss or its gradient is not finite")
         for group in self._engine.optimizer.param_groups:
             group["lr"] = lr
         self._engine.step()
-        if self._clips_itself:
+        if self._deepspeed_clips:
             norm = float(self._engine.get_global_grad_norm())
             if self._engine.optimizer.overflow or not math.isfinite(norm):  # DeepSpeed skipped the step
                 raise DivergedError("the loss or its gradient is not finite")
         self.state.updates += 1
-        if not self._everywhere(all(torch.isfinite(shard).all().item() for shard in self._own_weights())):
+        if not self._is_true_on_all_ranks(
+            all(torch.isfinite(shard).all().item() for shard in self._iter_local_weights())
+        ):
             raise DivergedError("a weight is not finite")
         return actor_metrics(totals, norm, lr, algorithm)
 
-    def store_gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> Mapping[str, float]:
+    def store_gradient(self, mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> Mapping[str, float]:
         """An `update` that changes no weight, and leaves its clipped gradient as Adam's first moment."""
         [group] = self._engine.optimizer.param_groups
         betas = group["betas"]
         group["betas"] = (0.0, betas[1])
         try:
-            return self.update(mini, scores, algorithm, lr=0.0)
+            return self.update(mini_batch, scores, algorithm, lr=0.0)
         finally:
             group["betas"] = betas
 
@@ -137,42 +148,42 @@ class Shard:
 
     def _forward(self, policy: PreTrainedModel, *arguments: Any, **options: Any) -> tuple[Tensor, Tensor]:
         """Runs the policy through DeepSpeed's engine."""
-        values: tuple[Tensor, Tensor] = self._engine(*arguments, **options, agree=self._most)
+        values: tuple[Tensor, Tensor] = self._engine(*arguments, **options, agree=self._agree_on_num_chunks)
         return values
 
-    def _most(self, chunks: int) -> int:
+    def _agree_on_num_chunks(self, chunks: int) -> int:
         """The number of chunks for all ranks, because with ZeRO-3 they gather the head together for each chunk.
 
         On a GPU it is also the same in all passes. ZeRO-3 fetches weights ahead only while passes repeat the first one.
         """
         if self._stage != 3:
             return chunks
-        most: int = max(self._world.gather(chunks))
-        return max(most, self._least_chunks)
+        max_chunks: int = max(self._world.gather(chunks))
+        return max(max_chunks, self._min_chunks)
 
-    def _backward(self, passes: int) -> Callable[[Tensor], None]:
+    def _make_backward_fn(self, num_passes: int) -> Callable[[Tensor], None]:
         """Makes gradients the sum over ranks. DeepSpeed averages them, but the denominators already count all ranks."""
-        left = iter(range(passes - 1, -1, -1))
+        remaining = iter(range(num_passes - 1, -1, -1))
 
         def backward(loss: Tensor) -> None:
-            self._engine.set_gradient_accumulation_boundary(next(left) == 0)
+            self._engine.set_gradient_accumulation_boundary(next(remaining) == 0)
             self._engine.backward(loss * self._world.ranks)
 
         return backward
 
-    def _norm_before_step(self) -> float:
+    def _clip_grad_norm(self) -> float:
         """Clips plain float32 gradients and returns their norm.
 
         Otherwise returns 0, because DeepSpeed knows it after the step.
         """
-        if self._clips_itself:
+        if self._deepspeed_clips:
             return 0.0
         return torch.nn.utils.clip_grad_norm_(trained(self.policy).values(), self._grad_clip).item()
 
-    def _everywhere(self, here: bool) -> bool:
-        return all(self._world.gather(here))
+    def _is_true_on_all_ranks(self, condition: bool) -> bool:
+        return all(self._world.gather(condition))
 
-    def _own_weights(self) -> Iterator[Tensor]:
+    def _iter_local_weights(self) -> Iterator[Tensor]:
         parameters: Iterable[Any] = trained(self.policy).values()  # which have more attributes with ZeRO-3
         for parameter in parameters:
             if self._stage == 3:
@@ -187,9 +198,9 @@ class Shard:
 
         With ZeRO-3 they are gathered one at a time, each as a copy.
         """
-        return policy_weights(self.policy, self._whole)
+        return policy_weights(self.policy, self._gather_full_weight)
 
-    def _whole(self, parameter: torch.nn.Parameter) -> Tensor:
+    def _gather_full_weight(self, parameter: torch.nn.Parameter) -> Tensor:
         with gathered(parameter, self._stage):
             return parameter.detach().clone() if self._stage == 3 else parameter.detach()
 

@@ -27,7 +27,7 @@ LEAVE_S = 1.0  # for a file that is complete: rank 0 waits for the others before
 
 
 class ShardState:
-    """The state of `engine`, which DeepSpeed made for `policy`.
+    """One rank's weights and optimizer state in the DeepSpeed `engine` of `policy`.
 
     plain: whether the engine has float32 weights without ZeRO, which are complete on every rank.
     steps_are_numbers: as in the state of DeepSpeed's own Adam.
@@ -46,7 +46,7 @@ class ShardState:
         self._policy = policy
         self._engine = engine
         self._stage = stage
-        self._plain = plain
+        self._is_unsharded = plain
         self._steps_are_numbers = steps_are_numbers
         self._device = device
         self._world = world
@@ -65,32 +65,38 @@ class ShardState:
         """
         from deepspeed.utils import safe_get_full_fp32_param, safe_get_full_optimizer_state
 
-        wanted = self._moments()
+        moment_keys = self._moment_keys()
         for name, parameter in trained(self._policy).items():
-            if self._plain:
+            if self._is_unsharded:
                 weight = parameter.detach()
-                moments = {key: self._engine.optimizer.state[parameter][key] for key in wanted}
+                moments = {key: self._engine.optimizer.state[parameter][key] for key in moment_keys}
             else:
                 weight = safe_get_full_fp32_param(parameter)
-                moments = {key: safe_get_full_optimizer_state(parameter, key) for key in wanted}
+                moments = {key: safe_get_full_optimizer_state(parameter, key) for key in moment_keys}
             if self._world.rank > 0:  # other ranks only take part in gathering
                 yield name, torch.empty(0), {}
                 continue
             # These must be copies: on a CPU, some are the tensors that the next update changes.
-            yield name, weight.to("cpu", copy=True), {key: m.to("cpu", copy=True) for key, m in moments.items()}
+            yield (
+                name,
+                weight.to("cpu", copy=True),
+                {key: moment.to("cpu", copy=True) for key, moment in moments.items()},
+            )
 
     def set_updates(self, updates: int) -> None:
         """Prepares the optimizer to resume after `updates` steps. `set` then sets its moments."""
         self.updates = updates
         optimizer = self._engine.optimizer
-        inner = optimizer if self._plain else optimizer.optimizer
+        inner = optimizer if self._is_unsharded else optimizer.optimizer
         inner.state.clear()
-        is_linked = not self._plain and self._stage < 3  # ZeRO 1 and 2 keep views of the moments for each parameter
+        is_linked = (
+            not self._is_unsharded and self._stage < 3
+        )  # ZeRO 1 and 2 keep views of the moments for each parameter
         if is_linked:
             optimizer._hp_optimizer_states_linked = False
         if updates == 0:
             return
-        for flat in self._stepped(inner):
+        for flat in self._list_optimizer_tensors(inner):
             inner.state[flat] = {
                 "step": updates if self._steps_are_numbers else torch.tensor(float(updates)),
                 **{k: torch.zeros_like(flat) for k in MOMENTS},
@@ -98,7 +104,7 @@ class ShardState:
         if is_linked:
             optimizer._lazy_init_hp_params_optimizer_state()
 
-    def _stepped(self, optimizer: torch.optim.Optimizer) -> list[Tensor]:
+    def _list_optimizer_tensors(self, optimizer: torch.optim.Optimizer) -> list[Tensor]:
         """The tensors that the inner optimizer updates. With ZeRO-3 it has them only during a step."""
         if self._stage == 3:
             return list(self._engine.optimizer.fp32_partitioned_groups_flat)
@@ -122,7 +128,7 @@ class ShardState:
             safe_set_local_fp32_param(parameter, padded_shard(weight, size, rank).to(device))
             for key, moment in moments.items():
                 safe_set_local_optimizer_state(parameter, padded_shard(moment, size, rank).to(device), key)
-        elif self._plain:
+        elif self._is_unsharded:
             for key, moment in moments.items():
                 self._engine.optimizer.state[parameter][key].copy_(moment)
         else:
@@ -134,16 +140,18 @@ class ShardState:
 
     def add_to_average(self, kept: float) -> None:
         """Averages the optimizer's float32 weights: in bfloat16, most small updates are lost."""
-        own = ((name, self._own(each, ())[1][WEIGHT]) for name, each in trained(self._policy).items())
-        add_to(self._average, own, kept)
+        local = (
+            (name, self._get_local_shard(parameter, ())[1][WEIGHT]) for name, parameter in trained(self._policy).items()
+        )
+        add_to(self._average, local, kept)
 
     def part_of_average(self, name: str) -> tuple[int, Tensor]:
         """Where this rank's part starts in the flat parameter, and its values."""
-        return self._own(self._policy.get_parameter(name), ())[0], self._average[name]
+        return self._get_local_shard(self._policy.get_parameter(name), ())[0], self._average[name]
 
-    def set_average(self, name: str, whole: Tensor) -> None:
-        start, own = self._own(self._policy.get_parameter(name), ())
-        self._average[name] = whole.flatten()[start : start + own[WEIGHT].numel()].clone()
+    def set_average(self, name: str, full: Tensor) -> None:
+        start, local = self._get_local_shard(self._policy.get_parameter(name), ())
+        self._average[name] = full.flatten()[start : start + local[WEIGHT].numel()].clone()
 
     # --- in parts, one file for each rank -----------------------------------------------------------------------------
 
@@ -155,22 +163,22 @@ class ShardState:
         """Copies this rank's part of each trained parameter to the host's memory, for `write`."""
         self._parts = {}
         for name, parameter in trained(self._policy).items():
-            start, values = self._own(parameter, self._moments())
+            start, values = self._get_local_shard(parameter, self._moment_keys())
             if self._average:
                 values[AVERAGE] = self._average[name]
-            self._parts[name] = {START: start, **{key: v.to("cpu", copy=True) for key, v in values.items()}}
+            self._parts[name] = {START: start, **{key: tensor.to("cpu", copy=True) for key, tensor in values.items()}}
         if self._world.rank > 0:
             self._writer = Thread(target=self.write, name="checkpoint", daemon=True)
             self._writer.start()
 
     def write(self, folder: Path | None = None) -> None:
         """Writes what was staged, in a thread on each rank. Only rank 0's caller knows the folder, and gets errors."""
-        place: Path = self._world.broadcast_in_background(folder, source=0)
+        target: Path = self._world.broadcast_in_background(folder, source=0)
         parts = self._parts
         self._parts = {}
         failure = None
         try:
-            with atomic_path(place / part_file(self._world.rank)) as temporary, open(temporary, "wb") as file:
+            with atomic_path(target / part_file(self._world.rank)) as temporary, open(temporary, "wb") as file:
                 torch.save(parts, file)
         except (OSError, RuntimeError) as error:  # torch raises the second if it cannot close the file
             failure = error
@@ -179,28 +187,28 @@ class ShardState:
         if self._world.rank == 0 and first_failure is not None:
             raise first_failure
 
-    def _own(self, parameter: Any, wanted: Sequence[str]) -> tuple[int, dict[str, Tensor]]:
+    def _get_local_shard(self, parameter: Any, moment_keys: Sequence[str]) -> tuple[int, dict[str, Tensor]]:
         """Where this rank's part of the flat parameter starts, and its float32 weight and moments, without padding."""
         from deepspeed.utils import safe_get_local_fp32_param, safe_get_local_optimizer_state
 
         rank, ranks = self._world.rank, self._world.ranks
-        if self._plain:
+        if self._is_unsharded:
             size = -(-parameter.numel() // ranks)
             state = self._engine.optimizer.state[parameter]
-            whole = {WEIGHT: parameter.detach(), **{key: state[key] for key in wanted}}
-            return size * rank, {key: v.flatten()[size * rank : size * (rank + 1)] for key, v in whole.items()}
+            full = {WEIGHT: parameter.detach(), **{key: state[key] for key in moment_keys}}
+            return size * rank, {key: tensor.flatten()[size * rank : size * (rank + 1)] for key, tensor in full.items()}
         if self._stage == 3:
-            size, values = parameter.ds_tensor.numel(), parameter.ds_numel
-            own = {WEIGHT: safe_get_local_fp32_param(parameter)}
-            own |= {key: safe_get_local_optimizer_state(parameter, key) for key in wanted}
-            return size * rank, {key: without_padding(v, values, rank) for key, v in own.items()}
+            size, numel = parameter.ds_tensor.numel(), parameter.ds_numel
+            local = {WEIGHT: safe_get_local_fp32_param(parameter)}
+            local |= {key: safe_get_local_optimizer_state(parameter, key) for key in moment_keys}
+            return size * rank, {key: without_padding(tensor, numel, rank) for key, tensor in local.items()}
         mapping = parameter._hp_mapping  # DeepSpeed's functions for ZeRO 1 and 2 gather the complete parameter
         if mapping is None:
-            return 0, {key: torch.empty(0) for key in (WEIGHT, *wanted)}
-        moments = {key: mapping.get_hp_fragment(key) for key in wanted}
+            return 0, {key: torch.empty(0) for key in (WEIGHT, *moment_keys)}
+        moments = {key: mapping.get_hp_fragment(key) for key in moment_keys}
         return mapping.lp_fragment_address.start, {WEIGHT: mapping.get_hp_fragment(), **moments}
 
-    def _moments(self) -> tuple[str, ...]:
+    def _moment_keys(self) -> tuple[str, ...]:
         return MOMENTS if self.updates else ()
 
     def close(self) -> None:
@@ -228,15 +236,15 @@ def gathered(parameter: torch.nn.Parameter, stage: int, written: bool = False) -
         yield
 
 
-def padded_shard(whole: Tensor, size: int, rank: int) -> Tensor:
-    """The flat shard [size] of `whole` on rank `rank`, padded with 0.
+def padded_shard(full: Tensor, size: int, rank: int) -> Tensor:
+    """The flat shard [size] of `full` on rank `rank`, padded with 0.
 
     Example: 5 values on 2 ranks have shards of 3. Rank 1 holds the last two, and a 0.
     """
-    own = whole.flatten()[size * rank : size * (rank + 1)]
-    return torch.nn.functional.pad(own, (0, size - len(own)))
+    local = full.flatten()[size * rank : size * (rank + 1)]
+    return torch.nn.functional.pad(local, (0, size - len(local)))
 
 
-def without_padding(shard: Tensor, values: int, rank: int) -> Tensor:
-    """A shard without its padding, which was never written. `values` is the number of values in the whole tensor."""
-    return shard.flatten()[: max(0, values - shard.numel() * rank)]
+def without_padding(shard: Tensor, numel: int, rank: int) -> Tensor:
+    """A shard without its padding, which was never written. `numel` is the number of values in the whole tensor."""
+    return shard.flatten()[: max(0, numel - shard.numel() * rank)]

@@ -38,7 +38,7 @@ from minrl.trainer.models.packing import MicroBatch, deal, pack_pairs
 from minrl.trainer.models.prompt_sharing import deal_shared
 from minrl.trainer.rollout import Rollout, Scores, Scoring, is_scored
 
-CHECKED = 16  # the policy scores one in this many of the responses whose log-probabilities the generator has returned
+CHECKED = 16  # the policy scores one in this many of the responses whose log-probabilities the sampler has returned
 
 
 def autocast(config: EngineConfig, device: torch.device) -> torch.autocast:
@@ -47,7 +47,7 @@ def autocast(config: EngineConfig, device: torch.device) -> torch.autocast:
 
 
 class Passes:
-    """Scores and differentiates on `device`, in micro-batches of at most `config.micro_batch_tokens` tokens.
+    """Runs forward and backward passes on `device`, in micro-batches of at most `config.micro_batch_tokens`.
 
     The attention determines how sequences are laid out in them (`trainer.models.attention`).
 
@@ -68,7 +68,8 @@ class Passes:
         temperature: float = 1.0,
     ) -> None:
         self._config = config
-        self._rank, self._ranks = rank, ranks
+        self._rank = rank
+        self._ranks = ranks
         self._forward = forward if temperature == 1 else partial(forward, temperature=temperature)
         self._temperature = temperature
         self._gather = gather
@@ -86,35 +87,37 @@ class Passes:
     ) -> tuple[list[int], Scores]:
         """This rank's share of the rows of `rollouts`, ascending, with the scores by policy and reference.
 
-        Without a `reference`, the policy with its adapters off takes its place. The generator's log-probabilities are
-        used if it returned any. The policy then scores only one response in `CHECKED`, for `check_sync`.
+        Without a `reference`, the policy with its adapters off takes its place. The sampler's log-probabilities are
+        used if it returned any. The policy then scores only one response in `CHECKED`, for `check_sampler_sync`.
         """
         with_scores = [row for row, rollout in enumerate(rollouts) if rollout.entropies is not None]
-        checked = -(-len(with_scores) // CHECKED)  # rounded up
-        taken = frozenset(with_scores[checked:])
-        logprobs = {row: torch.tensor(rollouts[row].logprobs) for row in taken}
-        entropies = {row: torch.tensor(rollouts[row].entropies) for row in taken}
+        num_checked = -(-len(with_scores) // CHECKED)  # rounded up
+        from_sampler = frozenset(with_scores[num_checked:])
+        logprobs = {row: torch.tensor(rollouts[row].logprobs) for row in from_sampler}
+        entropies = {row: torch.tensor(rollouts[row].entropies) for row in from_sampler}
         references: dict[int, Tensor] = {}
-        own: list[int] = []
-        for rows in ([row for row in range(len(rollouts)) if row not in taken], sorted(taken)):
-            for micro in self._share(policy, [rollouts[row] for row in rows]):
-                asked = [rows[place] for place in micro.rows]
-                batch = collate_for(policy, [rollouts[row] for row in asked], self._device)
-                lines: list[tuple[dict[int, Tensor], Tensor]] = []
+        local_rows: list[int] = []
+        for rows in ([row for row in range(len(rollouts)) if row not in from_sampler], sorted(from_sampler)):
+            for micro_batch in self._split_rollouts_for_rank(policy, [rollouts[row] for row in rows]):
+                batch_rows = [rows[index] for index in micro_batch.rows]
+                batch = collate_for(policy, [rollouts[row] for row in batch_rows], self._device)
+                outputs: list[tuple[dict[int, Tensor], Tensor]] = []
                 with self._autocast:
-                    if Scoring.policy in models and asked[0] not in taken:
-                        both = self._forward(policy, batch, self._config.logit_chunk_tokens)
-                        lines += zip((logprobs, entropies), both, strict=True)
+                    if Scoring.policy in models and batch_rows[0] not in from_sampler:
+                        policy_outputs = self._forward(policy, batch, self._config.logit_chunk_tokens)
+                        outputs += zip((logprobs, entropies), policy_outputs, strict=True)
                     if Scoring.reference in models:
-                        lines.append((references, self._refer(policy, reference, batch)))
-                if not micro.counts:
+                        outputs.append((references, self._reference_logprobs(policy, reference, batch)))
+                if not micro_batch.counts:
                     continue
-                own += asked
-                for into, values in lines:
-                    for row, line, mask in zip(asked, values.cpu(), batch.mask.cpu(), strict=True):
-                        into[row] = line[mask]
-        own.sort()
-        return own, Scores(_rows(logprobs, own), _rows(entropies, own), _rows(references, own), told=taken)
+                local_rows += batch_rows
+                for by_row, values in outputs:
+                    for row, padded_row, mask in zip(batch_rows, values.cpu(), batch.mask.cpu(), strict=True):
+                        by_row[row] = padded_row[mask]
+        local_rows.sort()
+        return local_rows, Scores(
+            _rows(logprobs, local_rows), _rows(entropies, local_rows), _rows(references, local_rows), told=from_sampler
+        )
 
     def score_alone(self, model: PreTrainedModel, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
         """The log-probabilities and entropies of all `rollouts` under one model, for a single rank."""
@@ -123,19 +126,21 @@ class Passes:
 
     @torch.no_grad()
     def score_share(self, model: PreTrainedModel, rollouts: Sequence[Rollout]) -> dict[int, tuple[Tensor, Tensor]]:
-        """The same for this rank's share, by row. The model must be complete on each rank."""
+        """The log-probabilities and entropies, [T] each, of this rank's rows. Each rank needs the complete model."""
         rows: dict[int, tuple[Tensor, Tensor]] = {}
-        for micro in self._share(model, rollouts):
-            if not micro.counts:
+        for micro_batch in self._split_rollouts_for_rank(model, rollouts):
+            if not micro_batch.counts:
                 continue
-            batch = collate_for(model, [rollouts[row] for row in micro.rows], self._device)
+            batch = collate_for(model, [rollouts[row] for row in micro_batch.rows], self._device)
             with self._autocast:
                 logprobs, entropies = self._forward(model, batch, self._config.logit_chunk_tokens)
-            lines = zip(micro.rows, logprobs.cpu(), entropies.cpu(), batch.mask.cpu(), strict=True)
-            rows |= {row: (chosen[mask], entropy[mask]) for row, chosen, entropy, mask in lines}
+            padded_rows = zip(micro_batch.rows, logprobs.cpu(), entropies.cpu(), batch.mask.cpu(), strict=True)
+            rows |= {row: (logprob[mask], entropy[mask]) for row, logprob, entropy, mask in padded_rows}
         return rows
 
-    def _refer(self, policy: PreTrainedModel, reference: PreTrainedModel | None, batch: TokenBatch) -> Tensor:
+    def _reference_logprobs(
+        self, policy: PreTrainedModel, reference: PreTrainedModel | None, batch: TokenBatch
+    ) -> Tensor:
         if reference is not None:
             return logprobs_alone(reference, batch, self._config.logit_chunk_tokens, self._temperature)
         with adapters_off(policy):
@@ -144,7 +149,7 @@ class Passes:
     def differentiate(
         self,
         policy: PreTrainedModel,
-        mini: MiniBatch,
+        mini_batch: MiniBatch,
         scores: Scores,
         algorithm: AlgorithmConfig,
         backward: Callable[[Tensor], None],
@@ -155,31 +160,43 @@ class Passes:
         denominator. `joined` combines the totals of the shares for `actor_metrics`. Samples without a gradient
         (`with_gradient`) need no pass, and rank 0 adds their totals from the scores.
         """
-        weights = token_weights(mini.kept_lengths, mini.all_lengths, algorithm, self._max_response_length)
-        totals = self._spared(mini, weights, scores, algorithm) if self._rank == 0 else {}
-        whole = self._whole(policy, mini, weights, scores, algorithm) if is_whole(algorithm) else None
-        if whole is not None and self._rank == 0:
-            totals = joined([totals, whole.totals])
-        for micro in self.share(policy, mini, algorithm):
-            used = [weights[row] if micro.counts else 0.0 for row in micro.rows]
-            loss, sums = self._loss(policy, mini, micro, used, scores, algorithm, whole)
+        weights = token_weights(mini_batch.kept_lengths, mini_batch.all_lengths, algorithm, self._max_response_length)
+        totals = self._totals_of_skipped_samples(mini_batch, weights, scores, algorithm) if self._rank == 0 else {}
+        batch_loss = (
+            self._compute_mini_batch_loss(policy, mini_batch, weights, scores, algorithm)
+            if is_whole(algorithm)
+            else None
+        )
+        if batch_loss is not None and self._rank == 0:
+            totals = joined([totals, batch_loss.totals])
+        for micro_batch in self.share(policy, mini_batch, algorithm):
+            micro_weights = [weights[row] if micro_batch.counts else 0.0 for row in micro_batch.rows]
+            loss, sums = self._micro_batch_loss(
+                policy, mini_batch, micro_batch, micro_weights, scores, algorithm, batch_loss
+            )
             with same_bits_backward():
                 backward(loss)
-            totals = joined([totals, {name: value.item() if micro.counts else 0.0 for name, value in sums.items()}])
+            totals = joined(
+                [totals, {name: value.item() if micro_batch.counts else 0.0 for name, value in sums.items()}]
+            )
         return totals
 
-    def slopes(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, current: Scores) -> list[Tensor]:
+    def slopes(
+        self, mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, current: Scores
+    ) -> list[Tensor]:
         """For each sample [2, T]: the derivatives of the loss by its log-probabilities and by its entropies.
 
         current: the policy's own scores, with a row for each sample. A step function may have changed `scores`.
         """
-        weights = token_weights(mini.kept_lengths, mini.all_lengths, algorithm, self._max_response_length)
+        weights = token_weights(mini_batch.kept_lengths, mini_batch.all_lengths, algorithm, self._max_response_length)
         logprobs, entropies = (self._padded(rows).requires_grad_() for rows in (current.logprobs, current.entropies))
-        mask = self._padded([torch.ones(length) for length in mini.kept_lengths])
-        with _seeded_by(mini):
-            loss, _ = self._loss_of(mini.samples, (logprobs, entropies, mask), weights, scores, algorithm)
-        both = torch.stack(torch.autograd.grad(loss, (logprobs, entropies)), dim=1).cpu()
-        return [row[:, :length] for row, length in zip(both, mini.kept_lengths, strict=True)]
+        mask = self._padded([torch.ones(length) for length in mini_batch.kept_lengths])
+        with _seeded_by(mini_batch):
+            loss, _ = self._loss_from_outputs(
+                mini_batch.samples, (logprobs, entropies, mask), weights, scores, algorithm
+            )
+        gradients = torch.stack(torch.autograd.grad(loss, (logprobs, entropies)), dim=1).cpu()
+        return [row[:, :length] for row, length in zip(gradients, mini_batch.kept_lengths, strict=True)]
 
     def weighted_sums(
         self, policy: PreTrainedModel, rollouts: Sequence[Rollout], weights: Sequence[Sequence[Tensor]]
@@ -188,58 +205,65 @@ class Passes:
 
         Yields a set's number and its sum over one micro-batch. Call ``backward(retain_graph=True)`` on each at once.
         """
-        for micro in self._share(policy, rollouts):
-            batch = collate_for(policy, [rollouts[row] for row in micro.rows], self._device)
+        for micro_batch in self._split_rollouts_for_rank(policy, rollouts):
+            batch = collate_for(policy, [rollouts[row] for row in micro_batch.rows], self._device)
             with self._autocast:
                 hidden = response_states(policy, batch)
-            for number, own in enumerate(weights):
+            for index, weight_set in enumerate(weights):
                 with self._autocast:
                     chunk = self._config.logit_chunk_tokens
                     temperature = self._temperature
-                    both = of_states(policy, hidden, batch, chunk, entropy_grad=True, temperature=temperature)
-                yield number, (torch.stack(both, dim=2) * self._padded([own[row].T for row in micro.rows])).sum()
+                    outputs = of_states(policy, hidden, batch, chunk, entropy_grad=True, temperature=temperature)
+                yield (
+                    index,
+                    (torch.stack(outputs, dim=2) * self._padded([weight_set[row].T for row in micro_batch.rows])).sum(),
+                )
 
-    def share(self, policy: PreTrainedModel, mini: MiniBatch, algorithm: AlgorithmConfig) -> list[MicroBatch]:
-        """This rank's micro-batches of `mini`, in the order of their passes.
+    def share(self, policy: PreTrainedModel, mini_batch: MiniBatch, algorithm: AlgorithmConfig) -> list[MicroBatch]:
+        """This rank's micro-batches of `mini_batch`, in the order of their passes.
 
         Both responses of a DPO pair stay together.
         """
-        rows = with_gradient(mini.samples, algorithm)
+        rows = with_gradient(mini_batch.samples, algorithm)
         if algorithm.objective is Objective.dpo:
-            lengths = [mini.samples[row].num_tokens for row in rows]
+            lengths = [mini_batch.samples[row].num_tokens for row in rows]
             packed = pack_pairs(lengths, self._config.micro_batch_tokens, padded=not takes_packed(policy))
-            return [MicroBatch(tuple(places)) for places in packed]
-        dealt = self._share(policy, [mini.samples[row].rollout for row in rows])
-        return [replace(micro, rows=tuple(rows[place] for place in micro.rows)) for micro in dealt]
+            return [MicroBatch(tuple(indices)) for indices in packed]
+        micro_batches = self._split_rollouts_for_rank(policy, [mini_batch.samples[row].rollout for row in rows])
+        return [
+            replace(micro_batch, rows=tuple(rows[index] for index in micro_batch.rows)) for micro_batch in micro_batches
+        ]
 
-    def _share(self, policy: PreTrainedModel, rollouts: Sequence[Rollout]) -> list[MicroBatch]:
+    def _split_rollouts_for_rank(self, policy: PreTrainedModel, rollouts: Sequence[Rollout]) -> list[MicroBatch]:
         budget = self._config.micro_batch_tokens
         if takes_shared(policy):
             return deal_shared(rollouts, budget, self._ranks)[self._rank]
         lengths = [num_tokens(rollout) for rollout in rollouts]
         return deal(lengths, budget, self._ranks, padded=not takes_packed(policy))[self._rank]
 
-    def _loss(
+    def _micro_batch_loss(
         self,
         policy: PreTrainedModel,
-        mini: MiniBatch,
-        micro: MicroBatch,
+        mini_batch: MiniBatch,
+        micro_batch: MicroBatch,
         weights: Sequence[float],
         scores: Scores,
         algorithm: AlgorithmConfig,
-        whole: WholeLoss | None,
+        batch_loss: WholeLoss | None,
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """One micro-batch's share of the mini-batch's loss and sums."""
-        samples = [mini.samples[row] for row in micro.rows]
+        samples = [mini_batch.samples[row] for row in micro_batch.rows]
         batch = collate_for(policy, [sample.rollout for sample in samples], self._device)
         with self._autocast:
             logprobs, entropies = self._forward(
                 policy, batch, self._config.logit_chunk_tokens, entropy_grad=algorithm.entropy_coeff > 0
             )
-        custom = None if whole is None else whole.terms(micro.rows, logprobs)
-        return self._loss_of(samples, (logprobs, entropies, batch.mask.float()), weights, scores, algorithm, custom)
+        custom = None if batch_loss is None else batch_loss.terms(micro_batch.rows, logprobs)
+        return self._loss_from_outputs(
+            samples, (logprobs, entropies, batch.mask.float()), weights, scores, algorithm, custom
+        )
 
-    def _loss_of(
+    def _loss_from_outputs(
         self,
         samples: Sequence[Sample],
         outputs: tuple[Tensor, Tensor, Tensor],
@@ -248,15 +272,18 @@ class Passes:
         algorithm: AlgorithmConfig,
         custom: CustomTerms | None = None,
     ) -> tuple[Tensor, dict[str, Tensor]]:
-        """outputs: the policy's log-probabilities and entropies of these samples, and their mask, [B, T] each."""
+        """Computes the loss of these samples, and the sums for metrics.
+
+        `outputs` are the policy's log-probabilities, its entropies and the response mask, [B, T] each.
+        """
         logprobs, entropies, mask = outputs
-        old = self._scored_or_own(scores.logprobs, samples, logprobs)
-        references = self._scored_or_own(scores.ref_logprobs, samples, logprobs)
-        advantages = self._advantages(samples)
-        terms = token_terms(logprobs, old, references, advantages, mask, algorithm, custom)
+        old_logprobs = self._stored_or_current_logprobs(scores.logprobs, samples, logprobs)
+        references = self._stored_or_current_logprobs(scores.ref_logprobs, samples, logprobs)
+        advantages = self._stack_advantages(samples)
+        terms = token_terms(logprobs, old_logprobs, references, advantages, mask, algorithm, custom)
         weight = mask * torch.tensor(weights, device=self._device)[:, None]
         policy = terms.policy
-        importance = self._importance(samples, old, algorithm)
+        importance = self._importance_weights(samples, old_logprobs, algorithm)
         if importance is not None:
             policy = importance * policy
         policy_loss, kl_loss, entropy = ((weight * term).sum() for term in (policy, terms.kl, entropies))
@@ -284,10 +311,10 @@ class Passes:
         return loss, sums
 
     @torch.no_grad()
-    def _whole(
+    def _compute_mini_batch_loss(
         self,
         policy: PreTrainedModel,
-        mini: MiniBatch,
+        mini_batch: MiniBatch,
         weights: Sequence[float],
         scores: Scores,
         algorithm: AlgorithmConfig,
@@ -296,83 +323,89 @@ class Passes:
 
         Each rank first scores its share in one pass.
         """
-        own: dict[int, Tensor] = {}
-        for micro in self.share(policy, mini, algorithm):
-            batch = collate_for(policy, [mini.samples[row].rollout for row in micro.rows], self._device)
+        local_logprobs: dict[int, Tensor] = {}
+        for micro_batch in self.share(policy, mini_batch, algorithm):
+            batch = collate_for(policy, [mini_batch.samples[row].rollout for row in micro_batch.rows], self._device)
             with self._autocast:
                 logprobs, _ = self._forward(policy, batch, self._config.logit_chunk_tokens)
-            if micro.counts:
-                lines = zip(micro.rows, logprobs.cpu(), batch.mask.cpu(), strict=True)
-                own |= {row: line[mask] for row, line, mask in lines}
-        found = {row: line for share in self._gather(own) for row, line in share.items()}
-        samples = mini.samples
-        mask = self._padded([torch.ones(len(found[row])) for row in range(len(samples))])
-        advantages = self._advantages(samples)
+            if micro_batch.counts:
+                padded_rows = zip(micro_batch.rows, logprobs.cpu(), batch.mask.cpu(), strict=True)
+                local_logprobs |= {row: padded_row[mask] for row, padded_row, mask in padded_rows}
+        all_logprobs = {row: padded_row for share in self._gather(local_logprobs) for row, padded_row in share.items()}
+        samples = mini_batch.samples
+        mask = self._padded([torch.ones(len(all_logprobs[row])) for row in range(len(samples))])
+        advantages = self._stack_advantages(samples)
         inputs = LossInputs(
-            self._padded([found[row] for row in range(len(samples))]),
+            self._padded([all_logprobs[row] for row in range(len(samples))]),
             self._padded([scores.logprobs[sample.index] for sample in samples]),
             self._padded([scores.ref_logprobs[sample.index] for sample in samples]),
             (advantages if advantages.dim() == 2 else advantages[:, None]) * mask,
             mask,
         )
         weight = mask * torch.tensor(weights, device=self._device)[:, None]
-        importance = self._importance(samples, inputs.old_logprobs, algorithm)
-        return whole_loss(mini, inputs, weight if importance is None else weight * importance, algorithm)
+        importance = self._importance_weights(samples, inputs.old_logprobs, algorithm)
+        return whole_loss(mini_batch, inputs, weight if importance is None else weight * importance, algorithm)
 
     @staticmethod
-    def _spared(
-        mini: MiniBatch, weights: Sequence[float], scores: Scores, algorithm: AlgorithmConfig
+    def _totals_of_skipped_samples(
+        mini_batch: MiniBatch, weights: Sequence[float], scores: Scores, algorithm: AlgorithmConfig
     ) -> dict[str, float]:
         """The totals of samples that need no pass, from their scores.
 
         They have no ratio, and count as tokens that are not clipped.
         """
         sums: dict[str, float] = {}
-        run = set(with_gradient(mini.samples, algorithm))
-        for row, sample in enumerate(mini.samples):
-            if row in run:
+        gradient_rows = set(with_gradient(mini_batch.samples, algorithm))
+        for row, sample in enumerate(mini_batch.samples):
+            if row in gradient_rows:
                 continue
             index, rollout = sample.index, sample.rollout
             logprobs = scores.logprobs[index]
-            found: dict[str, float] = {}
+            sample_totals: dict[str, float] = {}
             if is_scored(scores.ref_logprobs[index]):
                 kl = kl_terms(logprobs, scores.ref_logprobs[index], algorithm.kl_loss_type)
-                found["kl"] = weights[row] * kl.sum().item()
-            found["entropy"] = weights[row] * scores.entropies[index].sum().item()
-            found["tokens"] = len(rollout.response_ids)
+                sample_totals["kl"] = weights[row] * kl.sum().item()
+            sample_totals["entropy"] = weights[row] * scores.entropies[index].sum().item()
+            sample_totals["tokens"] = len(rollout.response_ids)
             if algorithm.tis_clip is not None and is_scored(logprobs):
                 importance = sampler_correction(logprobs, torch.tensor(rollout.logprobs), algorithm.tis_clip)
-                found["truncated"] = (importance >= algorithm.tis_clip).sum().item()
+                sample_totals["truncated"] = (importance >= algorithm.tis_clip).sum().item()
             if algorithm.loss is not None:
-                old = logprobs[None]
+                old_logprobs = logprobs[None]
                 reference = scores.ref_logprobs[index][None]
-                inputs = LossInputs(old, old, reference, torch.zeros_like(old), torch.ones_like(old))
-                found |= {name: total.item() for name, total in custom_terms(inputs, algorithm).totals.items()}
-            for name, value in found.items():
+                inputs = LossInputs(
+                    old_logprobs, old_logprobs, reference, torch.zeros_like(old_logprobs), torch.ones_like(old_logprobs)
+                )
+                sample_totals |= {name: total.item() for name, total in custom_terms(inputs, algorithm).totals.items()}
+            for name, value in sample_totals.items():
                 sums[name] = sums.get(name, 0.0) + value
         return sums
 
-    def _scored_or_own(self, scored: Sequence[Tensor], samples: Sequence[Sample], own: Tensor) -> Tensor:
-        """The samples' rows of `scored`, [B, T]. Where one was left out, the policy's `own` values take its place.
+    def _stored_or_current_logprobs(
+        self, scored: Sequence[Tensor], samples: Sequence[Sample], current: Tensor
+    ) -> Tensor:
+        """The samples' rows of `scored`, [B, T]. Where one was left out, the policy's `current` values take its place.
 
         In a step's first update these are the old log-probabilities. Elsewhere the loss does not depend on them.
         """
         rows = [scored[sample.index] for sample in samples]
         if all(map(is_scored, rows)):
             return self._padded(rows)
-        width = own.shape[1]
-        given = self._padded([row if is_scored(row) else torch.zeros(width) for row in rows])
-        is_given = torch.tensor([is_scored(row) for row in rows], device=self._device)
-        return torch.where(is_given[:, None], given, own.detach())
+        width = current.shape[1]
+        stored = self._padded([row if is_scored(row) else torch.zeros(width) for row in rows])
+        is_stored = torch.tensor([is_scored(row) for row in rows], device=self._device)
+        return torch.where(is_stored[:, None], stored, current.detach())
 
-    def _importance(self, samples: Sequence[Sample], old: Tensor, algorithm: AlgorithmConfig) -> Tensor | None:
+    def _importance_weights(
+        self, samples: Sequence[Sample], old_logprobs: Tensor, algorithm: AlgorithmConfig
+    ) -> Tensor | None:
         """The importance weights [B, T]; None if truncated importance sampling is off."""
         if algorithm.tis_clip is None:
             return None
         sampler = self._padded([torch.tensor(sample.rollout.logprobs) for sample in samples])
-        return sampler_correction(old, sampler, algorithm.tis_clip)
+        return sampler_correction(old_logprobs, sampler, algorithm.tis_clip)
 
-    def _advantages(self, samples: Sequence[Sample]) -> Tensor:
+    def _stack_advantages(self, samples: Sequence[Sample]) -> Tensor:
         """The advantages: [B], one per response, or [B, T], one per token, if any sample has those."""
         if all(sample.tokens is None for sample in samples):
             return torch.tensor([sample.advantage for sample in samples], device=self._device)
@@ -389,8 +422,8 @@ class Passes:
         return torch.nn.utils.rnn.pad_sequence(list(rows), batch_first=True).to(self._device)
 
 
-def _rows(found: Mapping[int, Tensor], rows: Sequence[int]) -> list[Tensor]:
-    return [found[row] if row in found else torch.empty(0) for row in rows]
+def _rows(by_row: Mapping[int, Tensor], rows: Sequence[int]) -> list[Tensor]:
+    return [by_row[row] if row in by_row else torch.empty(0) for row in rows]
 
 
 def num_tokens(rollout: Rollout) -> int:
@@ -432,24 +465,26 @@ def is_whole(algorithm: AlgorithmConfig) -> bool:
 
 
 @contextmanager
-def _seeded_by(mini: MiniBatch) -> Iterator[None]:
-    drawn = [(each.rollout.problem.id, each.rollout.sample_index, each.num_tokens) for each in mini.samples]
+def _seeded_by(mini_batch: MiniBatch) -> Iterator[None]:
+    drawn = [
+        (sample.rollout.problem.id, sample.rollout.sample_index, sample.num_tokens) for sample in mini_batch.samples
+    ]
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(zlib.crc32(repr(drawn).encode()))
         yield
 
 
-def whole_loss(mini: MiniBatch, inputs: LossInputs, weights: Tensor, algorithm: AlgorithmConfig) -> WholeLoss:
-    """The loss of all responses in `mini`. `weights` [N, T] are those of their tokens in the sum.
+def whole_loss(mini_batch: MiniBatch, inputs: LossInputs, weights: Tensor, algorithm: AlgorithmConfig) -> WholeLoss:
+    """The loss of all responses in `mini_batch`. `weights` [N, T] are those of their tokens in the sum.
 
     Random numbers in the function depend only on the mini-batch, so they are the same on each rank and after resuming.
     """
     logprobs = inputs.logprobs.detach().requires_grad_()
-    given = LossInputs(logprobs, inputs.old_logprobs, inputs.ref_logprobs, inputs.advantages, inputs.mask)
-    with torch.enable_grad(), _seeded_by(mini):
-        terms = custom_terms(given, algorithm)
+    leaf_inputs = LossInputs(logprobs, inputs.old_logprobs, inputs.ref_logprobs, inputs.advantages, inputs.mask)
+    with torch.enable_grad(), _seeded_by(mini_batch):
+        terms = custom_terms(leaf_inputs, algorithm)
         (slopes,) = torch.autograd.grad((weights * terms.loss).sum(), logprobs)
-    lengths = [len(sample.rollout.response_ids) for sample in mini.samples]
+    lengths = [len(sample.rollout.response_ids) for sample in mini_batch.samples]
     by_weight = slopes / weights.clamp(min=SMALLEST)
     return WholeLoss(
         [row[:length] for row, length in zip(terms.loss.detach(), lengths, strict=True)],

@@ -30,12 +30,15 @@ from minrl.trainer.rollout import Rollout
 
 
 def load_frozen(path: Path, config: TrialConfig, device: torch.device, is_base: bool = False) -> PreTrainedModel:
-    """A saved policy with LoRA keeps its adapter, unless it `is_base`: the engine loads only its merged weights."""
+    """Loads a model for scoring only.
+
+    A saved policy with LoRA keeps its adapter, unless it `is_base`: the engine loads only its merged weights.
+    """
     dtype = compute_dtype(config.engine, device)
-    rank = 0 if is_base else saved_adapter_rank(path, dtype)
+    adapter_rank = 0 if is_base else saved_adapter_rank(path, dtype)
     with torch.random.fork_rng(devices=[]):  # a resumed trial loads at another moment
-        model = load_policy_copy(path, dtype, rank)
-    if rank:
+        model = load_policy_copy(path, dtype, adapter_rank)
+    if adapter_rank:
         copy_weights(model, unmerge_saved(path, dtype))
     attend_by(model, config.engine, device)
     if config.engine.fused and model.config.model_type in MODEL_TYPES:
@@ -44,16 +47,19 @@ def load_frozen(path: Path, config: TrialConfig, device: torch.device, is_base: 
     return frozen
 
 
-def check_positions(name: str, shape: PreTrainedConfig, rollouts: Sequence[Rollout]) -> None:
-    """Raises `ConfigError` if a text is too long for the model with this name and shape."""
-    positions = positions_of(shape)
+def check_positions(name: str, hf_config: PreTrainedConfig, rollouts: Sequence[Rollout]) -> None:
+    """Raises `ConfigError` if a rollout exceeds the context length of the model `name`."""
+    positions = positions_of(hf_config)
     longest = max(map(num_tokens, rollouts), default=0)
     if positions is not None and longest > positions:
         raise ConfigError(f"the model {name} has {positions} positions, too few for a text of {longest} tokens")
 
 
 class FrozenModels:
-    """others: the folder or hub name of each model. Raises `ConfigError` for one with other tokens than the policy."""
+    """The models that a step function can score with, but does not train.
+
+    `others` has the folder or hub name of each model. Raises `ConfigError` for one with other tokens than the policy.
+    """
 
     def __init__(self, config: TrialConfig, base: Path, others: Mapping[str, Path], device: torch.device) -> None:
         self._config = config
@@ -106,8 +112,11 @@ class FrozenModels:
         """Whether the reference is no longer the base model."""
         return "reference" in self._models
 
-    def _reference(self) -> dict[str, Tensor]:
-        """Its parameters, tied ones once. They are float32, because bfloat16 would lose small shares of the policy."""
+    def _reference_parameters(self) -> dict[str, Tensor]:
+        """The reference's parameters, tied ones once. The first call loads the model.
+
+        They are float32, because bfloat16 would lose small shares of the policy.
+        """
         if not self.has_reference:
             with torch.random.fork_rng(devices=[]):
                 model = load_policy(self._base, torch.float32)
@@ -117,18 +126,22 @@ class FrozenModels:
 
     def reset_reference(self, weights: Iterable[tuple[str, Tensor]], mix: float) -> None:
         """Moves the reference towards the policy's `weights`; all the way with a `mix` of 1."""
-        parameters = self._reference()
+        parameters = self._reference_parameters()
         for name, weight in merge_adapters(weights):
             if name in parameters:
                 parameters[name].lerp_(weight.to(parameters[name]), mix)
 
     def state(self) -> dict[str, Tensor]:
         """Copies of the reference's weights in the host's memory; empty if it is the base model."""
-        return {name: it.to("cpu", copy=True) for name, it in self._reference().items()} if self.has_reference else {}
+        return (
+            {name: weight.to("cpu", copy=True) for name, weight in self._reference_parameters().items()}
+            if self.has_reference
+            else {}
+        )
 
     def load_state(self, weights: Mapping[str, Tensor]) -> None:
         if not weights:
             self._models.pop("reference", None)
             return
-        for name, parameter in self._reference().items():
+        for name, parameter in self._reference_parameters().items():
             parameter.copy_(weights[name])

@@ -48,7 +48,10 @@ BUILT_IN: Mapping[str, Callable[..., Any]] = {"adamw": adamw, "sgd": sgd, "muon"
 
 
 def optimizer_function(optim: OptimConfig) -> CustomFunction:
-    """Raises `ConfigError` if it does not exist, or if its parameters do not fit."""
+    """Loads the function that `optim.optimizer` names.
+
+    Raises `ConfigError` if it does not exist, or if its parameters do not fit.
+    """
     settings = {"lr": optim.lr * optim.lr_scale, "weight_decay": optim.weight_decay}
     settings |= {"beta1": optim.beta1, "beta2": optim.beta2}
     if optim.optimizer in BUILT_IN:
@@ -66,38 +69,38 @@ class Optimizers:
     def __init__(self, parameters: Named, optim: OptimConfig) -> None:
         function = optimizer_function(optim)
         with reported_at_line(function.given):
-            made = function(list(parameters))
-        self._all: list[Optimizer] = list(made) if isinstance(made, list | tuple) else [made]
-        if not self._all or not all(isinstance(each, Optimizer) for each in self._all):
+            created = function(list(parameters))
+        self._all: list[Optimizer] = list(created) if isinstance(created, list | tuple) else [created]
+        if not self._all or not all(isinstance(optimizer, Optimizer) for optimizer in self._all):
             raise ConfigError(f"{function.given} must return a torch.optim.Optimizer, or a list of them")
         self._is_built_in = optim.optimizer in BUILT_IN
         lr = function.arguments.get("lr")
-        rates = [[float(group.get("lr") or 0) for group in each.param_groups] for each in self._all]
+        rates = [[float(group.get("lr") or 0) for group in optimizer.param_groups] for optimizer in self._all]
         self.warnings: list[str] = []
-        if lr is None and any(_has_own_rate(each, function) for each in self._all):
+        if lr is None and any(_has_own_rate(optimizer, function) for optimizer in self._all):
             lr, configured = max(map(max, rates)), optim.lr * optim.lr_scale
             if lr and not math.isclose(lr, configured):
                 self.warnings.append(
                     f"{function.place} sets the learning rate {lr:g}, and minrl replaces it with the trial's "
                     f"{configured:g}. Compute your rates from an argument lr, and set optim.lr"
                 )
-        self._ratios = [[rate / lr if lr else 1.0 for rate in own] for own in rates]
+        self._lr_ratios = [[rate / lr if lr else 1.0 for rate in group_rates] for group_rates in rates]
 
     def step(self, lr: float) -> None:
-        for optimizer, ratios in zip(self._all, self._ratios, strict=True):
+        for optimizer, ratios in zip(self._all, self._lr_ratios, strict=True):
             for group, ratio in zip(optimizer.param_groups, ratios, strict=True):
                 group["lr"] = lr * ratio
             optimizer.step()
 
     def state(self) -> dict[str, Any]:
-        first, *more = (each.state_dict() for each in self._all)
+        first, *more = (optimizer.state_dict() for optimizer in self._all)
         return {"optimizer": first, **({MORE_OPTIMIZERS: more} if more else {})}
 
     def load_state(self, state: Mapping[str, Any]) -> None:
-        """Built-in optimizers keep their settings, which may differ from those of a trunk."""
+        """Loads the optimizers' state. Built-in ones keep their settings, which may differ from those of a trunk."""
         for optimizer, saved in zip(self._all, [state["optimizer"], *state.get(MORE_OPTIMIZERS, ())], strict=True):
-            own = {"param_groups": optimizer.state_dict()["param_groups"]} if self._is_built_in else {}
-            optimizer.load_state_dict({**saved, **own})
+            current_settings = {"param_groups": optimizer.state_dict()["param_groups"]} if self._is_built_in else {}
+            optimizer.load_state_dict({**saved, **current_settings})
 
 
 def _has_own_rate(optimizer: Optimizer, function: CustomFunction) -> bool:

@@ -18,7 +18,8 @@ from torch import Tensor
 FILES = "files"  # in the layout: the names of the ranks' files
 AVERAGE = "average"  # in the layout and in a complete state: that of `trainer.trial.averaging`, if there is one
 METHOD = "method"  # the same for `trainer.step.state`
-WEIGHT, START = "weight", "start"
+WEIGHT = "weight"
+START = "start"
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -27,32 +28,32 @@ V = TypeVar("V")
 def joined(layout: Mapping[str, Any], files: Iterable[Path]) -> dict[str, Any]:
     """The complete state, as an engine with a single rank saves it. The ranks' files stay open as long as it exists."""
     shapes: Mapping[str, Sequence[int]] = layout["shapes"]
-    parts = [torch.load(file, map_location="cpu", weights_only=True, mmap=True) for file in files]
+    shards = [torch.load(file, map_location="cpu", weights_only=True, mmap=True) for file in files]
 
-    def join(name: str, value: str) -> Tensor:
-        return from_parts([(part[name][START], part[name][value]) for part in parts], shapes[name])
+    def join_shards(name: str, value: str) -> Tensor:
+        return from_parts([(shard[name][START], shard[name][value]) for shard in shards], shapes[name])
 
-    first = list(shapes)
+    names = list(shapes)
     step = torch.tensor(float(layout["updates"]))
 
-    def moments(index: int) -> dict[str, Tensor]:
-        name = first[index]
-        own = [key for key in parts[0][name] if key not in (WEIGHT, START, AVERAGE)]
-        return {"step": step.clone(), **{key: join(name, key) for key in own}}
+    def join_moments(index: int) -> dict[str, Tensor]:
+        name = names[index]
+        moment_keys = [key for key in shards[0][name] if key not in (WEIGHT, START, AVERAGE)]
+        return {"step": step.clone(), **{key: join_shards(name, key) for key in moment_keys}}
 
-    policy = _OnRead(layout["names"], lambda name: join(layout["names"][name], WEIGHT))
-    state = _OnRead(range(len(first)) if layout["updates"] else (), moments)
+    policy = _OnRead(layout["names"], lambda name: join_shards(layout["names"][name], WEIGHT))
+    state = _OnRead(range(len(names)) if layout["updates"] else (), join_moments)
     others = {key: layout[key] for key in (AVERAGE, METHOD) if key in layout}
     if AVERAGE in others and "weights" not in others[AVERAGE]:  # earlier releases have them in the layout
-        others[AVERAGE] = {**others[AVERAGE], "weights": _OnRead(first, lambda name: join(name, AVERAGE))}
+        others[AVERAGE] = {**others[AVERAGE], "weights": _OnRead(names, lambda name: join_shards(name, AVERAGE))}
     return {"policy": policy, "optimizer": {"state": state, "param_groups": layout["param_groups"]}, **others}
 
 
-def from_parts(parts: Iterable[tuple[int, Tensor]], shape: Sequence[int]) -> Tensor:
+def from_parts(shards: Iterable[tuple[int, Tensor]], shape: Sequence[int]) -> Tensor:
     """A float32 tensor from flat parts, each with its start."""
     flat = torch.empty(math.prod(shape))
-    for start, own in parts:
-        flat[start : start + len(own)] = own
+    for start, shard in shards:
+        flat[start : start + len(shard)] = shard
     return flat.view(tuple(shape))
 
 

@@ -65,7 +65,7 @@ class TorchEngine:
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
         self._passes = Passes(config, max_response_length, device, temperature=temperature)
         self._grad_clip = optim.grad_clip
-        self._trained = list(trained(policy).values())
+        self._trainable = list(trained(policy).values())
         self._optimizers = Optimizers(list(trained(policy).items()), optim)
         self.warnings = self._optimizers.warnings
         self._average: dict[str, Tensor] = {}
@@ -77,7 +77,7 @@ class TorchEngine:
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         totals = self._passes.differentiate(self.policy, mini, scores, algorithm, Tensor.backward)
-        norm = torch.nn.utils.clip_grad_norm_(self._trained, self._grad_clip).item()
+        norm = torch.nn.utils.clip_grad_norm_(self._trainable, self._grad_clip).item()
         if not all_finite(norm, totals):
             raise DivergedError("the loss or its gradient is not finite")
         critic_metrics: Mapping[str, float] = {}
@@ -86,7 +86,7 @@ class TorchEngine:
             critic_metrics = self._critic.update(mini, scores.values, algorithm, lr)
         self._optimizers.step(lr)
         self.policy.zero_grad(set_to_none=True)  # now, because sampling can use the memory
-        if not _finite(self._trained):
+        if not _finite(self._trainable):
             raise DivergedError("a weight is not finite")
         return {**actor_metrics(totals, norm, lr, algorithm), **critic_metrics}
 
@@ -95,7 +95,10 @@ class TorchEngine:
             if mini.samples:
                 self._passes.differentiate(self.policy, mini, scores, algorithm, Tensor.backward)
             parameters = trained(self.policy).items()
-            return {name: torch.zeros_like(each) if each.grad is None else each.grad for name, each in parameters}
+            return {
+                name: torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
+                for name, parameter in parameters
+            }
         finally:
             self.policy.zero_grad(set_to_none=True)
 
@@ -168,9 +171,9 @@ class CriticUpdates:
         self._device = device
         self._grad_clip = optim.grad_clip
         self._autocast = autocast(config, device)
-        self._trained = list(trained(critic).values())
+        self._trainable = list(trained(critic).values())
         self._optimizer = torch.optim.AdamW(
-            self._trained, betas=(optim.beta1, optim.beta2), weight_decay=optim.weight_decay, fused=True
+            self._trainable, betas=(optim.beta1, optim.beta2), weight_decay=optim.weight_decay, fused=True
         )
 
     @torch.no_grad()
@@ -180,8 +183,10 @@ class CriticUpdates:
         for rows in pack([num_tokens(rollout) for rollout in rollouts], self._config.micro_batch_tokens):
             batch = collate([rollouts[row] for row in rows], self._device)
             with self._autocast:
-                lines = self.critic(batch).cpu()
-            values |= {row: line[mask] for row, line, mask in zip(rows, lines, batch.mask.cpu(), strict=True)}
+                padded_rows = self.critic(batch).cpu()
+            values |= {
+                row: padded_row[mask] for row, padded_row, mask in zip(rows, padded_rows, batch.mask.cpu(), strict=True)
+            }
         return [values[row] for row in range(len(rollouts))]
 
     def update(
@@ -196,19 +201,19 @@ class CriticUpdates:
         self._optimizer.zero_grad(set_to_none=True)
         loss = clipped = 0.0
         for rows in pack([sample.num_tokens for sample in mini.samples], self._config.micro_batch_tokens):
-            terms, bounded = self._terms(mini, rows, old_values, algorithm)
-            share = terms.sum() / sum(mini.kept_lengths)
+            losses, is_clipped = self._compute_value_losses(mini, rows, old_values, algorithm)
+            micro_loss = losses.sum() / sum(mini.kept_lengths)
             with same_bits_backward():
-                share.backward()
-            loss += share.item()
-            clipped += bounded.sum().item() / sum(mini.kept_lengths)
-        norm = torch.nn.utils.clip_grad_norm_(self._trained, self._grad_clip).item()
+                micro_loss.backward()
+            loss += micro_loss.item()
+            clipped += is_clipped.sum().item() / sum(mini.kept_lengths)
+        norm = torch.nn.utils.clip_grad_norm_(self._trainable, self._grad_clip).item()
         if not (math.isfinite(norm) and math.isfinite(loss)):
             raise DivergedError("the critic's loss or its gradient is not finite")
         for group in self._optimizer.param_groups:
             group["lr"] = lr * algorithm.critic_lr_scale
         self._optimizer.step()
-        if not all(torch.isfinite(parameter).all() for parameter in self._trained):
+        if not all(torch.isfinite(parameter).all() for parameter in self._trainable):
             raise DivergedError("a weight of the critic is not finite")
         metrics = {
             keys.CRITIC_VALUE_LOSS: loss,
@@ -217,7 +222,7 @@ class CriticUpdates:
         }
         return metrics if algorithm.value_clip is None else {**metrics, keys.CRITIC_CLIPFRAC: clipped}
 
-    def _terms(
+    def _compute_value_losses(
         self, mini: MiniBatch, rows: Sequence[int], old_values: Sequence[Tensor], algorithm: AlgorithmConfig
     ) -> tuple[Tensor, Tensor]:
         """The losses of one micro-batch's tokens, and 1.0 where they are clipped. Both are zero on padding."""
@@ -226,8 +231,12 @@ class CriticUpdates:
         with self._autocast:
             values = self.critic(batch)
         old = pad_sequence([old_values[sample.index] for sample in samples], batch_first=True)
-        taught = [s.tokens.returns for s in samples if s.tokens is not None and s.tokens.returns is not None]
-        returns = pad_sequence(taught, batch_first=True)
+        return_rows = [
+            sample.tokens.returns
+            for sample in samples
+            if sample.tokens is not None and sample.tokens.returns is not None
+        ]
+        returns = pad_sequence(return_rows, batch_first=True)
         # Values, old values and returns are zero on padding, and so is their error.
         return value_terms(values, old.to(self._device), returns.to(self._device), algorithm.value_clip)
 
@@ -237,5 +246,5 @@ class CriticUpdates:
     def load_state(self, state: dict[str, Any]) -> None:
         state = drop_frozen_parts(state, self.critic, is_critic=True)
         load_own_state(self.critic, state["critic"])
-        own = self._optimizer.state_dict()["param_groups"]  # a trunk may have other settings
-        self._optimizer.load_state_dict({**state["critic_optimizer"], "param_groups": own})
+        param_groups = self._optimizer.state_dict()["param_groups"]  # a trunk may have other settings
+        self._optimizer.load_state_dict({**state["critic_optimizer"], "param_groups": param_groups})

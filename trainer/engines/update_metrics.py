@@ -32,7 +32,7 @@ def all_finite(norm: float, totals: Mapping[str, float]) -> bool:
 def actor_metrics(
     totals: Mapping[str, float], grad_norm: float, lr: float, algorithm: AlgorithmConfig
 ) -> dict[str, float]:
-    """The actor/* metrics of one update from the sums that `Passes.differentiate` returned."""
+    """The actor/* metrics of one update, from the totals of `MicroBatchRunner.forward_backward`."""
     metrics = {
         keys.ACTOR_KL_LOSS: totals["kl"],
         keys.TRAINED_ENTROPY: totals["entropy"],

@@ -34,13 +34,13 @@ class BaseEvaluation:
     def __init__(self, config: TrialConfig, trial: TrialRecord, bases_dir: Path, base: str) -> None:
         self._settings = config.evaluation
         self._folder = bases_dir / ANSWERS
-        here = with_commit(environment(), config)
+        current_environment = with_commit(environment(), config)
         self._identity = {
             "base": base,
             "weights": trial.environment().get(BASE_WEIGHTS),
             "task": task_hash(config),
             "settings": base_evaluation_settings(config),
-            **{name: here.get(name) for name in ("code_hash", "versions", "hardware", "model_commits")},
+            **{name: current_environment.get(name) for name in ("code_hash", "versions", "hardware", "model_commits")},
         }
 
     def measure_once(self, problems: Sequence[Problem], evaluate: Callable[[], Sequence[Group]]) -> dict[str, float]:

@@ -34,12 +34,16 @@ Row = TypeVar("Row")
 def describe(plan: EvaluationPlan) -> Iterator[str]:
     """The settings of the evaluation, before anything is sampled."""
     sets = ", ".join(sorted({problem.split_set for problem in plan.problems}))
-    number = len(plan.problems)
-    share = f"{number:,}" if number == plan.available else f"{number:,} of {plan.available:,}"
+    num_problems = len(plan.problems)
+    share = f"{num_problems:,}" if num_problems == plan.available else f"{num_problems:,} of {plan.available:,}"
     yield f"{plan.config.task.name} ({sets}): {share} problems x {plan.asked.k} samples, seed {plan.asked.seed}"
-    how = evaluation_sampling(plan.config)
-    if how != PLAIN:
-        yield "greedy decoding" if how.is_greedy else f"sampled at temperature {how.temperature:g}, top-p {how.top_p:g}"
+    sampling = evaluation_sampling(plan.config)
+    if sampling != PLAIN:
+        yield (
+            "greedy decoding"
+            if sampling.is_greedy
+            else f"sampled at temperature {sampling.temperature:g}, top-p {sampling.top_p:g}"
+        )
     longest = max(max(lengths) for lengths in plan.prompts)
     yield f"responses of at most {plan.limit:,} tokens, {plan.length_from}; prompts of at most {longest:,}"
     yield from _describe_rules(plan)
@@ -53,8 +57,8 @@ def _describe_rules(plan: EvaluationPlan) -> Iterator[str]:
     if not differing:
         yield f"episodes: {_format_rules(summaries[0], differing)}"
         return
-    for subject, rules in zip(plan.subjects, summaries, strict=True):
-        yield f"episodes of {subject.name}: {_format_rules(rules, differing)}"
+    for model, rules in zip(plan.subjects, summaries, strict=True):
+        yield f"episodes of {model.name}: {_format_rules(rules, differing)}"
 
 
 def _format_rules(rules: Mapping[str, Any], differing: Sequence[str]) -> str:
@@ -72,7 +76,7 @@ def _format_rules(rules: Mapping[str, Any], differing: Sequence[str]) -> str:
     return "; ".join(parts)
 
 
-def warnings(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[str]:
+def warnings(plan: EvaluationPlan, result: EvaluationResult) -> Iterator[str]:
     """Warnings about results that may mislead, with what to write instead."""
     yield from plan.trained_on
     yield from _other_system_texts(plan)
@@ -82,17 +86,17 @@ def warnings(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[str]:
             f"the models have different episode rules ({', '.join(differing)}): a difference may come from there. "
             "Settings such as evaluation.max_turns and task.tools apply to both, and so does --single-turn"
         )
-    for subject, rules, lengths, measures in zip(plan.subjects, plan.rules, plan.prompts, found.measures, strict=True):
+    for model, rules, lengths, metrics in zip(plan.subjects, plan.rules, plan.prompts, result.measures, strict=True):
         limit = plan.limit_of(rules)
-        cut_off = measures[ALL][ALL].cut_off
+        cut_off = metrics[ALL][ALL].cut_off
         if cut_off <= 0.5:
             continue
-        room = None if subject.positions is None else subject.positions - max(lengths)
-        if room is not None and room <= limit:
-            advice = f"that is all that its {subject.positions:,} positions leave, so a model that can hold more"
+        free_positions = None if model.positions is None else model.positions - max(lengths)
+        if free_positions is not None and free_positions <= limit:
+            advice = f"that is all that its {model.positions:,} positions leave, so a model that can hold more"
         else:
-            advice = f"write --max-response-length {min(4 * limit, room or 4 * limit)}"
-        yield f"{cut_off:.0%} of the responses of {subject.name} were cut off at {limit:,} tokens: {advice}"
+            advice = f"write --max-response-length {min(4 * limit, free_positions or 4 * limit)}"
+        yield f"{cut_off:.0%} of the responses of {model.name} were cut off at {limit:,} tokens: {advice}"
 
 
 def _other_system_texts(plan: EvaluationPlan) -> Iterator[str]:
@@ -100,11 +104,11 @@ def _other_system_texts(plan: EvaluationPlan) -> Iterator[str]:
     if "tools" in plan.find_differing_rules():  # templates describe the tools there, and that has its own warning
         return
     problem = plan.problems[0]
-    texts = {each.name: added_text(frame_of(each.tokenizer, problem)) for each in plan.subjects}
+    texts = {model.name: added_text(frame_of(model.tokenizer, problem)) for model in plan.subjects}
     if problem.system is None and len(set(texts.values())) > 1:
-        told = "; ".join(f"{name}: {text!r}" if text else f"{name}: none" for name, text in texts.items())
+        listing = "; ".join(f"{name}: {text!r}" if text else f"{name}: none" for name, text in texts.items())
         yield (
-            f"the models' chat templates add different system texts ({told}): a difference may come from there. "
+            f"the models' chat templates add different system texts ({listing}): a difference may come from there. "
             "To give both the same text, add task.params.system='...'"
         )
 
@@ -113,64 +117,64 @@ def _other_system_texts(plan: EvaluationPlan) -> Iterator[str]:
 def shown_standing(console: Console, plan: EvaluationPlan) -> Iterator[Callable[[Subject], OnProgress]]:
     """A function that returns the progress callback for a model. It shows a bar on a terminal, and lines in a log."""
     if not console.is_terminal:
-        yield lambda subject: _teller(subject.name, console)
+        yield lambda model: _teller(model.name, console)
         return
     columns = (BarColumn(bar_width=20), TextColumn("{task.description}", markup=False), TimeElapsedColumn())
     with Progress(*columns, console=console, transient=True) as progress:
 
-        def listener(subject: Subject) -> OnProgress:
+        def make_callback(model: Subject) -> OnProgress:
             bar = progress.add_task("loading the model", total=len(plan.problems))
-            since = time.monotonic()
+            started_at = time.monotonic()
 
-            def show(standing: SamplingProgress) -> None:
-                line = standing_line(standing, time.monotonic() - since)
-                progress.update(bar, completed=standing.done, description=line)
+            def show(status: SamplingProgress) -> None:
+                line = standing_line(status, time.monotonic() - started_at)
+                progress.update(bar, completed=status.done, description=line)
 
             return show
 
-        yield listener
+        yield make_callback
 
 
-def standing_line(standing: SamplingProgress, seconds: float) -> str:
+def standing_line(status: SamplingProgress, seconds: float) -> str:
     """``120/500 problems  average 0.412  checking  0:35 left``: the progress, and an estimate of the remaining time."""
-    parts = [f"{standing.done:,}/{standing.total:,} problems"]
-    if standing.accuracy is not None:
-        parts.append(f"average {standing.accuracy:.3f}")
-    parts.append(standing.doing)
-    if 0 < standing.done < standing.total:
-        parts.append(f"{clock(seconds / standing.done * (standing.total - standing.done))} left")
+    parts = [f"{status.done:,}/{status.total:,} problems"]
+    if status.accuracy is not None:
+        parts.append(f"average {status.accuracy:.3f}")
+    parts.append(status.doing)
+    if 0 < status.done < status.total:
+        parts.append(f"{clock(seconds / status.done * (status.total - status.done))} left")
     return "  ".join(parts)
 
 
 def _teller(name: str, console: Console) -> OnProgress:
-    since = told = time.monotonic()
+    started_at = last_logged = time.monotonic()
 
-    def tell(standing: SamplingProgress) -> None:
-        nonlocal told
+    def log_progress(status: SamplingProgress) -> None:
+        nonlocal last_logged
         now = time.monotonic()
-        if now - told >= LINE_EVERY_S:
-            told = now
-            console.out(f"{name}: {standing_line(standing, now - since)}")
+        if now - last_logged >= LINE_EVERY_S:
+            last_logged = now
+            console.out(f"{name}: {standing_line(status, now - started_at)}")
 
-    return tell
+    return log_progress
 
 
-def print_measures(console: Console, plan: EvaluationPlan, found: EvaluationResult) -> None:
+def print_measures(console: Console, plan: EvaluationPlan, result: EvaluationResult) -> None:
     """Prints the tables of every model, and that of their difference if there are two."""
-    for subject, measures in zip(plan.subjects, found.measures, strict=True):
-        for table in measure_tables(subject.name, measures):
+    for model, metrics in zip(plan.subjects, result.measures, strict=True):
+        for table in measure_tables(model.name, metrics):
             console.print(table)
-    if found.comparison is not None:
-        console.print(comparison_table(plan, found))
+    if result.comparison is not None:
+        console.print(comparison_table(plan, result))
 
 
-def measure_tables(name: str, measures: By) -> Iterator[Shown]:
+def measure_tables(name: str, metrics: By) -> Iterator[Shown]:
     """Tables of accuracy and of the responses, and one of the pass@j curve if it does not fit into the first."""
-    rows = list(_named_rows(measures))
-    k, sizes = measures[ALL][ALL].k, list(measures[ALL][ALL].passed)
-    beside = [j for j in sizes if j > 1] if k <= 4 else [k]
-    yield _accuracy_table(name, rows, k, beside)
-    if len(beside) < len(sizes) - 1:
+    rows = list(_named_rows(metrics))
+    k, sizes = metrics[ALL][ALL].k, list(metrics[ALL][ALL].passed)
+    inline_sizes = [j for j in sizes if j > 1] if k <= 4 else [k]
+    yield _accuracy_table(name, rows, k, inline_sizes)
+    if len(inline_sizes) < len(sizes) - 1:
         yield _table(
             "share of problems with a correct one among j responses",
             [f"pass@{j}" for j in sizes],
@@ -180,20 +184,20 @@ def measure_tables(name: str, measures: By) -> Iterator[Shown]:
 
 
 def _accuracy_table(name: str, rows: Sequence[tuple[str, Measures]], k: int, sizes: Sequence[int]) -> Shown:
-    voted = k > 2 and rows[0][1].majority is not None  # with two answers, the first one always wins
-    graded = rows[0][1].score is not None
-    score = ["score"] if graded else []
+    has_majority = k > 2 and rows[0][1].majority is not None  # with two answers, the first one always wins
+    has_score = rows[0][1].score is not None
+    score = ["score"] if has_score else []
     columns = ["problems", f"average@{k}", "95% interval", *score, *(f"pass@{j}" for j in sizes)]
     lines = []
     for label, row in rows:
         cells = [f"{row.problems:,}", _share(row.average), _interval(row.interval)]
-        if graded:
+        if has_score:
             cells.append(_share(row.score))
         cells += [_share(row.passed[j]) for j in sizes]
-        if voted:
+        if has_majority:
             cells.append(_share(row.majority))
         lines.append((label, cells))
-    if voted:
+    if has_majority:
         columns.append(f"majority@{k}")
     return _table(name, columns, lines)
 
@@ -201,28 +205,28 @@ def _accuracy_table(name: str, rows: Sequence[tuple[str, Measures]], k: int, siz
 def _responses_table(rows: Sequence[tuple[str, Measures]], k: int) -> Shown:
     """The shares of problems solved never, sometimes and always; shares of responses; and their lengths in tokens."""
     lines = []
-    thinks = any(row.unclosed_thinking is not None for _, row in rows)
+    has_thinking = any(row.unclosed_thinking is not None for _, row in rows)
     for label, row in rows:
         problems = [_percent(share) for share in (row.all_wrong, row.mixed, row.all_correct)] if k > 1 else []
         responses = [_percent(share) for share in (row.cut_off, row.unparsable, row.timed_out)]
-        if thinks:
+        if has_thinking:
             responses.append(_percent(row.unclosed_thinking or 0.0))
         lengths = (row.lengths.mean, row.lengths.p50, row.lengths.p90, row.lengths.max)
         lines.append((label, [*problems, *responses, *(f"{value:,.0f}" for value in lengths)]))
     groups = ["all wrong", "mixed", "all right"] if k > 1 else []
     title = "shares of problems and of responses; lengths in tokens" if k > 1 else "responses; lengths in tokens"
     shares = ["cut off", "no answer", "timed out"]
-    if thinks:
+    if has_thinking:
         shares.append("unclosed thinking")
     return _table(title, [*groups, *shares, "mean", "p50", "p90", "max"], lines)
 
 
-def comparison_table(plan: EvaluationPlan, found: EvaluationResult) -> Shown:
+def comparison_table(plan: EvaluationPlan, result: EvaluationResult) -> Shown:
     """The first model minus the second, paired by problem."""
-    assert found.comparison is not None
-    first, second = (subject.name for subject in plan.subjects)
+    assert result.comparison is not None
+    first, second = (model.name for model in plan.subjects)
     lines = []
-    for label, row in _named_rows(found.comparison):
+    for label, row in _named_rows(result.comparison):
         p = _p_value(row.p)
         counts = [f"{number:,}" for number in (row.better, row.equal, row.worse)]
         lines.append((label, [f"{row.difference:+.3f}", _interval(row.interval, "+"), p, *counts]))
@@ -230,17 +234,17 @@ def comparison_table(plan: EvaluationPlan, found: EvaluationResult) -> Shown:
     return _table(f"{first} minus {second}, paired by problem", columns, lines)
 
 
-def _named_rows(by: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]]:
+def _named_rows(by_subset: Mapping[str, Mapping[str, Row]]) -> Iterator[tuple[str, Row]]:
     """Rows for all problems, and for each set and each difficulty if there are several."""
-    yield ALL, by[ALL][ALL]
+    yield ALL, by_subset[ALL][ALL]
     for kind, prefix in (("sets", "set "), ("difficulties", "")):
-        if len(by[kind]) > 1:
-            yield from ((f"{prefix}{name}", row) for name, row in by[kind].items())
+        if len(by_subset[kind]) > 1:
+            yield from ((f"{prefix}{name}", row) for name, row in by_subset[kind].items())
 
 
 def _table(title: str, columns: Sequence[str], lines: Sequence[tuple[str, Sequence[str]]]) -> Shown:
     """A table without a frame, which would need too much width. Numbers are never cut, and long names wrap."""
-    headings = [_folded(column, [cells[number] for _, cells in lines]) for number, column in enumerate(columns)]
+    headings = [_folded(column, [cells[index] for _, cells in lines]) for index, column in enumerate(columns)]
     head = ["", *(heading for heading, _ in headings)]
     table = TextTable(head, [(label, *cells) for label, cells in lines], "lr").terminal()
     table.columns[0].max_width = max(12, WIDTH - sum(width + 2 for _, width in headings))
@@ -276,5 +280,5 @@ def _percent(value: float) -> str:
     return "100%"
 
 
-def _interval(ends: tuple[float, float] | None, sign: str = "") -> str:
-    return DASH if ends is None else f"{ends[0]:{sign}.3f}..{ends[1]:{sign}.3f}"
+def _interval(bounds: tuple[float, float] | None, sign: str = "") -> str:
+    return DASH if bounds is None else f"{bounds[0]:{sign}.3f}..{bounds[1]:{sign}.3f}"

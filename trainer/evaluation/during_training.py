@@ -32,7 +32,7 @@ Item = TypeVar("Item")
 
 @dataclass(frozen=True, slots=True)
 class Evaluation:
-    """The verified groups of k responses, in the problems' order.
+    """The graded groups of k responses, in the problems' order.
 
     `scores` has one row per response of the `scored` groups.
     """
@@ -44,7 +44,7 @@ class Evaluation:
 
 
 def evaluate(
-    generator: Sampler,
+    sampler: Sampler,
     engine: Engine,
     task: Task,
     problems: Sequence[Problem],
@@ -59,18 +59,18 @@ def evaluate(
     evaluations sample differently from training, because the responses are then not from the policy itself.
     """
     k = config.evaluation.k
-    groups = verify(task, generator.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps))
+    groups = verify(task, sampler.sample(problems, k, seed), config.task, TrainerState(step, config.trainer.steps))
     scored = to_score(groups, config)
     count = len(scored)
     scores = engine.score([rollout for group in scored for rollout in group.rollouts])
-    of_policy = evaluation_sampling(config) == training_sampling(config)
-    diverged = _divergences(scored, scores, k) if of_policy else {}
-    metrics = _accuracies(groups, k) | diverged
+    is_on_policy = evaluation_sampling(config) == training_sampling(config)
+    kl_metrics = _divergences(scored, scores, k) if is_on_policy else {}
+    metrics = _accuracies(groups, k) | kl_metrics
     metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in episode_metrics(groups).items()}
     if config.evaluation.mean_of_sets:
         metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in mean_of_sets(groups, k).items()}
     if count < min(len(groups), config.evaluation.record_problems):  # recorded samples need scores, too
-        others = [group for group in groups if not any(group is each for each in scored)]
+        others = [group for group in groups if not any(group is scored_group for scored_group in scored)]
         scored += others[: config.evaluation.record_problems - count]
         scores = engine.score([rollout for group in scored for rollout in group.rollouts])
     return Evaluation(groups, scored, scores, metrics)
@@ -80,7 +80,7 @@ def to_score(by_problem: Sequence[Item], config: TrialConfig) -> list[Item]:
     """`evaluation.score_problems` of the problems or their groups, evenly spread."""
     total = len(by_problem)
     count = min(total, config.evaluation.score_problems or total)
-    return [by_problem[number * total // count] for number in range(count)]
+    return [by_problem[index * total // count] for index in range(count)]
 
 
 def recorded_samples(
@@ -89,9 +89,9 @@ def recorded_samples(
     """The responses to the first problems, with the advantages that they would have in a training batch."""
     groups = result.scored[: config.evaluation.record_problems]
     count = sum(len(group.rollouts) for group in groups)
-    lost = [each.sum().item() for each in kl_penalties(result.scores, config.algorithm)[:count]]
-    credits = assign(groups, config.algorithm, derive(config.seed, "assign", step), lost)
-    return sample_rows(step, groups, credits, result.scores, partial(pieces, tokenizer))
+    penalty_sums = [penalty.sum().item() for penalty in kl_penalties(result.scores, config.algorithm)[:count]]
+    advantages = assign(groups, config.algorithm, derive(config.seed, "assign", step), penalty_sums)
+    return sample_rows(step, groups, advantages, result.scores, partial(pieces, tokenizer))
 
 
 def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
@@ -113,8 +113,8 @@ def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
 def _divergences(scored: Sequence[Group], scores: Scores, k: int) -> dict[str, float]:
     metrics: dict[str, float] = {}
     for name, rows in _by_set(scored).items():
-        diverged = divergence(scores, [row * k + i for row in rows for i in range(k)])
-        metrics |= {keys.val(name, "entropy"): diverged.entropy, keys.val(name, "kl_k3"): diverged.kl_k3}
+        stats = divergence(scores, [row * k + i for row in rows for i in range(k)])
+        metrics |= {keys.val(name, "entropy"): stats.entropy, keys.val(name, "kl_k3"): stats.kl_k3}
     return metrics
 
 

@@ -46,11 +46,11 @@ class Subject:
     def positions(self) -> int | None:
         """The most tokens of prompt and response together; None if the model's configuration sets no limit."""
         try:
-            shape = AutoConfig.from_pretrained(self.place, trust_remote_code=False).get_text_config()
+            hf_config = AutoConfig.from_pretrained(self.place, trust_remote_code=False).get_text_config()
         except (OSError, ValueError, KeyError) as error:
-            said = str(error).strip().splitlines() or [type(error).__name__]
-            raise ConfigError(f"no model at {self.place}: {said[0]}") from error
-        return getattr(shape, "max_position_embeddings", None)
+            lines = str(error).strip().splitlines() or [type(error).__name__]
+            raise ConfigError(f"no model at {self.place}: {lines[0]}") from error
+        return getattr(hf_config, "max_position_embeddings", None)
 
 
 def find_subject(model: str, runs_dir: Path) -> Subject:
@@ -62,9 +62,9 @@ def find_subject(model: str, runs_dir: Path) -> Subject:
     folder = local_path(model, "MODEL")
     if model in ON_THE_HUB and not folder.exists():
         fetched = place_of(model, runs_dir)
-        place = str(fetched) if fetched.exists() else ON_THE_HUB[model]
-        check_model(TrialConfig(model=ModelConfig(path=place)))
-        return Subject(model, place, None)
+        path = str(fetched) if fetched.exists() else ON_THE_HUB[model]
+        check_model(TrialConfig(model=ModelConfig(path=path)))
+        return Subject(model, path, None)
     trial = TrialRecord(folder)
     if trial.exists:
         if trial.config().program.command is not None:
@@ -80,12 +80,12 @@ def find_subject(model: str, runs_dir: Path) -> Subject:
 
 def find_owner(model: Path) -> TrialRecord | None:
     """The trial in this folder, or the one that has saved this model in policy/ or policies/."""
-    place = model.absolute()
+    path = model.absolute()
     folders = [model]
-    if place.name == "policy":
-        folders.append(place.parent)
-    if place.parent.name == "policies":
-        folders.append(place.parent.parent)
+    if path.name == "policy":
+        folders.append(path.parent)
+    if path.parent.name == "policies":
+        folders.append(path.parent.parent)
     return next((trial for trial in map(TrialRecord, folders) if trial.exists), None)
 
 
@@ -93,16 +93,18 @@ def saved_policy(name: str, trial: TrialRecord, folder: str) -> Subject:
     """The policy in this `folder` of a trial. Raises `ConfigError` if it is only an adapter, missing or corrupted."""
     policy = trial.path / folder
     check_merged(policy)
-    harmed = changed(trial.path, below=f"{folder}/")
-    if harmed:
-        raise damaged(harmed[0], "it has changed since the trial wrote it")
+    corrupted = changed(trial.path, below=f"{folder}/")
+    if corrupted:
+        raise damaged(corrupted[0], "it has changed since the trial wrote it")
     return Subject(name, str(policy), trial)
 
 
-def refuse_same(one: Subject, other: Subject) -> None:
+def refuse_same(first: Subject, second: Subject) -> None:
     """Raises `ConfigError` if both are the same model: all differences would be sampling noise."""
-    if one.identity == other.identity:
-        raise ConfigError(f"--against: {one.name} and {other.name} are the same model ({one.identity}): give another")
+    if first.identity == second.identity:
+        raise ConfigError(
+            f"--against: {first.name} and {second.name} are the same model ({first.identity}): give another"
+        )
 
 
 def _standing(trial: TrialRecord) -> str:

@@ -18,7 +18,7 @@ from minrl.trainer.rollout import Group
 
 @dataclass(frozen=True)
 class Averaged:
-    """The verified groups of the averaged weights, and the power with which these were averaged."""
+    """The graded groups of the averaged weights, and the power with which these were averaged."""
 
     groups: Sequence[Group]
     power: float
@@ -53,22 +53,22 @@ def keep_final(
 
 
 def final_metrics(
-    groups: Sequence[Group], k: int, named: Callable[[str, str], str] = keys.final, by_set: bool = False
+    groups: Sequence[Group], k: int, make_key: Callable[[str, str], str] = keys.final, by_set: bool = False
 ) -> dict[str, float]:
-    """The metrics of verified groups of k responses, by set and by difficulty. `named` makes their keys.
+    """The metrics of graded groups of k responses, by set and by difficulty. `make_key` makes their keys.
 
     by_set: the overall metrics are means over the sets (`evaluation.mean_of_sets`).
     """
-    parts = parted(groups)
-    sets = {keys.VAL_ALL: range(len(groups)), **{keys.own_set(name): rows for name, rows in parts["sets"].items()}}
-    metrics = {named(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
+    subsets = parted(groups)
+    sets = {keys.VAL_ALL: range(len(groups)), **{keys.own_set(name): rows for name, rows in subsets["sets"].items()}}
+    metrics = {make_key(keys.VAL_ALL, keys.PROBLEMS): float(len(groups))}
     for name, rows in sets.items():
         members = [groups[row] for row in rows]
         values = accuracy(members, k) | pass_curve(members, k) | mean_scores(members)
-        metrics |= {named(name, key): value for key, value in values.items()}
+        metrics |= {make_key(name, key): value for key, value in values.items()}
     if by_set:
-        metrics |= {named(keys.VAL_ALL, key): value for key, value in mean_of_sets(groups, k).items()}
-    for difficulty, rows in parts["difficulties"].items():
+        metrics |= {make_key(keys.VAL_ALL, key): value for key, value in mean_of_sets(groups, k).items()}
+    for difficulty, rows in subsets["difficulties"].items():
         average = accuracy([groups[row] for row in rows], k)[keys.average_at(k)]
-        metrics[named(keys.level(difficulty), keys.average_at(k))] = average
+        metrics[make_key(keys.level(difficulty), keys.average_at(k))] = average
     return metrics

@@ -28,6 +28,6 @@ def _solved(task: AnsweringTask, group: Group) -> bool:
     votes = Counter(answer for answer in answers if answer is not None)
     if not votes:
         return False
-    most, _ = votes.most_common(1)[0]  # of several, the one that was sampled first
-    verdicts = [verdict for answer, verdict in zip(answers, group.verdicts, strict=True) if answer == most]
+    winner, _ = votes.most_common(1)[0]  # of several, the one that was sampled first
+    verdicts = [verdict for answer, verdict in zip(answers, group.verdicts, strict=True) if answer == winner]
     return Verdict.correct in verdicts

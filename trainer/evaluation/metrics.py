@@ -1,4 +1,4 @@
-"""Turns verified groups into measures of a model, with their uncertainty. Pure.
+"""Computes a model's metrics from graded groups, with their uncertainty. Pure.
 
 The units are problems, not responses: all k responses to a problem share its difficulty, so an interval over responses
 would be too narrow. Undefined values are None, never zero: the interval of a single problem, the majority if a task
@@ -40,7 +40,7 @@ class Measures:
 
     - `average`: average@k, the mean over problems of the share of correct responses, with its 95% `interval`
     - `passed`: pass@j for j = 1, 2, 4, ..., k, unbiased (arXiv 2107.03374, equation 1)
-    - `majority`: majority@k (`trainer.evaluation.majority_vote`)
+    - majority: majority@k (`trainer.evaluation.majority_vote`)
     - `score`: the mean score over responses, for a task that grades
     - `cut_off`, `unparsable`, `timed_out`: the share of responses that reached the token limit, that had no readable
       answer, or whose check ran out of time
@@ -66,7 +66,7 @@ class Measures:
 
 
 def measure(task: Task, groups: Sequence[Group]) -> Measures:
-    """The measures of one or more groups, all of size k."""
+    """The metrics of one or more groups, all of size k."""
     k = len(groups[0].rollouts)
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     verdicts = [verdict for group in groups for verdict in group.verdicts]
@@ -125,8 +125,8 @@ def share_interval(shares: Sequence[float]) -> tuple[float, float] | None:
     if n < 2:
         return None
     if mean in (0.0, 1.0):
-        reach = 1 - ((1 - LEVEL) / 2) ** (1 / n)
-        return (0.0, reach) if mean == 0 else (1 - reach, 1.0)
+        bound = 1 - ((1 - LEVEL) / 2) ** (1 / n)
+        return (0.0, bound) if mean == 0 else (1 - bound, 1.0)
     half = half_width(shares)
     return None if half is None else (max(0.0, mean - half), min(1.0, mean + half))
 
@@ -179,7 +179,7 @@ def compare(first: Sequence[Group], second: Sequence[Group]) -> Comparison:
     if [group.problem for group in first] != [group.problem for group in second]:
         raise ValueError("the two models answered different problems")
     k = len(first[0].rollouts)  # subtracts counts, because equal differences of shares may differ in the last bit
-    differences = [(one.num_correct - other.num_correct) / k for one, other in zip(first, second, strict=True)]
+    differences = [(group.num_correct - other.num_correct) / k for group, other in zip(first, second, strict=True)]
     mean = sum(differences) / len(differences)
     half = half_width(differences)
     error = standard_error(differences)

@@ -15,8 +15,8 @@ def check_out(out: Path) -> None:
         raise ConfigError(f"--out {out} is a file: give a folder")
     if out.is_dir() and any(out.iterdir()):
         raise ConfigError(f"--out {out} is not empty: give a folder that is new or empty")
-    there = next(folder for folder in out.absolute().parents if folder.exists())
+    existing_parent = next(folder for folder in out.absolute().parents if folder.exists())
     try:
-        os.rmdir(tempfile.mkdtemp(dir=there, prefix=f".{out.name}.", suffix=".tmp"))
+        os.rmdir(tempfile.mkdtemp(dir=existing_parent, prefix=f".{out.name}.", suffix=".tmp"))
     except OSError as error:
-        raise ConfigError(f"--out {out} cannot be made in {there}: {error.strerror}") from error
+        raise ConfigError(f"--out {out} cannot be made in {existing_parent}: {error.strerror}") from error

@@ -41,10 +41,10 @@ SCHEMA = pa.schema(
 )
 
 
-def write_results(out: Path, plan: EvaluationPlan, found: EvaluationResult) -> None:
+def write_results(out: Path, plan: EvaluationPlan, result: EvaluationResult) -> None:
     """Writes both files, which appear together."""
     with atomic_folder(out) as temporary:
-        rows = list(_rows(plan, found))
+        rows = list(_rows(plan, result))
         table = pa.table({name: [row[name] for row in rows] for name in SCHEMA.names}, schema=SCHEMA)
         for name in dict.fromkeys(name for row in rows for name in row["parts"]):
             table = table.append_column(
@@ -55,29 +55,29 @@ def write_results(out: Path, plan: EvaluationPlan, found: EvaluationResult) -> N
         if any(turns := [row[TURNS] for row in rows]):
             table = table.append_column(TURNS, pa.array(turns, pa.string()))
         pq.write_table(table, temporary / RESPONSES, compression="zstd")
-        write_json(temporary / SUMMARY, summary(plan, found))
+        write_json(temporary / SUMMARY, summary(plan, result))
 
 
-def summary(plan: EvaluationPlan, found: EvaluationResult) -> dict[str, Any]:
+def summary(plan: EvaluationPlan, result: EvaluationResult) -> dict[str, Any]:
     """The settings, models and measures of an evaluation. Undefined values are null."""
-    asked, config = plan.asked, plan.config
-    models = zip(plan.subjects, plan.summarize_rules(), found.measures, found.groups, strict=True)
+    request, config = plan.asked, plan.config
+    models = zip(plan.subjects, plan.summarize_rules(), result.measures, result.groups, strict=True)
     return {
         "kind": "minrl evaluation",
         "models": [
             {
-                **_model(subject, plan.problems[0]),
+                **_model(model, plan.problems[0]),
                 "rules": rules,
-                "measures": _plain(measures),
+                "measures": _plain(metrics),
                 **episode_metrics(groups),
             }
-            for subject, rules, measures, groups in models
+            for model, rules, metrics, groups in models
         ],
-        "comparison": None if found.comparison is None else _plain(found.comparison),
+        "comparison": None if result.comparison is None else _plain(result.comparison),
         "differing_rules": plan.find_differing_rules(),
         "level": LEVEL,
-        "k": asked.k,
-        "seed": asked.seed,
+        "k": request.k,
+        "seed": request.seed,
         **asdict(evaluation_sampling(config)),
         "max_response_length": plan.limit,
         "max_response_length_from": plan.length_from,
@@ -90,15 +90,15 @@ def summary(plan: EvaluationPlan, found: EvaluationResult) -> dict[str, Any]:
     }
 
 
-def _rows(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[dict[str, Any]]:
-    for subject, groups in zip(plan.subjects, found.groups, strict=True):
+def _rows(plan: EvaluationPlan, result: EvaluationResult) -> Iterator[dict[str, Any]]:
+    for model, groups in zip(plan.subjects, result.groups, strict=True):
         for group in groups:
             problem = group.problem
             scores = group.scores or [None] * len(group.rollouts)
             parts: Sequence[Mapping[str, float]] = group.parts or [{}] * len(group.rollouts)
-            for rollout, verdict, score, named in zip(group.rollouts, group.verdicts, scores, parts, strict=True):
+            for rollout, verdict, score, score_parts in zip(group.rollouts, group.verdicts, scores, parts, strict=True):
                 yield {
-                    "model": subject.name,
+                    "model": model.name,
                     "problem_id": problem.id,
                     "set": problem.split_set,
                     "difficulty": problem.difficulty,
@@ -111,26 +111,29 @@ def _rows(plan: EvaluationPlan, found: EvaluationResult) -> Iterator[dict[str, A
                     "reference": problem.answer,
                     "verdict": str(verdict),
                     "score": score,
-                    "parts": named,
+                    "parts": score_parts,
                     "prompt_tokens": len(rollout.prompt_ids),
                     "tokens": len(rollout.response_ids),
                     "finish_reason": rollout.finish_reason,
                 }
 
 
-def _model(subject: Subject, problem: Problem) -> dict[str, Any]:
+def _model(model: Subject, problem: Problem) -> dict[str, Any]:
     return {
-        "name": subject.name,
-        "place": str(Path(subject.place).resolve()) if Path(subject.place).is_dir() else subject.place,
-        "identity": subject.identity,
-        "trial": None if subject.trial is None else asdict(subject.trial.identity()),
-        "prompt_frame": frame_of(subject.tokenizer, problem),
+        "name": model.name,
+        "place": str(Path(model.place).resolve()) if Path(model.place).is_dir() else model.place,
+        "identity": model.identity,
+        "trial": None if model.trial is None else asdict(model.trial.identity()),
+        "prompt_frame": frame_of(model.tokenizer, problem),
     }
 
 
 def _problems_hash(plan: EvaluationPlan) -> str:
     """A hash of ids, prompts and answers. If it is equal for two evaluations, they used the same problems."""
-    rows = ((it.id, it.system or "", *chain(*it.turns), it.prompt, it.answer + it.hidden) for it in plan.problems)
+    rows = (
+        (problem.id, problem.system or "", *chain(*problem.turns), problem.prompt, problem.answer + problem.hidden)
+        for problem in plan.problems
+    )
     texts = chain.from_iterable(rows)
     return hashlib.sha256("\x1f".join(texts).encode(errors="replace")).hexdigest()
 
@@ -140,15 +143,17 @@ def _prepared(params: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     heldout = params.get("eval") or {}
     if isinstance(heldout, str):
         return
-    for place in heldout.values() if isinstance(heldout, Mapping) else heldout:
-        manifest = read_manifest(local_path(str(place), "data"))
+    for path in heldout.values() if isinstance(heldout, Mapping) else heldout:
+        manifest = read_manifest(local_path(str(path), "data"))
         if manifest is not None and "sha256" in manifest:
-            yield str(place), str(manifest["sha256"])
+            yield str(path), str(manifest["sha256"])
 
 
-def _plain(by: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+def _plain(by_subset: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
     """Measures for JSON, whose keys must be text."""
-    return {kind: {name: _texts(asdict(value)) for name, value in named.items()} for kind, named in by.items()}
+    return {
+        kind: {name: _texts(asdict(value)) for name, value in subsets.items()} for kind, subsets in by_subset.items()
+    }
 
 
 def _texts(content: Any) -> Any:

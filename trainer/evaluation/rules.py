@@ -90,10 +90,10 @@ class SharedTask:
 
     @property
     def single_turn_rules(self) -> ModelRules:
-        """Episodes still start and close, because `verify` may read their state."""
+        """Rules without tools and replies. Episodes still start and close, because `verify` may read their state."""
         names = ("start_episode", "close_episode", "threaded")
-        kept = {name: getattr(self.task, name) for name in names if hasattr(self.task, name)}
-        return ModelRules(SimpleNamespace(**kept), self.config.task)
+        hooks = {name: getattr(self.task, name) for name in names if hasattr(self.task, name)}
+        return ModelRules(SimpleNamespace(**hooks), self.config.task)
 
 
 def played_episodes(trial: TrialRecord) -> bool:
@@ -116,22 +116,29 @@ def load_rules(
     """
     is_same_class = one_name(trial.config().task.name) == one_name(shared.config.task.name)
     applied = (*_KEYS, "task.params") if is_same_class else _KEYS
-    own = _settings_in_effect(compose_on(trial.config(), [it for it in overrides if key_of(it).startswith(applied)]))
-    settings = copy_rules(own, shared.config.task)
+    rule_overrides = [override for override in overrides if key_of(override).startswith(applied)]
+    trial_task = _settings_in_effect(compose_on(trial.config(), rule_overrides))
+    settings = copy_rules(trial_task, shared.config.task)
     try:
         check_recorded(settings, overrides, allowed_code)
-        if shared.is_named or (is_same_class and (own.params == settings.params or reads_datasets(own))):
+        if shared.is_named or (is_same_class and (trial_task.params == settings.params or reads_datasets(trial_task))):
             return ModelRules(shared.task, settings)
-        if reads_datasets(own):  # these classes have no rules, and the trial's datasets may be gone
+        if reads_datasets(trial_task):  # these classes have no rules, and the trial's datasets may be gone
             return ModelRules(None, settings)
-        settings = replace(settings, name=own.name, params=own.params, clean=own.clean, clean_version=own.clean_version)
+        settings = replace(
+            settings,
+            name=trial_task.name,
+            params=trial_task.params,
+            clean=trial_task.clean,
+            clean_version=trial_task.clean_version,
+        )
         check_recorded(settings, overrides, allowed_code)
         task = load_task(settings)
     except ConfigError as error:
         if played_episodes(trial):
             raise ConfigError(f"cannot load the episode rules of {name}: {error}. Or {WITHOUT_RULES}") from error
         warning = f"the task of {name} was not loaded, so its stop strings do not apply, if it has any: {error}"
-        return ModelRules(None, copy_rules(own, shared.config.task), warnings=(warning,))
+        return ModelRules(None, copy_rules(trial_task, shared.config.task), warnings=(warning,))
     try:
         return _fit_to_problems(name, task, settings, shared)
     except BaseException:
@@ -143,33 +150,39 @@ def _fit_to_problems(name: str, task: Task, settings: TaskConfig, shared: Shared
     """The rules of a `task` that does not supply the problems. Raises `ConfigError` if it needs its own."""
     if ModelRules(task, settings).is_plain and shared.rules.is_plain:
         return ModelRules(task, settings)
-    own = {(it.id, it.answer, it.hidden): it for it in task.heldout()}
-    matches = [own.get((it.id, it.answer, it.hidden)) for it in shared.problems]
-    asking = shared.config.task.name
+    task_problems = {(problem.id, problem.answer, problem.hidden): problem for problem in task.heldout()}
+    matches = [task_problems.get((problem.id, problem.answer, problem.hidden)) for problem in shared.problems]
+    prompt_task = shared.config.task.name
     warnings = []
     if all(match is not None for match in matches):
         grades = settings.reward is None and (_grades_episodes(task) or _grades_episodes(shared.task))
         if grades:
             warnings.append(f"{name} is graded by its own task {settings.name}, because grading reads the episode")
         if [match.messages for match in matches if match] != [problem.messages for problem in shared.problems]:
-            warnings.append(f"{name} gets the prompts of task {asking}, which differ from its own")
+            warnings.append(f"{name} gets the prompts of task {prompt_task}, which differ from its own")
         return ModelRules(task, settings, grades=grades, warnings=tuple(warnings))
     if _is_remote(task):
         raise ConfigError(f"the environment of {name} can play only its own problems: {WITHOUT_RULES}")
-    if reply_of(task) and all(it.hidden for it in own.values()) and not any(it.hidden for it in shared.problems):
+    if (
+        reply_of(task)
+        and all(problem.hidden for problem in task_problems.values())
+        and not any(problem.hidden for problem in shared.problems)
+    ):
         raise ConfigError(
             f"the task of {name} replies to problems with a hidden text, and these problems have none: {WITHOUT_RULES}"
         )
     if reply_of(task):
         warnings.append(f"{settings.name} replies to problems that are not its own. If it cannot, {WITHOUT_RULES}")
-    systems = {it.system for it in own.values() if it.system} - {it.system for it in shared.problems}
+    systems = {problem.system for problem in task_problems.values() if problem.system} - {
+        problem.system for problem in shared.problems
+    }
     if stops_of(task, settings) or (systems and has_turns(task, settings)):
         warnings.append(
-            f"{name} gets the prompts of task {asking}. If its own prompts explain the tools, give that text as "
+            f"{name} gets the prompts of task {prompt_task}. If its own prompts explain the tools, give that text as "
             "task.params.system or task.params.instruction"
         )
     if _grades_episodes(task):
-        warnings.append(f"{name} is graded by task {asking}, and not by its own, which reads the whole episode")
+        warnings.append(f"{name} is graded by task {prompt_task}, and not by its own, which reads the whole episode")
     return ModelRules(task, settings, has_other_problems=True, warnings=tuple(warnings))
 
 

@@ -117,7 +117,7 @@ class EvaluationPlan:
 class EvaluationResult:
     """Groups and measures of each model, and a comparison if there are two. Results are grouped by set and difficulty.
 
-    The keys are those of `measures.parted`: "all", "sets" and "difficulties", and the names in each.
+    The keys are those of `parted`: "all", "sets" and "difficulties", and the names in each.
     """
 
     groups: Sequence[Sequence[Group]]
@@ -125,85 +125,97 @@ class EvaluationResult:
     comparison: dict[str, dict[str, Comparison]] | None = field(default=None)
 
 
-def plan(asked: EvaluationRequest) -> EvaluationPlan:
+def plan(request: EvaluationRequest) -> EvaluationPlan:
     """Loads tokenizers and problems, and chooses the length. Raises `ConfigError` if the evaluation cannot run."""
-    if asked.k < 1:
-        raise ConfigError(f"--k {asked.k} samples no response: give 1 or more")
-    if asked.problems is not None and asked.problems < 1:
-        raise ConfigError(f"--problems {asked.problems} is too small: give 1 or more, or leave it out for all")
-    subjects = [find_subject(name, asked.runs_dir) for name in (asked.model, asked.against) if name is not None]
-    if len(subjects) == 2:
-        refuse_same(*subjects)
-    overrides = resolve_episode_overrides(asked.overrides, asked.single_turn)
-    trials = _find_trials(subjects)
-    config = configure(overrides, trials[0], asked.data, asked.allowed_code)
-    config = with_sampling(config, asked.k, asked.temperature, asked.top_p)
+    if request.k < 1:
+        raise ConfigError(f"--k {request.k} samples no response: give 1 or more")
+    if request.problems is not None and request.problems < 1:
+        raise ConfigError(f"--problems {request.problems} is too small: give 1 or more, or leave it out for all")
+    models = [find_subject(name, request.runs_dir) for name in (request.model, request.against) if name is not None]
+    if len(models) == 2:
+        refuse_same(*models)
+    overrides = resolve_episode_overrides(request.overrides, request.single_turn)
+    trials = _find_trials(models)
+    config = configure(overrides, trials[0], request.data, request.allowed_code)
+    config = with_sampling(config, request.k, request.temperature, request.top_p)
     check_installed(replace(config, engine=EngineConfig()))  # it samples without the engine
-    subjects = [replace(each, template_kwargs=config.model.chat_template_kwargs) for each in subjects]
+    models = [replace(model, template_kwargs=config.model.chat_template_kwargs) for model in models]
     task = load_task(config.task)
     check_reward(task, config.task)
     heldout = task.heldout()
     for warning in check_columns(config, task):
         log.warning("warning: %s", warning)
-    problems = fixed_sample(heldout, asked.problems)
+    problems = fixed_sample(heldout, request.problems)
     if not problems:
         raise ConfigError(f"task {config.task.name} has no held-out problems: there is nothing to evaluate on")
-    shared = SharedTask(task, config, problems, is_named=not asked.data and "task.name" in map(key_of, overrides))
-    rules = _choose_rules(replace(asked, overrides=overrides), trials, shared)
-    for each, own in zip(subjects, rules, strict=True):
-        offer_tools(each.tokenizer, schemas_of(own.task, own.settings))
-    prompts = [list(map(len, encode_prompts(each.tokenizer, problems))) for each in subjects]
-    limit, length_from = _length(asked, config, subjects, prompts, trials[0] is not None)
-    for each, own, lengths in zip(subjects, rules, prompts, strict=True):
-        is_own_limit = own.max_response_length or (each is subjects[0] and each.trial and length_from == AS_TRAINED)
-        if not is_own_limit:  # a trial was trained with its own limit, so that fits
-            check_length(limit, [problem.id for problem in problems], lengths, each.positions, each.name)
-    longest = max(max(lengths) for lengths in prompts)
+    shared = SharedTask(task, config, problems, is_named=not request.data and "task.name" in map(key_of, overrides))
+    rules = _choose_rules(replace(request, overrides=overrides), trials, shared)
+    for model, model_rules in zip(models, rules, strict=True):
+        offer_tools(model.tokenizer, schemas_of(model_rules.task, model_rules.settings))
+    prompt_lengths = [list(map(len, encode_prompts(model.tokenizer, problems))) for model in models]
+    limit, length_from = _length(request, config, models, prompt_lengths, trials[0] is not None)
+    for model, model_rules, lengths in zip(models, rules, prompt_lengths, strict=True):
+        is_trial_limit = model_rules.max_response_length or (
+            model is models[0] and model.trial and length_from == AS_TRAINED
+        )
+        if not is_trial_limit:  # a trial was trained with its own limit, so that fits
+            check_length(limit, [problem.id for problem in problems], lengths, model.positions, model.name)
+    longest = max(max(lengths) for lengths in prompt_lengths)
     rollout = replace(config.rollout, max_response_length=limit, max_prompt_length=longest)
-    trained = [line for each in subjects if (line := _trained_on(each, config, problems, asked)) is not None]
+    overlap_warnings = [line for model in models if (line := _trained_on(model, config, problems, request)) is not None]
     config = replace(config, rollout=rollout, evaluation=replace(config.evaluation, max_response_length=None))
-    for each, own in zip(subjects, rules, strict=True):
-        used = [config.task] if own.is_plain or own.settings == config.task else [config.task, own.settings]
-        changed = dict.fromkeys(place for it in used if each.trial for place in changed_grading(each.trial, it))
+    for model, model_rules in zip(models, rules, strict=True):
+        used = (
+            [config.task]
+            if model_rules.is_plain or model_rules.settings == config.task
+            else [config.task, model_rules.settings]
+        )
+        changed = dict.fromkeys(
+            source for task_config in used if model.trial for source in changed_grading(model.trial, task_config)
+        )
         if changed:
-            hint(f"{' and '.join(changed)} changed after {each.name} was trained: results may differ from its own")
-    return EvaluationPlan(asked, config, subjects, task, problems, len(heldout), prompts, length_from, trained, rules)
+            hint(f"{' and '.join(changed)} changed after {model.name} was trained: results may differ from its own")
+    return EvaluationPlan(
+        request, config, models, task, problems, len(heldout), prompt_lengths, length_from, overlap_warnings, rules
+    )
 
 
-def run_evaluation(plan: EvaluationPlan, on_standing: Callable[[Subject], OnProgress]) -> EvaluationResult:
-    """Samples from one model after the other. `on_standing` returns the progress callback for a model."""
-    asked = plan.asked
-    if names_threads(asked.overrides):
+def run_evaluation(plan: EvaluationPlan, make_progress_callback: Callable[[Subject], OnProgress]) -> EvaluationResult:
+    """Samples from one model after the other. `make_progress_callback` returns the progress callback for a model."""
+    request = plan.asked
+    if names_threads(request.overrides):
         torch.set_num_threads(plan.config.engine.threads)
     try:
-        groups = [_sample_model(plan, index, on_standing(each)) for index, each in enumerate(plan.subjects)]
+        groups = [
+            _sample_model(plan, index, make_progress_callback(model)) for index, model in enumerate(plan.subjects)
+        ]
     finally:
         for rules in plan.rules:
             close_ungraded_episodes(rules.task)
         tasks = [plan.task, *(rules.task for rules in plan.rules)]
         for task in {id(task): task for task in tasks if isinstance(task, Task)}.values():
             close(task)
-    parts = parted(groups[0])
+    rows_by_subset = parted(groups[0])
     measured: list[By] = [
         {
-            kind: {name: measure(plan.task, [each[row] for row in rows]) for name, rows in named.items()}
-            for kind, named in parts.items()
+            kind: {name: measure(plan.task, [model_groups[row] for row in rows]) for name, rows in subsets.items()}
+            for kind, subsets in rows_by_subset.items()
         }
-        for each in groups
+        for model_groups in groups
     ]
     if len(groups) == 1:
         return EvaluationResult(groups, measured)
     first, second = groups
     compared = {
-        kind: {name: compare([first[i] for i in rows], [second[i] for i in rows]) for name, rows in named.items()}
-        for kind, named in parts.items()
+        kind: {name: compare([first[i] for i in rows], [second[i] for i in rows]) for name, rows in subsets.items()}
+        for kind, subsets in rows_by_subset.items()
     }
     return EvaluationResult(groups, measured, compared)
 
 
 def _sample_model(plan: EvaluationPlan, index: int, on_progress: OnProgress) -> list[Group]:
     """The graded responses of one of the plan's models, under its own rules."""
-    subject, rules, prompts, asked = plan.subjects[index], plan.rules[index], plan.prompts[index], plan.asked
+    model, rules, prompt_lengths, request = plan.subjects[index], plan.rules[index], plan.prompts[index], plan.asked
     config = replace(
         plan.config,
         rollout=replace(plan.config.rollout, max_response_length=plan.limit_of(rules)),
@@ -211,36 +223,40 @@ def _sample_model(plan: EvaluationPlan, index: int, on_progress: OnProgress) -> 
     )
     grader = rules.task if rules.grades and isinstance(rules.task, Task) else plan.task
     try:
-        return respond(subject.place, config, grader, plan.problems, prompts, asked.k, asked.seed, on_progress, rules)
+        return respond(
+            model.place, config, grader, plan.problems, prompt_lengths, request.k, request.seed, on_progress, rules
+        )
     except ConfigError as error:
         if rules.has_other_problems and rules.has_turns:
             raise ConfigError(f"{error}. If {rules.settings.name} needs its own problems, {WITHOUT_RULES}") from error
         raise
 
 
-def _find_trials(subjects: Sequence[Subject]) -> list[TrialRecord | None]:
+def _find_trials(models: Sequence[Subject]) -> list[TrialRecord | None]:
     """The trial whose settings each model gets.
 
     A model's folder gets those of a multi-turn trial that has saved it, or else of the trial it is compared with. The
     first model takes only those of a multi-turn trial, because they then also choose the problems.
     """
     trials = []
-    for subject in subjects:
-        owner = subject.trial or find_owner(Path(subject.place))
+    for model in models:
+        owner = model.trial or find_owner(Path(model.place))
         is_usable = owner is not None and owner.config().program.command is None
         trials.append(owner if is_usable else None)
     if not any(trial is not None and played_episodes(trial) for trial in trials):
-        return [subject.trial or subjects[0].trial for subject in subjects]
+        return [model.trial or models[0].trial for model in models]
     return [trial or trials[0] or trials[-1] for trial in trials]
 
 
 def _choose_rules(
-    asked: EvaluationRequest, trials: Sequence[TrialRecord | None], shared: SharedTask
+    request: EvaluationRequest, trials: Sequence[TrialRecord | None], shared: SharedTask
 ) -> list[ModelRules]:
     """The episode rules of each model. Raises `ConfigError` if those of a trial cannot be kept."""
-    if asked.single_turn:
+    if request.single_turn:
         return [shared.single_turn_rules] * len(trials)
-    presets = [] if asked.data else [each for each in asked.overrides if key_of(each) in ("task", "scale")]
+    presets = (
+        [] if request.data else [override for override in request.overrides if key_of(override) in ("task", "scale")]
+    )
     chosen: list[ModelRules] = []
     for trial in trials:
         if chosen and trial is trials[0]:
@@ -251,71 +267,78 @@ def _choose_rules(
             warning = f"{presets[-1]} replaces the tools and replies of {trial.path}: --data SET would keep them"
             rules = replace(shared.rules, warnings=(warning,) if played_episodes(trial) else ())
         else:
-            rules = load_rules(str(trial.path), trial, shared, asked.overrides, asked.allowed_code)
+            rules = load_rules(str(trial.path), trial, shared, request.overrides, request.allowed_code)
         chosen.append(rules)
     is_limit_named = (
-        asked.max_response_length is not None
-        or names_length(asked.overrides)
-        or "evaluation.max_response_length" in map(key_of, asked.overrides)
+        request.max_response_length is not None
+        or names_length(request.overrides)
+        or "evaluation.max_response_length" in map(key_of, request.overrides)
     )
     second = trials[-1]
-    if second is not None and second is not trials[0] and not is_limit_named and any(it.has_turns for it in chosen):
-        own = second.config()  # results and replies count as tokens, so the limit belongs to the rules
-        limit = own.evaluation.max_response_length or own.rollout.max_response_length
+    if (
+        second is not None
+        and second is not trials[0]
+        and not is_limit_named
+        and any(rules.has_turns for rules in chosen)
+    ):
+        second_config = second.config()  # results and replies count as tokens, so the limit belongs to the rules
+        limit = second_config.evaluation.max_response_length or second_config.rollout.max_response_length
         chosen[-1] = replace(chosen[-1], max_response_length=limit)
     return chosen
 
 
 def _length(
-    asked: EvaluationRequest,
+    request: EvaluationRequest,
     config: TrialConfig,
-    subjects: Sequence[Subject],
-    prompts: Sequence[Sequence[int]],
+    models: Sequence[Subject],
+    prompt_lengths: Sequence[Sequence[int]],
     is_of_trial: bool,
 ) -> tuple[int, str]:
     """The longest response allowed, and how it was chosen. A toy model's default length is never used by accident."""
-    named = names_length(asked.overrides)
-    if asked.max_response_length is not None and named:
+    is_overridden = names_length(request.overrides)
+    if request.max_response_length is not None and is_overridden:
         raise ConfigError("--max-response-length and a setting both limit the length of responses: give one of them")
-    positions = [each.positions for each in subjects]
-    if asked.max_response_length is not None or named:
-        limit = asked.max_response_length or config.rollout.max_response_length
-        said = "as you said"
-        if asked.max_response_length == 0 or limit < 1:
+    positions = [model.positions for model in models]
+    if request.max_response_length is not None or is_overridden:
+        limit = request.max_response_length or config.rollout.max_response_length
+        reason = "as you said"
+        if request.max_response_length == 0 or limit < 1:
             raise ConfigError("--max-response-length must be 1 or more: a response has at least one token")
     elif config.evaluation.max_response_length is not None:
         limit = config.evaluation.max_response_length
-        said = "from evaluation.max_response_length"
+        reason = "from evaluation.max_response_length"
     elif is_of_trial:
         limit = config.rollout.max_response_length
-        said = AS_TRAINED
+        reason = AS_TRAINED
     else:
-        limit = max(1, min(map(positions_limit, prompts, positions)))
-        said = "all that the positions leave" if limit < LONGEST else "for --max-response-length says nothing"
-    return limit, said
+        limit = max(1, min(map(positions_limit, prompt_lengths, positions)))
+        reason = "all that the positions leave" if limit < LONGEST else "for --max-response-length says nothing"
+    return limit, reason
 
 
 def _trained_on(
-    subject: Subject, config: TrialConfig, problems: Sequence[Problem], by: EvaluationRequest
+    model: Subject, config: TrialConfig, problems: Sequence[Problem], request: EvaluationRequest
 ) -> str | None:
     """A line if a trial's policy was trained on some of these problems. Its own task keeps them separate."""
-    if subject.trial is None:
+    if model.trial is None:
         return None
-    own, asked = subject.trial.config().task, dict(config.task.params)
-    if own.name == config.task.name:
-        if {**own.params, "train": None} == {**asked, "train": None}:
+    trial_task, params = model.trial.config().task, dict(config.task.params)
+    if trial_task.name == config.task.name:
+        if {**trial_task.params, "train": None} == {**params, "train": None}:
             return None
         # The same question with another instruction still counts as the same.
-        own = replace(own, params={**own.params, **{key: asked[key] for key in PHRASING if key in asked}})
+        trial_task = replace(
+            trial_task, params={**trial_task.params, **{key: params[key] for key in PHRASING if key in params}}
+        )
     try:
-        check_recorded(own, by.overrides, by.allowed_code)
-        trained = load_task(own)
+        check_recorded(trial_task, request.overrides, request.allowed_code)
+        trained = load_task(trial_task)
         try:
             shared = overlap(trained.train(), problems)
         finally:
             close(trained)
     except ConfigError as error:
-        return f"cannot check whether {subject.name} was trained on some of these problems: {error}"
+        return f"cannot check whether {model.name} was trained on some of these problems: {error}"
     if not shared:
         return None
-    return f"{subject.name} was trained on {len(shared)} of these {len(problems)} problems, e.g. {shared[0].id}"
+    return f"{model.name} was trained on {len(shared)} of these {len(problems)} problems, e.g. {shared[0].id}"

@@ -44,52 +44,54 @@ OnProgress = Callable[[SamplingProgress], None]
 
 
 def respond(
-    place: str,
+    model_path: str,
     config: TrialConfig,
     task: Task,
     problems: Sequence[Problem],
     prompts: Sequence[int],
     k: int,
     seed: int,
-    on_standing: OnProgress,
-    own_rules: ModelRules | None = None,
+    on_progress: OnProgress,
+    model_rules: ModelRules | None = None,
 ) -> list[Group]:
     """k graded responses to each problem, in order. `prompts` are the lengths of the prompts in tokens.
 
-    `task` grades the responses. It also plays the episodes, unless the model has `own_rules`.
+    `task` grades the responses. It also plays the episodes, unless the model has `model_rules`.
 
     With `generate`, chunks are the batches that `rollout.max_tokens_in_flight` allows, each with its own seed. So a
     response depends on the other problems in its chunk, as in training. With the other samplers each response has its
     own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
-    own_rules = own_rules or ModelRules(task, config.task)
-    rules = Rules(replace(config, task=own_rules.settings), own_rules.task, place, max(prompts))
-    generator = build_saved_generator(_sized(config, len(problems), k), place, pick_device(config), max(prompts))
-    tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(place)
-    sampler = evaluating(Episodes(generator, rules), config, tokenizer)
-    judged = dict[int, Group]()
+    model_rules = model_rules or ModelRules(task, config.task)
+    rules = Rules(replace(config, task=model_rules.settings), model_rules.task, model_path, max(prompts))
+    backend = build_saved_generator(_sized(config, len(problems), k), model_path, pick_device(config), max(prompts))
+    tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(model_path)
+    sampler = evaluating(Episodes(backend, rules), config, tokenizer)
+    graded = dict[int, Group]()
 
-    def tell(doing: str) -> None:
-        right = sum(group.num_correct for group in judged.values())
-        on_standing(SamplingProgress(len(judged), len(problems), doing, right / (k * len(judged)) if judged else None))
+    def report_progress(phase: str) -> None:
+        num_correct = sum(group.num_correct for group in graded.values())
+        on_progress(
+            SamplingProgress(len(graded), len(problems), phase, num_correct / (k * len(graded)) if graded else None)
+        )
 
     try:
-        by_batch = isinstance(generator, TransformersGenerator)
-        for number, rows in enumerate(_chunks(prompts, k, config, by_batch)):
-            tell("sampling")
-            at_once = _at_once([prompts[row] for row in rows], k, config.rollout) if by_batch else k
-            own = derive(seed, "evaluate", number if by_batch else 0)
-            sampled = _sample(sampler, [problems[row] for row in rows], k, at_once, own)
-            tell("checking")
-            judged.update(zip(rows, verify(task, sampled, config.task, TrainerState.at_end(config)), strict=True))
-        tell("done")
+        by_batch = isinstance(backend, TransformersGenerator)
+        for chunk_index, rows in enumerate(_chunks(prompts, k, config, by_batch)):
+            report_progress("sampling")
+            per_call = _at_once([prompts[row] for row in rows], k, config.rollout) if by_batch else k
+            chunk_seed = derive(seed, "evaluate", chunk_index if by_batch else 0)
+            sampled = _sample(sampler, [problems[row] for row in rows], k, per_call, chunk_seed)
+            report_progress("checking")
+            graded.update(zip(rows, verify(task, sampled, config.task, TrainerState.at_end(config)), strict=True))
+        report_progress("done")
     finally:
-        generator.close()
-        del generator
+        backend.close()
+        del backend
         gc.collect()
         if torch.cuda.is_available():  # torch's cache would otherwise keep memory that a second model's vLLM needs
             torch.cuda.empty_cache()
-    return [judged[row] for row in range(len(problems))]
+    return [graded[row] for row in range(len(problems))]
 
 
 def _sized(config: TrialConfig, problems: int, k: int) -> TrialConfig:
@@ -110,8 +112,8 @@ def _chunks(prompts: Sequence[int], k: int, config: TrialConfig, by_batch: bool)
         for start in range(0, len(rows), size):
             yield rows[start : start + size]
         return
-    room = [k * (prompt + config.rollout.max_response_length) for prompt in prompts]
-    yield from map(sorted, pack(room, config.rollout.max_tokens_in_flight))
+    token_counts = [k * (prompt + config.rollout.max_response_length) for prompt in prompts]
+    yield from map(sorted, pack(token_counts, config.rollout.max_tokens_in_flight))
 
 
 def _at_once(prompts: Sequence[int], k: int, config: RolloutConfig) -> int:
@@ -121,13 +123,13 @@ def _at_once(prompts: Sequence[int], k: int, config: RolloutConfig) -> int:
     return max(1, config.max_tokens_in_flight // (prompts[0] + config.max_response_length))
 
 
-def _sample(sampler: Sampler, problems: Sequence[Problem], k: int, at_once: int, seed: int) -> list[list[Rollout]]:
-    """Samples k responses per problem, `at_once` per call."""
-    if at_once >= k:
+def _sample(sampler: Sampler, problems: Sequence[Problem], k: int, per_call: int, seed: int) -> list[list[Rollout]]:
+    """Samples k responses per problem, `per_call` per call."""
+    if per_call >= k:
         return sampler.sample(problems, k, seed)
     sampled: list[list[Rollout]] = [[] for _ in problems]
-    for first in range(0, k, at_once):
-        part = sampler.sample(problems, min(at_once, k - first), derive(seed, "part", first))
+    for first in range(0, k, per_call):
+        part = sampler.sample(problems, min(per_call, k - first), derive(seed, "part", first))
         for row, rollouts in enumerate(part):
-            sampled[row] += [replace(each, sample_index=first + each.sample_index) for each in rollouts]
+            sampled[row] += [replace(rollout, sample_index=first + rollout.sample_index) for rollout in rollouts]
     return sampled

@@ -35,17 +35,17 @@ def configure(
     note_unread(overrides, UNREAD_BY_EVALUATE)
     if data:
         _refuse_beside_data(overrides)
-        own = TaskConfig() if trial is None else trial.config().task
-        if not reads_datasets(own):
-            rewarded = "task.reward" in map(key_of, overrides)
-            overrides = ["task=data" if rewarded else "task=math", *overrides]
+        trial_task = TaskConfig() if trial is None else trial.config().task
+        if not reads_datasets(trial_task):
+            has_custom_reward = "task.reward" in map(key_of, overrides)
+            overrides = ["task=data" if has_custom_reward else "task=math", *overrides]
     config = compose(overrides) if trial is None else compose_on(trial.config(), overrides)
     if trial is not None:
         check_recorded(config.task, overrides, allowed_code)
     if _is_math(config.task) or (data and config.task.name == "data"):
         config = replace(config, task=_heldout_only(config.task, data))
     validate(config)
-    note_unread(overrides, {key: said for key, said in unread_in(config).items() if not key.startswith("model")})
+    note_unread(overrides, {key: reason for key, reason in unread_in(config).items() if not key.startswith("model")})
     return config
 
 
@@ -53,11 +53,11 @@ def with_sampling(
     config: TrialConfig, k: int, temperature: float | None = None, top_p: float | None = None
 ) -> TrialConfig:
     """`config` with these settings for its evaluations, unless they are None. Raises `ConfigError` for invalid ones."""
-    own = config.evaluation
+    current = config.evaluation
     evaluation = replace(
-        own,
-        temperature=own.temperature if temperature is None else temperature,
-        top_p=own.top_p if top_p is None else top_p,
+        current,
+        temperature=current.temperature if temperature is None else temperature,
+        top_p=current.top_p if top_p is None else top_p,
     )
     error = next(sampling_errors(evaluation, k, "--temperature", "--top-p", "--k 1"), None)
     if error is not None:
@@ -75,8 +75,8 @@ def check_recorded(task: TaskConfig, overrides: Sequence[str], allowed_code: Seq
 
 def named_modules(overrides: Sequence[str]) -> list[str]:
     """The modules of the task and of the reward functions that `overrides` name."""
-    given = [each.partition("=")[2] for each in overrides if key_of(each) in _NAME_CODE]
-    return [name.partition(":")[0] for value in given for name in names_in(value) if ":" in name]
+    values = [override.partition("=")[2] for override in overrides if key_of(override) in _NAME_CODE]
+    return [name.partition(":")[0] for value in values for name in names_in(value) if ":" in name]
 
 
 def resolve_episode_overrides(overrides: Sequence[str], single_turn: bool) -> list[str]:
@@ -98,12 +98,12 @@ def reads_datasets(task: TaskConfig) -> bool:
 
 def names_threads(overrides: Sequence[str]) -> bool:
     """Whether `overrides` set the number of threads. Otherwise torch chooses it."""
-    return any(key_of(each) == "engine.threads" for each in overrides)
+    return any(key_of(override) == "engine.threads" for override in overrides)
 
 
 def names_length(overrides: Sequence[str]) -> bool:
     """Whether `overrides` set the length of responses, directly or by a scale."""
-    return any(key_of(each) in ("scale", "rollout.max_response_length") for each in overrides)
+    return any(key_of(override) in ("scale", "rollout.max_response_length") for override in overrides)
 
 
 def positions_limit(prompts: Sequence[int], positions: int | None) -> int:
@@ -117,10 +117,10 @@ def check_length(limit: int, ids: Sequence[str], prompts: Sequence[int], positio
     if positions is None or prompts[longest] + limit <= positions:
         return
     left = positions - prompts[longest]
-    told = f"the prompt of problem {ids[longest]} has {prompts[longest]} tokens, and {model} {positions} positions"
+    message = f"the prompt of problem {ids[longest]} has {prompts[longest]} tokens, and {model} {positions} positions"
     if left < 1:
-        raise ConfigError(f"{told}: leave long ones out (`minrl data prepare` with --max-prompt-tokens)")
-    raise ConfigError(f"{told}, too few for {limit} more: write --max-response-length {left} at most")
+        raise ConfigError(f"{message}: leave long ones out (`minrl data prepare` with --max-prompt-tokens)")
+    raise ConfigError(f"{message}, too few for {limit} more: write --max-response-length {left} at most")
 
 
 def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
@@ -129,21 +129,21 @@ def _heldout_only(task: TaskConfig, data: Sequence[str]) -> TaskConfig:
     It requires a training set, but an evaluation reads none, and it may be gone. A task without held-out sets stays as
     it is, because it holds out a part of its training set.
     """
-    places = [local_path(path, "--data").resolve() for path in data]
-    names = [place.parent.name if place.name == PROBLEMS else place.name for place in places]
+    locations = [local_path(path, "--data").resolve() for path in data]
+    names = [location.parent.name if location.name == PROBLEMS else location.name for location in locations]
     sets = dict(zip(names, data, strict=True))
     if len(sets) < len(data):
         raise ConfigError("--data: two folders have the same name, so their results would be mixed up: rename one")
     heldout: Any = sets or task.params.get("eval") or {}
-    held = list(heldout.values() if isinstance(heldout, Mapping) else heldout)
-    if not held and task.params.get("train"):
+    heldout_paths = list(heldout.values() if isinstance(heldout, Mapping) else heldout)
+    if not heldout_paths and task.params.get("train"):
         return task
-    if not held:
+    if not heldout_paths:
         raise ConfigError("no held-out set is named: add --data FOLDER, made with `minrl data prepare`")
-    params = {**task.params, "train": held[0], "eval": heldout}
+    params = {**task.params, "train": heldout_paths[0], "eval": heldout}
     if sets and isinstance(params.get("columns"), Mapping):  # --data replaces the sets that these settings name
-        own_sets = {path.resolve(): name for name, path in data_paths(task, "eval").items()}
-        keys = {name: own_sets.get(place, place.stem) for name, place in zip(names, places, strict=True)}
+        task_sets = {path.resolve(): name for name, path in data_paths(task, "eval").items()}
+        keys = {name: task_sets.get(location, location.stem) for name, location in zip(names, locations, strict=True)}
         params["columns"] = {name: params["columns"][key] for name, key in keys.items() if key in params["columns"]}
     return replace(task, params=params)
 

@@ -68,8 +68,8 @@ def base_tensors(model: nn.Module) -> dict[str, Tensor]:
 def check_all_tensors(model: nn.Module, names: Collection[str]) -> None:
     """Raises `RuntimeError` unless `names` are exactly the `base_tensors`. A tied weight needs one of its names."""
     tensors = base_tensors(model)
-    given = {tensors[name] for name in names if name in tensors}
-    missing = [name for name, tensor in tensors.items() if tensor not in given]
+    covered = {tensors[name] for name in names if name in tensors}
+    missing = [name for name, tensor in tensors.items() if tensor not in covered]
     unknown = [name for name in names if name not in tensors]
     if missing or unknown:
         problem = f"lacks {few(missing, 3)}" if missing else f"has the unknown tensors {few(unknown, 3)}"

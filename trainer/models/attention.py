@@ -2,10 +2,10 @@
 
 - flash: flash-attn's variable-length kernel, on a CUDA device in bfloat16. Sequences are concatenated in one row [1, N]
   without padding, and the kernel gets their boundaries. Not run on a GPU yet: packing is tested on a CPU, with an
-  attention that takes the same arguments. Only models that pass `policy.packing_check` get it.
-- sdpa: torch's own fused attention, on any device. Qwen2 and Llama models get a prefix tree, in which common beginnings
-  appear once, and attention copies its tokens to rows (`policy.rows`). For other models, sequences are sorted by length
-  and padded on the right to [B, L].
+  attention that takes the same arguments. Only models that pass `packing_check` get it.
+- sdpa: torch's own fused attention, on any device. Qwen2 and Llama models get a prefix tree, in which common prefixes
+  appear once, and attention copies its tokens to rows (`tree_attention`). For other models, sequences are sorted by
+  length and padded on the right to [B, L].
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def compute_dtype(config: EngineConfig, device: torch.device) -> torch.dtype:
 
 
 def resolved(dtype: Dtype, device: torch.device) -> torch.dtype:
-    """Auto is bfloat16 on a GPU and float32 on a CPU."""
+    """Converts the setting to a torch dtype. Auto is bfloat16 on a GPU and float32 on a CPU."""
     bf16 = dtype is Dtype.bfloat16 or (dtype is Dtype.auto and device.type == "cuda")
     return torch.bfloat16 if bf16 else torch.float32
 
@@ -48,10 +48,10 @@ def implementation(config: EngineConfig, device: torch.device) -> str:
     """The attention to load a model with. Raises `ConfigError` if flash is required but cannot run."""
     if config.attention is Attention.sdpa:
         return SDPA
-    lacking = _lacking(config, device)
-    if config.attention is Attention.flash and lacking:
-        raise ConfigError(f"engine.attention=flash {lacking}: set engine.attention=auto, which then takes sdpa")
-    return SDPA if lacking else FLASH
+    obstacle = _lacking(config, device)
+    if config.attention is Attention.flash and obstacle:
+        raise ConfigError(f"engine.attention=flash {obstacle}: set engine.attention=auto, which then takes sdpa")
+    return SDPA if obstacle else FLASH
 
 
 def takes_packed(model: PreTrainedModel) -> bool:
@@ -60,7 +60,7 @@ def takes_packed(model: PreTrainedModel) -> bool:
 
 
 def attend_by(model: PreTrainedModel, config: EngineConfig, device: torch.device) -> None:
-    """Sets the attention of `model` to `implementation`, or to `policy.rows` if that is sdpa and the model supports it.
+    """Sets the attention of `model`: flash-attn, else tree attention if the model supports it, else padded.
 
     Models with sliding-window attention keep plain sdpa, because rows would ignore the window. Those that cannot
     train on packed sequences get no flash-attn.
@@ -86,7 +86,7 @@ def check_flash_support(model: PreTrainedModel, config: EngineConfig) -> bool:
 
 
 def takes_shared(model: PreTrainedModel) -> bool:
-    """Whether sequences may share their common beginnings in a pass."""
+    """Whether sequences may share their common prefixes in a pass."""
     return bool(model.config._attn_implementation == ROWS)
 
 
@@ -98,14 +98,14 @@ def slides(config: PreTrainedConfig) -> bool:
 @contextmanager
 def attending_to_padding(model: PreTrainedModel) -> Iterator[None]:
     """Makes the model attend by sdpa within the block: generation in float32 cannot use a kernel for bfloat16."""
-    usual = model.config._attn_implementation
-    if usual not in PADDED:
+    original = model.config._attn_implementation
+    if original not in PADDED:
         model.set_attn_implementation(SDPA)
     try:
         yield
     finally:
-        if usual not in PADDED:
-            model.set_attn_implementation(usual)
+        if original not in PADDED:
+            model.set_attn_implementation(original)
 
 
 def _lacking(config: EngineConfig, device: torch.device) -> str | None:

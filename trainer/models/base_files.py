@@ -1,4 +1,4 @@
-"""Makes a saved policy its base model with other weights: the same config.json, and the tensors that were not loaded.
+"""Gives a saved policy the config.json of its base model, and the base model's tensors that were not loaded.
 
 transformers writes config.json in the form of its own version, which others misread: transformers 4 then silently takes
 the default `rope_theta`. And of some models it loads only the language model, without the part for images.
@@ -37,11 +37,13 @@ def keep_config(base: Path, policy: Path) -> None:
     It gets the type of the saved weights: users would otherwise load float32 weights in bfloat16, and lose the updates.
     """
     original, saved = (read_json(folder / CONFIG) for folder in (base, policy))
-    kept = _with_dtype({key: it for key, it in original.items() if key != _QUANTIZED or key in saved}, saved["dtype"])
-    if not kept.keys() & _DTYPES:
-        kept["dtype"] = saved["dtype"]
-    if (kept := _with_former_rope(kept)) != original:
-        (policy / CONFIG).write_text(json.dumps(kept, indent=2) + "\n")
+    config = {key: value for key, value in original.items() if key != _QUANTIZED or key in saved}
+    config = _with_dtype(config, saved["dtype"])
+    if not config.keys() & _DTYPES:
+        config["dtype"] = saved["dtype"]
+    config = _with_former_rope(config)
+    if config != original:
+        (policy / CONFIG).write_text(json.dumps(config, indent=2) + "\n")
     elif base != policy:
         shutil.copyfile(base / CONFIG, policy / CONFIG)
 
@@ -54,7 +56,7 @@ def set_saved_dtype(folder: Path, dtype: str) -> None:
 
 
 def _with_dtype(config: Mapping[str, Any], dtype: str) -> dict[str, Any]:
-    """Also in the configurations of its parts."""
+    """A copy of `config` with this dtype, also in its nested configurations."""
     changed = dict(config)
     for key, value in config.items():
         if key in _DTYPES and value:

@@ -51,7 +51,7 @@ class TokenBatch:
     """B responses with their prompts, in one of three layouts.
 
     Padded: on the right, so that causal attention alone hides the padding. Packed: concatenated, each with its own
-    prompt. Shared: concatenated, with common beginnings only once.
+    prompt. Shared: concatenated, with common prefixes only once.
 
     - input_ids: [B, L] prompt, response, padding; [1, N] if packed or shared
     - mask: bool [B, T], true on response tokens, where T is the longest response
@@ -74,28 +74,33 @@ def collate_for(model: PreTrainedModel, rollouts: Sequence[Rollout], device: tor
 
 def collate_shared(rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
     """The batch of responses as a prefix tree. A response's last token predicts nothing, so it is no input."""
-    tree = tree_of([r.sequence[:-1] for r in rollouts])
-    before = np.concatenate([path[predictors(r)] for r, path in zip(rollouts, tree.paths, strict=True)])
-    tokens = np.concatenate([r.response_ids for r in rollouts])
-    _, first, picks = np.unique(before * (tokens.max() + 1) + tokens, return_index=True, return_inverse=True)
+    tree = tree_of([rollout.sequence[:-1] for rollout in rollouts])
+    parent_nodes = np.concatenate(
+        [path[predictors(rollout)] for rollout, path in zip(rollouts, tree.paths, strict=True)]
+    )
+    tokens = np.concatenate([rollout.response_ids for rollout in rollouts])
+    pair_ids = parent_nodes * (tokens.max() + 1) + tokens  # equal for the same token after the same node
+    _, first, picks = np.unique(pair_ids, return_index=True, return_inverse=True)
 
-    def sent(numbers: Numbers) -> Tensor:
+    def to_device(numbers: Numbers) -> Tensor:
         return torch.from_numpy(numbers).to(device)
 
-    sharing = Sharing(sent(tree.depths[None]), rows_of(tree, device), sent(picks))
+    sharing = Sharing(to_device(tree.depths[None]), rows_of(tree, device), to_device(picks))
     mask = _mask(rollouts).to(device)
-    return TokenBatch(sent(tree.tokens[None]), mask, sent(tokens[first]), sent(before[first]), sharing=sharing)
+    return TokenBatch(
+        to_device(tree.tokens[None]), mask, to_device(tokens[first]), to_device(parent_nodes[first]), sharing=sharing
+    )
 
 
 def collate(rollouts: Sequence[Rollout], device: torch.device, packed: bool = False) -> TokenBatch:
     """The batch of responses, padded or `packed`. Padding is token 0, but its states are never read."""
-    sequences = [torch.tensor(r.sequence) for r in rollouts]
+    sequences = [torch.tensor(rollout.sequence) for rollout in rollouts]
     lengths = [len(sequence) for sequence in sequences]
     ends = torch.tensor([0, *lengths]).cumsum(0)
     starts = ends[:-1] if packed else torch.arange(len(rollouts)) * max(lengths)
-    places = [predictors(r) + start for r, start in zip(rollouts, starts.tolist(), strict=True)]
-    positions = torch.from_numpy(np.concatenate(places))
-    targets = torch.tensor([token for r in rollouts for token in r.response_ids])
+    indices = [predictors(rollout) + start for rollout, start in zip(rollouts, starts.tolist(), strict=True)]
+    positions = torch.from_numpy(np.concatenate(indices))
+    targets = torch.tensor([token for rollout in rollouts for token in rollout.response_ids])
     packing = None
     if packed:
         input_ids = torch.cat(sequences)[None]
@@ -108,15 +113,15 @@ def collate(rollouts: Sequence[Rollout], device: torch.device, packed: bool = Fa
 
 
 def predictors(rollout: Rollout) -> Numbers:
-    """[T]: for each sampled token, the place in `rollout.sequence` before it. The state there predicts it.
+    """For each sampled token, the index in `rollout.sequence` whose hidden state predicts it: int64 [T].
 
     Inserted tokens have no entry. So no loss, average or metric needs a mask for them.
     """
-    before = len(rollout.prompt_ids) - 1
-    places = np.arange(before, before + len(rollout.response_ids))
-    for each in rollout.inserted:
-        places[each.at :] += len(each.tokens)
-    return places
+    last_prompt_index = len(rollout.prompt_ids) - 1
+    indices = np.arange(last_prompt_index, last_prompt_index + len(rollout.response_ids))
+    for insertion in rollout.inserted:
+        indices[insertion.at :] += len(insertion.tokens)
+    return indices
 
 
 def _mask(rollouts: Sequence[Rollout]) -> Tensor:

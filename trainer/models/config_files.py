@@ -1,4 +1,4 @@
-"""Reads a local model's small files: chat template, end-of-sequence tokens, positions, heads.
+"""Reads a local model's small files: chat template, EOS tokens, positions, heads.
 
 This needs neither torch nor transformers, so a dry run or the first second of a command can report problems that a
 trial would have. Whatever the files leave open is decided when the model is loaded: `trainer.models.eos_tokens` and
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from jinja2 import Environment
 
 NO_END = (
-    "names no end of sequence, in generation_config.json, config.json or its tokenizer, so that every response would "
+    "names no EOS token, in generation_config.json, config.json or its tokenizer, so that every response would "
     "run to rollout.max_response_length: add eos_token_id to its generation_config.json"
 )
 
@@ -42,12 +42,12 @@ class RefusedError(Exception):
 
 
 def check_ends(folder: Path) -> None:
-    """Raises `ConfigError` if the model has no end-of-sequence token at which a response could stop."""
+    """Raises `ConfigError` if the model has no EOS token at which a response could stop."""
     configuration = settings(folder, "config.json")
-    said = [configuration, *_nested(configuration)]
-    vocabulary = next((content["vocab_size"] for content in said if "vocab_size" in content), sys.maxsize)
-    said.append(settings(folder, "generation_config.json"))
-    if any(ends_among(content.get("eos_token_id"), vocabulary) for content in said):
+    configs = [configuration, *_nested(configuration)]
+    vocab_size = next((content["vocab_size"] for content in configs if "vocab_size" in content), sys.maxsize)
+    configs.append(settings(folder, "generation_config.json"))
+    if any(ends_among(content.get("eos_token_id"), vocab_size) for content in configs):
         return
     if any(settings(folder, name).get("eos_token") for name in ("tokenizer_config.json", "special_tokens_map.json")):
         return
@@ -55,26 +55,26 @@ def check_ends(folder: Path) -> None:
     from transformers import AutoConfig, AutoTokenizer
 
     try:
-        shape = AutoConfig.from_pretrained(folder, trust_remote_code=False).get_text_config(decoder=True)
+        hf_config = AutoConfig.from_pretrained(folder, trust_remote_code=False).get_text_config(decoder=True)
         tokenizer = AutoTokenizer.from_pretrained(folder, trust_remote_code=False)
     except (OSError, ValueError, KeyError):  # loading the model reports this error
         return
-    if not ends_among([getattr(shape, "eos_token_id", None), tokenizer.eos_token_id], shape.vocab_size):
+    if not ends_among([getattr(hf_config, "eos_token_id", None), tokenizer.eos_token_id], hf_config.vocab_size):
         raise ConfigError(f"the model in {folder} {NO_END}")
 
 
-def ends_among(value: object, vocabulary: int) -> list[int]:
+def ends_among(value: object, vocab_size: int) -> list[int]:
     """The tokens in an ``eos_token_id``, which may be one token, several or none.
 
     Tokens outside the model's vocabulary are left out, because they are never sampled. Some tokenizers have their own
     end token whatever the model's vocabulary, and older files write a negative number for none.
     """
     listed = value if isinstance(value, list | tuple) else [value]
-    return [token for token in listed if isinstance(token, int) and 0 <= token < vocabulary]
+    return [token for token in listed if isinstance(token, int) and 0 <= token < vocab_size]
 
 
 def positions(folder: Path) -> int | None:
-    """The most tokens that prompt and response may have together; None if config.json sets no limit."""
+    """The context length, for prompt and response together; None if config.json sets no limit."""
     configuration = settings(folder, "config.json")
     for content in (configuration, *_nested(configuration)):
         for name in ("max_position_embeddings", "n_positions"):
@@ -85,8 +85,8 @@ def positions(folder: Path) -> int | None:
 
 def architectures(folder: Path) -> list[str]:
     """The model classes that config.json names; empty if it names none."""
-    named = settings(folder, "config.json").get("architectures")
-    return [name for name in named if isinstance(name, str)] if isinstance(named, list) else []
+    class_names = settings(folder, "config.json").get("architectures")
+    return [name for name in class_names if isinstance(name, str)] if isinstance(class_names, list) else []
 
 
 def check_head(folder: Path) -> None:
@@ -94,10 +94,10 @@ def check_head(folder: Path) -> None:
 
     transformers would load it with a randomly initialised head, and only log a warning.
     """
-    named = architectures(folder)
-    if named and not any(part in name for name in named for part in SPEAKING):
+    class_names = architectures(folder)
+    if class_names and not any(part in name for name in class_names for part in SPEAKING):
         raise ConfigError(
-            f"the model in {folder} is a {' or '.join(named)}, which cannot generate text: give one that is "
+            f"the model in {folder} is a {' or '.join(class_names)}, which cannot generate text: give one that is "
             "...ForCausalLM in its config.json"
         )
 
@@ -106,7 +106,9 @@ def changes_logits(folder: Path) -> bool:
     """Whether config.json has one of the usual settings that limit or scale the logits."""
     configuration = settings(folder, "config.json")
     names = ("final_logit_softcapping", "logits_scaling", "logit_scale", "lm_head_multiplier")
-    return any(each.get(name) not in (None, 1) for each in (configuration, *_nested(configuration)) for name in names)
+    return any(
+        content.get(name) not in (None, 1) for content in (configuration, *_nested(configuration)) for name in names
+    )
 
 
 def has_recurrent_layers(configuration: Mapping[str, Any]) -> bool:
@@ -139,10 +141,10 @@ def template(folder: Path) -> str | None:
     """
     if (folder / "chat_template.jinja").is_file():
         return (folder / "chat_template.jinja").read_text()
-    held = settings(folder, "tokenizer_config.json").get("chat_template")
-    if isinstance(held, list):
-        held = next((each.get("template") for each in held if each.get("name") == "default"), None)
-    return held if isinstance(held, str) else None
+    stored = settings(folder, "tokenizer_config.json").get("chat_template")
+    if isinstance(stored, list):
+        stored = next((entry.get("template") for entry in stored if entry.get("name") == "default"), None)
+    return stored if isinstance(stored, str) else None
 
 
 def rendered(
@@ -158,9 +160,9 @@ def rendered(
         return None
     from jinja2 import TemplateError
 
-    given = {"messages": list(messages), "add_generation_prompt": True, "tools": None, "documents": None}
+    variables = {"messages": list(messages), "add_generation_prompt": True, "tools": None, "documents": None}
     try:
-        return _jinja().from_string(text).render({**given, **_special_tokens(folder), **(kwargs or {})})
+        return _jinja().from_string(text).render({**variables, **_special_tokens(folder), **(kwargs or {})})
     except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError):
         return None
 
@@ -192,8 +194,8 @@ def has_tags(folder: Path) -> bool:
         *settings(folder, "tokenizer.json").get("added_tokens", ()),
         *settings(folder, "tokenizer_config.json").get("added_tokens_decoder", {}).values(),
     ]
-    unspoken = {text for name, text in _special_tokens(folder).items() if name in UNSPOKEN}
-    special = {token["content"] for token in added if token.get("special")} - unspoken
+    hidden = {text for name, text in _special_tokens(folder).items() if name in UNSPOKEN}
+    special = {token["content"] for token in added if token.get("special")} - hidden
     texts = [template(folder) or "", *(token["content"] for token in added)]
     return any(map(has_thinking_tag, texts)) or any(map(_CLOSING_TAG.fullmatch, special))
 
@@ -215,14 +217,14 @@ def _jinja() -> Environment:
             next(parser.stream)
             return parser.parse_statements(("name:endgeneration",), drop_needle=True)
 
-    def refuse(message: object) -> None:
+    def raise_exception(message: object) -> None:
         raise RefusedError(str(message))
 
     environment = ImmutableSandboxedEnvironment(
         trim_blocks=True, lstrip_blocks=True, extensions=[Generation, loopcontrols]
     )
     environment.filters["tojson"] = partial(json.dumps, ensure_ascii=False)
-    environment.globals |= {"raise_exception": refuse, "strftime_now": DATE.strftime}
+    environment.globals |= {"raise_exception": raise_exception, "strftime_now": DATE.strftime}
     return environment
 
 
@@ -244,12 +246,12 @@ def settings(folder: Path, name: str) -> dict[str, Any]:
 
 def _nested(configuration: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     """The text settings of a multimodal model."""
-    held = configuration.get("text_config")
-    if isinstance(held, dict):
-        yield held
+    text_config = configuration.get("text_config")
+    if isinstance(text_config, dict):
+        yield text_config
 
 
 def _special_tokens(folder: Path) -> dict[str, str]:
-    held = settings(folder, "special_tokens_map.json") | settings(folder, "tokenizer_config.json")
-    texts = {name: value.get("content") if isinstance(value, dict) else value for name, value in held.items()}
+    entries = settings(folder, "special_tokens_map.json") | settings(folder, "tokenizer_config.json")
+    texts = {name: value.get("content") if isinstance(value, dict) else value for name, value in entries.items()}
     return {name: text for name, text in texts.items() if name.endswith("_token") and isinstance(text, str)}

@@ -1,7 +1,7 @@
-"""Which tokens end a response. A model may have several end-of-sequence tokens.
+"""Which tokens end a response. A model may have several EOS tokens.
 
 They are listed in up to three places, and an instruction model often has more in one than in another. (Llama 3 ends a
-turn with ``<|eot_id|>`` and a text with ``<|end_of_text|>``.) Generators use different places:
+turn with ``<|eot_id|>`` and a text with ``<|end_of_text|>``.) Samplers use different places:
 
 - ``generate`` of transformers stops at the ``eos_token_id`` of generation_config.json, or of config.json if that file
   is missing (`adjust_generation_fn`). It never uses the tokenizer.
@@ -9,7 +9,7 @@ turn with ``<|eot_id|>`` and a text with ``<|end_of_text|>``.) Generators use di
   there (``ModelConfig.try_get_generation_config``, ``SamplingParams.update_from_generation_config``). Here it has no
   tokenizer, and it does not read config.json, so it gets the missing ones as ``stop_token_ids``.
 
-minrl uses all of them, so that all generators stop at the same tokens. Otherwise a sampler would continue with another
+minrl uses all of them, so that all samplers stop at the same tokens. Otherwise a sampler would continue with another
 turn, which would then be graded too.
 """
 
@@ -36,18 +36,21 @@ ROLE_TOKENS = 6  # tokens after the start of a turn that are enough to spell its
 def ends_of(
     generation: GenerationConfig | None, config: PreTrainedConfig, tokenizer: PreTrainedTokenizerBase
 ) -> tuple[int, ...]:
-    """The end-of-sequence tokens of a model, without duplicates, the tokenizer's first.
+    """The EOS tokens of a model, without duplicates, the tokenizer's first.
 
     `generation` are the model's generation settings, from `read_generation` or a loaded model's ``generation_config``.
     Tokens outside the model's vocabulary are left out, because they are never sampled. Raises `ConfigError` for a model
     without any.
     """
-    text = config.get_text_config(decoder=True)
-    held = [tokenizer.eos_token_id, *(getattr(part, "eos_token_id", None) for part in (generation, config, text))]
-    ends = tuple(dict.fromkeys(token for value in held for token in ends_among(value, text.vocab_size)))
-    if not ends:
+    text_config = config.get_text_config(decoder=True)
+    candidates = [
+        tokenizer.eos_token_id,
+        *(getattr(part, "eos_token_id", None) for part in (generation, config, text_config)),
+    ]
+    eos_ids = tuple(dict.fromkeys(token for value in candidates for token in ends_among(value, text_config.vocab_size)))
+    if not eos_ids:
         raise ConfigError(f"the model {config.name_or_path or 'of this trial'} {NO_END}")
-    return ends
+    return eos_ids
 
 
 def read_generation(model: Path | str, config: PreTrainedConfig) -> GenerationConfig:
@@ -63,15 +66,15 @@ def decode_response(tokenizer: PreTrainedTokenizerBase, response_ids: Sequence[i
 
     If the model ends its turn with a token that its files do not list as an end, the text ends there.
     """
-    said = response_ids[:-1] if response_ids and response_ids[-1] in ends else response_ids
+    content_ids = response_ids[:-1] if response_ids and response_ids[-1] in ends else response_ids
     hidden = _hidden(tokenizer)
-    visible = [token for token in first_turn_tokens(tokenizer, said) if token not in hidden]
+    visible = [token for token in first_turn_tokens(tokenizer, content_ids) if token not in hidden]
     return str(tokenizer.decode(visible, skip_special_tokens=False))
 
 
-def decode_transcript(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int], ends: Sequence[int]) -> str:
+def decode_transcript(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int], eos_ids: Sequence[int]) -> str:
     """The text of several turns and their replies, without the tokens that begin, end or pad messages."""
-    hidden = _hidden(tokenizer).union(ends)
+    hidden = _hidden(tokenizer).union(eos_ids)
     return str(tokenizer.decode([token for token in tokens if token not in hidden], skip_special_tokens=False))
 
 
@@ -91,7 +94,7 @@ def find_template_end_token(tokenizer: PreTrainedTokenizerBase) -> list[int]:
         return []
     rest = text.partition(answer)[2].lstrip()
     added = tokenizer.added_tokens_decoder.items()
-    return [number for number, token in added if token.special and rest.startswith(token.content)]
+    return [token_id for token_id, token in added if token.special and rest.startswith(token.content)]
 
 
 def first_turn_tokens(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int]) -> Sequence[int]:
@@ -99,28 +102,28 @@ def first_turn_tokens(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int])
     marks = _marks(tokenizer)
     if marks.keys().isdisjoint(tokens):
         return tokens
-    for place, token in enumerate(tokens):
+    for index, token in enumerate(tokens):
         mark = marks.get(token)
         if mark in TURN_STARTS:  # some models also begin their thinking and their answer with it
-            role = str(tokenizer.decode(tokens[place + 1 : place + 1 + ROLE_TOKENS]))
+            role = str(tokenizer.decode(tokens[index + 1 : index + 1 + ROLE_TOKENS]))
             if role.startswith(("user", "system")):
-                return tokens[:place]
+                return tokens[:index]
         elif mark is not None:
-            return tokens[:place]
+            return tokens[:index]
     return tokens
 
 
 @lru_cache(maxsize=8)
 def _marks(tokenizer: PreTrainedTokenizerBase) -> dict[int, str]:
     """The tokens at which the model's turn may be over, with their texts."""
-    wanted = TURN_STARTS | TURN_ENDS | TEXT_ENDS | USER_MARKS
+    boundaries = TURN_STARTS | TURN_ENDS | TEXT_ENDS | USER_MARKS
     added = tokenizer.added_tokens_decoder.items()
-    return {number: token.content for number, token in added if token.content in wanted}
+    return {token_id: token.content for token_id, token in added if token.content in boundaries}
 
 
 @lru_cache(maxsize=8)
 def _hidden(tokenizer: PreTrainedTokenizerBase) -> frozenset[int]:
-    named = (getattr(tokenizer, f"{name}_id") for name in UNSPOKEN)
+    special_ids = (getattr(tokenizer, f"{name}_id") for name in UNSPOKEN)
     added = tokenizer.added_tokens_decoder.items()
-    marks = (number for number, token in added if token.special and token.content in TURN_MARKS)
-    return frozenset(token for token in (*named, *marks) if token is not None)
+    marks = (token_id for token_id, token in added if token.special and token.content in TURN_MARKS)
+    return frozenset(token for token in (*special_ids, *marks) if token is not None)

@@ -22,8 +22,8 @@ MOST_KERNELS = 256  # of one function: each model has several, by its types and 
 
 
 def _rms_norm(states: Tensor, weight: Tensor, epsilon: float) -> Tensor:
-    wide = states.float()
-    normalized = wide * torch.rsqrt(wide.pow(2).mean(-1, keepdim=True) + epsilon)
+    states_fp32 = states.float()
+    normalized = states_fp32 * torch.rsqrt(states_fp32.pow(2).mean(-1, keepdim=True) + epsilon)
     return weight * normalized.to(states.dtype)
 
 
@@ -51,15 +51,15 @@ def _mlp_forward(mlp: Any, states: Tensor) -> Tensor:
 
 def fuse(model: PreTrainedModel) -> None:
     """Makes `model` use the fused kernels, which compile at its first passes. Raises `ConfigError` for other models."""
-    shape = model.config
-    if shape.model_type not in MODEL_TYPES or shape.hidden_act != "silu":
+    hf_config = model.config
+    if hf_config.model_type not in MODEL_TYPES or hf_config.hidden_act != "silu":
         raise ConfigError(
-            f"engine.fused supports the model types {', '.join(MODEL_TYPES)}, and not {shape.model_type}: "
+            f"engine.fused supports the model types {', '.join(MODEL_TYPES)}, and not {hf_config.model_type}: "
             "set engine.fused=false"
         )
     for module in model.modules():
-        kind = type(module).__name__
-        if kind.endswith("RMSNorm"):
+        class_name = type(module).__name__
+        if class_name.endswith("RMSNorm"):
             module.forward = MethodType(_norm_forward, module)
-        elif kind.endswith("MLP"):
+        elif class_name.endswith("MLP"):
             module.forward = MethodType(_mlp_forward, module)

@@ -19,7 +19,7 @@ from minrl.trainer.models.loading import language_model
 
 
 def enable_recompute(model: PreTrainedModel, stored_layers: int = 0) -> None:
-    """Makes `recomputed` work on this model. Raises `ConfigError` if its layers do not support it.
+    """Prepares the model for `checkpoint_activations`. Raises `ConfigError` if its layers do not support it.
 
     The last `stored_layers` are not recomputed. The backward pass frees their activations before it recomputes others.
     """
@@ -46,15 +46,15 @@ def enable_recompute(model: PreTrainedModel, stored_layers: int = 0) -> None:
 
 @contextmanager
 def recomputed(model: PreTrainedModel) -> Iterator[None]:
-    """Keeps only one tensor per layer for forward passes with gradients in the block, after `enable_recompute`."""
-    layers = [m for m in _layers(model) if m.gradient_checkpointing] if torch.is_grad_enabled() else []
-    before = [layer.training for layer in layers]
+    """Within the block, forward passes with gradients keep only the input of each checkpointed layer."""
+    layers = [layer for layer in _layers(model) if layer.gradient_checkpointing] if torch.is_grad_enabled() else []
+    was_training = [layer.training for layer in layers]
     for layer in layers:
         layer.training = True  # of the layer alone; train() would change its submodules too
     try:
         yield
     finally:
-        for layer, training in zip(layers, before, strict=True):
+        for layer, training in zip(layers, was_training, strict=True):
             layer.training = training
 
 

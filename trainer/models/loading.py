@@ -60,11 +60,11 @@ def inspect_model(folder: Path) -> ModelInventory:
     return ModelInventory(model, tuple(sorted({*unexpected, *ignored})))
 
 
-def build_meta_model(shape: PreTrainedConfig) -> PreTrainedModel:
+def build_meta_model(hf_config: PreTrainedConfig) -> PreTrainedModel:
     """The model of this configuration, without weights."""
-    model_class, shape = _choose_class(shape)
-    with loading_errors(shape.name_or_path), torch.device("meta"):
-        model: PreTrainedModel = model_class._from_config(shape, attn_implementation=padded_attention(model_class))
+    model_class, hf_config = _choose_class(hf_config)
+    with loading_errors(hf_config.name_or_path), torch.device("meta"):
+        model: PreTrainedModel = model_class._from_config(hf_config, attn_implementation=padded_attention(model_class))
     _freeze_other_modalities(model)
     return model
 
@@ -81,15 +81,15 @@ def language_model(model: PreTrainedModel) -> PreTrainedModel:
     return decoder
 
 
-def read_quantization(shape: PreTrainedConfig) -> str | None:
+def read_quantization(hf_config: PreTrainedConfig) -> str | None:
     """The method with which the weights are quantized. Raises `ConfigError` if they cannot be dequantized."""
-    quantization = getattr(shape, "quantization_config", None)
+    quantization = getattr(hf_config, "quantization_config", None)
     if not quantization:
         return None
     method = str(quantization.get("quant_method", "an unknown method"))
     if method not in DEQUANTIZED:
         raise ConfigError(
-            f"the model at {shape.name_or_path} is quantized with {method}, which minrl cannot train: use the "
+            f"the model at {hf_config.name_or_path} is quantized with {method}, which minrl cannot train: use the "
             "unquantized model"
         )
     return method
@@ -107,31 +107,31 @@ def loading_errors(path: Path | str) -> Iterator[None]:
         raise ConfigError(f"no model at {path}: {lines[0]}") from error
 
 
-def _choose_class(shape: PreTrainedConfig) -> tuple[type[PreTrainedModel], PreTrainedConfig]:
-    """The class of `AutoModelForCausalLM`, or else of `AutoModelForImageTextToText`, with its part of `shape`."""
+def _choose_class(config: PreTrainedConfig) -> tuple[type[PreTrainedModel], PreTrainedConfig]:
+    """The class of `AutoModelForCausalLM`, or else of `AutoModelForImageTextToText`, with its part of `config`."""
     for classes in (transformers.MODEL_FOR_CAUSAL_LM_MAPPING, transformers.MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING):
-        if type(shape) in classes and not shape.is_encoder_decoder:
-            model_class = classes[type(shape)]
-            is_text_only = model_class.config_class is shape.sub_configs.get("text_config")
-            return model_class, shape.get_text_config() if is_text_only else shape
+        if type(config) in classes and not config.is_encoder_decoder:
+            model_class = classes[type(config)]
+            is_text_only = model_class.config_class is config.sub_configs.get("text_config")
+            return model_class, config.get_text_config() if is_text_only else config
     raise ConfigError(
-        f"the model at {shape.name_or_path} has the type {shape.model_type}, which is not a causal language model: "
+        f"the model at {config.name_or_path} has the type {config.model_type}, which is not a causal language model: "
         "use a decoder-only model"
     )
 
 
 def _load(path: Path | str, weights_path: Path | str | None, **options: Any) -> tuple[PreTrainedModel, Collection[str]]:
     """The model, and the harmless tensors that transformers has not expected."""
-    stored_shape = load_shape(path)
-    is_quantized = read_quantization(stored_shape) is not None
-    model_class, shape = _choose_class(stored_shape)
+    stored_config = load_shape(path)
+    is_quantized = read_quantization(stored_config) is not None
+    model_class, hf_config = _choose_class(stored_config)
     if is_quantized:
-        shape.quantization_config = {**stored_shape.quantization_config, "dequantize": True}
+        hf_config.quantization_config = {**stored_config.quantization_config, "dequantize": True}
     options["attn_implementation"] = options.get("attn_implementation") or padded_attention(model_class)
     try:
         with loading_errors(path), _without_load_report():
             model, report = model_class.from_pretrained(
-                weights_path, config=shape, output_loading_info=True, ignore_mismatched_sizes=True, **options
+                weights_path, config=hf_config, output_loading_info=True, ignore_mismatched_sizes=True, **options
             )
     except RuntimeError as error:
         if "conversion" not in str(error):
@@ -173,7 +173,7 @@ def _changes_network(name: str, model: PreTrainedModel) -> bool:
 
 
 def _keep_dequantized(model: PreTrainedModel, dtype: torch.dtype) -> None:
-    """transformers would quantize the weights again when it saves them, but write an unquantized config.json."""
+    """Keeps transformers from quantizing the weights again when it saves them with an unquantized config.json."""
     # Needed until tests/upstream/test_transformers.py::test_dequantized_models_are_saved_with_scales fails.
     model._weight_conversions = [
         conversion
@@ -185,10 +185,10 @@ def _keep_dequantized(model: PreTrainedModel, dtype: torch.dtype) -> None:
 
 
 def _freeze_other_modalities(model: PreTrainedModel) -> None:
-    """Text gives no gradient to the parts for images and audio, but DeepSpeed would apply weight decay to them."""
-    for_text = {*language_model(model).parameters(), *model.get_output_embeddings().parameters()}
+    """Freezes the parts for images and audio. Text gives them no gradient, but DeepSpeed would decay them."""
+    text_parameters = {*language_model(model).parameters(), *model.get_output_embeddings().parameters()}
     for parameter in model.parameters():
-        if parameter not in for_text:
+        if parameter not in text_parameters:
             parameter.requires_grad_(False)
 
 

@@ -32,32 +32,41 @@ class AfterHead:
 
 def after_head(head: nn.Module) -> AfterHead:
     """What `note_after_head` has found for the model with this head."""
-    found: AfterHead = getattr(head, _ATTRIBUTE, AfterHead())
-    return found
+    transform: AfterHead = getattr(head, _ATTRIBUTE, AfterHead())
+    return transform
 
 
 @torch.no_grad()
 def note_after_head(model: PreTrainedModel) -> None:
-    """Measures it in one pass, in which the head returns known values. Raises `ConfigError` for any other function."""
+    """Measures how the model transforms the output of its head, and stores the result on the head.
+
+    It takes one pass, in which the head returns known values. Raises `ConfigError` for anything but a scale and a cap.
+    """
     if model.config.model_type in PLAIN:
         return
     head = model.get_output_embeddings()
     tokens = torch.zeros(1, 2, dtype=torch.long, device=model.device)
-    known = torch.linspace(1e-3, 60, head.weight.shape[0], device=model.device)
-    read: list[Tensor] = []
+    probe_output = torch.linspace(1e-3, 60, head.weight.shape[0], device=model.device)
+    head_inputs: list[Tensor] = []
 
     def replace_output(_: nn.Module, inputs: tuple[Tensor], output: Tensor) -> Tensor:
-        read.append(inputs[0])
-        return known.expand(output.shape).clone()
+        head_inputs.append(inputs[0])
+        return probe_output.expand(output.shape).clone()
 
     with head.register_forward_hook(replace_output):
         logits = model(input_ids=tokens, use_cache=False).logits[0, -1].float()
     states = model.base_model(input_ids=tokens, use_cache=False).last_hidden_state
     cap = getattr(model.config.get_text_config(), "final_logit_softcapping", None)
-    found = AfterHead(float(f"{logits[0] / known[0]:.6g}"), cap)
-    is_same_input = len(read) == 1 and read[0].shape == states.shape and torch.allclose(read[0], states)
-    if not (is_same_input and logits.shape == known.shape and torch.allclose(found(known), logits, rtol=1e-4)):
+    transform = AfterHead(float(f"{logits[0] / probe_output[0]:.6g}"), cap)
+    is_same_input = (
+        len(head_inputs) == 1 and head_inputs[0].shape == states.shape and torch.allclose(head_inputs[0], states)
+    )
+    if not (
+        is_same_input
+        and logits.shape == probe_output.shape
+        and torch.allclose(transform(probe_output), logits, rtol=1e-4)
+    ):
         raise ConfigError(
             f"{type(model).__name__} computes its logits in a way that minrl does not support: use another model"
         )
-    setattr(head, _ATTRIBUTE, found)
+    setattr(head, _ATTRIBUTE, transform)

@@ -58,19 +58,24 @@ def of_states(
     agree: Callable[[int], int] = lambda chunks: chunks,
     temperature: float = 1.0,
 ) -> tuple[Tensor, Tensor]:
-    """`logprobs_and_entropies` from the `response_states`. Each result allows only one backward pass."""
+    """Log-probabilities and entropies, [B, T] each, from the hidden states [R, H] of the response tokens.
+
+    The other arguments are those of `logprobs_and_entropies`. Each result allows only one backward pass.
+    """
     head = model.get_output_embeddings()
-    needed = -(-len(hidden) // chunk_tokens)
-    chunks = agree(needed)
-    cut = chunk_tokens if chunks == needed else [len(part) for part in batch.targets.tensor_split(chunks)]
-    recompute = torch.is_grad_enabled() and chunks > 1
+    min_chunks = -(-len(hidden) // chunk_tokens)
+    num_chunks = agree(min_chunks)
+    split_sizes = (
+        chunk_tokens if num_chunks == min_chunks else [len(part) for part in batch.targets.tensor_split(num_chunks)]
+    )
+    recompute = torch.is_grad_enabled() and num_chunks > 1
     parts = [
-        checkpoint(_head_chunk, head, h, t, entropy_grad, temperature, use_reentrant=False)
+        checkpoint(_head_chunk, head, states, targets, entropy_grad, temperature, use_reentrant=False)
         if recompute
-        else _head_chunk(head, h, t, entropy_grad, temperature)
-        for h, t in zip(hidden.split(cut), batch.targets.split(cut), strict=True)
+        else _head_chunk(head, states, targets, entropy_grad, temperature)
+        for states, targets in zip(hidden.split(split_sizes), batch.targets.split(split_sizes), strict=True)
     ]
-    return to_rows([p[0] for p in parts], batch), to_rows([p[1] for p in parts], batch)
+    return to_rows([part[0] for part in parts], batch), to_rows([part[1] for part in parts], batch)
 
 
 @torch.no_grad()
@@ -81,8 +86,8 @@ def logprobs_alone(model: PreTrainedModel, batch: TokenBatch, chunk_tokens: int,
     """
     chunks = zip(response_states(model, batch).split(chunk_tokens), batch.targets.split(chunk_tokens), strict=True)
     head = model.get_output_embeddings()
-    found = [target_logprobs(_logits(head, hidden, temperature), targets) for hidden, targets in chunks]
-    return to_rows(found, batch)
+    logprobs = [target_logprobs(_logits(head, hidden, temperature), targets) for hidden, targets in chunks]
+    return to_rows(logprobs, batch)
 
 
 def response_states(model: PreTrainedModel, batch: TokenBatch) -> Tensor:
@@ -148,42 +153,45 @@ def score_targets(logits: Tensor, targets: Tensor, entropy_grad: bool = False) -
     logits: float32 [R, V]. Nothing else may use them, so pass the fresh output of a linear layer. targets: [R].
     Gradients flow through the log-probabilities, and through the entropies if `entropy_grad`.
     """
-    chosen, entropies = _TargetLogprobs.apply(logits, targets, entropy_grad)  # type: ignore[no-untyped-call]
-    return chosen, entropies if entropy_grad else entropies.detach()
+    logprobs, entropies = _TargetLogprobs.apply(logits, targets, entropy_grad)  # type: ignore[no-untyped-call]
+    return logprobs, entropies if entropy_grad else entropies.detach()
 
 
 @torch.no_grad()
 def target_logprobs(logits: Tensor, targets: Tensor) -> Tensor:
-    """The log-probabilities of `score_targets`, bit for bit. Entropies would read all logits three more times."""
-    found = [torch.log_softmax(logits[rows], -1).gather(-1, targets[rows, None]) for rows in _parts(logits)]
-    return torch.cat(found).squeeze(-1)
+    """The log-probabilities [R] of `targets` [R] under `logits` [R, V].
+
+    They equal those of `target_logprobs_and_entropies` bit for bit. Entropies would read all logits three more times.
+    """
+    logprobs = [torch.log_softmax(logits[rows], -1).gather(-1, targets[rows, None]) for rows in _parts(logits)]
+    return torch.cat(logprobs).squeeze(-1)
 
 
 class _TargetLogprobs(torch.autograd.Function):
     @staticmethod
     def forward(ctx: Any, logits: Tensor, targets: Tensor, entropy_grad: bool) -> tuple[Tensor, Tensor]:
-        kept, entropies = logits.detach(), torch.empty_like(logits[:, 0])
-        for rows in _parts(kept):
-            log_probs = torch.log_softmax(kept[rows], -1)
+        buffer, entropies = logits.detach(), torch.empty_like(logits[:, 0])
+        for rows in _parts(buffer):
+            log_probs = torch.log_softmax(buffer[rows], -1)
             torch.sum(log_probs.exp().mul_(log_probs), -1, out=entropies[rows])
-            kept[rows] = log_probs
+            buffer[rows] = log_probs
         entropies.neg_()
-        ctx.save_for_backward(kept, targets, entropies)
+        ctx.save_for_backward(buffer, targets, entropies)
         ctx.entropy_grad = entropy_grad
-        return kept.gather(-1, targets[:, None]).squeeze(-1), entropies
+        return buffer.gather(-1, targets[:, None]).squeeze(-1), entropies
 
     @staticmethod
     @once_differentiable
-    def backward(ctx: Any, of_chosen: Tensor, of_entropies: Tensor) -> tuple[Tensor, None, None]:
+    def backward(ctx: Any, grad_logprobs: Tensor, grad_entropies: Tensor) -> tuple[Tensor, None, None]:
         """d log p(t) / d logit i = [i = t] - p(i); d H / d logit i = -p(i) (log p(i) + H)."""
-        kept, targets, entropies = ctx.saved_tensors
-        for rows in _parts(kept):
-            log_probs, weight = kept[rows], of_chosen[rows, None]
+        buffer, targets, entropies = ctx.saved_tensors
+        for rows in _parts(buffer):
+            log_probs, weight = buffer[rows], grad_logprobs[rows, None]
             if ctx.entropy_grad:
-                weight = weight + of_entropies[rows, None] * (log_probs + entropies[rows, None])
+                weight = weight + grad_entropies[rows, None] * (log_probs + entropies[rows, None])
             log_probs.exp_().mul_(weight.neg())
-        kept.scatter_add_(-1, targets[:, None], of_chosen[:, None])
-        return kept, None, None
+        buffer.scatter_add_(-1, targets[:, None], grad_logprobs[:, None])
+        return buffer, None, None
 
 
 def _parts(logits: Tensor) -> Iterator[slice]:

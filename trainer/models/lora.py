@@ -62,7 +62,8 @@ def add_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) -> None
     """
     from peft import LoraConfig, inject_adapter_in_model
 
-    linear_layers, text_modules = list_linear_layers(model), set(language_model(model).modules())
+    linear_layers = list_linear_layers(model)
+    text_modules = set(language_model(model).modules())
     targets = name_targets(model, linear_layers)
     settings = LoraConfig(
         r=config.lora_rank, lora_alpha=config.lora_alpha, target_modules=targets, task_type="CAUSAL_LM"
@@ -84,7 +85,8 @@ def add_adapters(model: PreTrainedModel, config: ModelConfig, seed: int) -> None
         )
     for parameter in trained(model).values():
         parameter.data = parameter.data.float()
-    for layer in (layers := unmerged_layers(model)):
+    layers = unmerged_layers(model)
+    for layer in layers:
         layer.__class__ = _rounding_once(layer.__class__)
     # On a CPU, LayerNorm does not accept float32 states with bfloat16 weights.
     if layers and not any(isinstance(module, nn.LayerNorm) for module in text_modules):
@@ -169,9 +171,9 @@ def _linear_weight(layer: Any) -> Tensor:
     return weight.T if layer.fan_in_fan_out else weight
 
 
-def _linear_adapter(layer: Any, dtype: torch.dtype, whole: Whole) -> Adapter:
+def _linear_adapter(layer: Any, dtype: torch.dtype, gather: Whole) -> Adapter:
     """The adapter of `_linear_weight`. It is rounded before it is scaled, because DeepSpeed has it only so."""
-    down, up = (whole(part[ADAPTER].weight).to(dtype) for part in (layer.lora_A, layer.lora_B))
+    down, up = (gather(part[ADAPTER].weight).to(dtype) for part in (layer.lora_A, layer.lora_B))
     return Adapter(down, up * float(layer.scaling[ADAPTER]))
 
 
@@ -204,9 +206,11 @@ def load_own_state(model: nn.Module, state: Mapping[str, Tensor]) -> None:
     """
     shapes = {name: tensor.shape for name, tensor in model.state_dict().items()}
     missing = [name for name in trained(model) if name not in state]
-    misfits = [name for name, tensor in state.items() if shapes.get(name) != tensor.shape]
-    if missing or misfits:
-        problem = f"lack {few(missing, 3)}" if missing else f"have {few(misfits, 3)}, for which the model has no place"
+    mismatched = [name for name, tensor in state.items() if shapes.get(name) != tensor.shape]
+    if missing or mismatched:
+        problem = (
+            f"lack {few(missing, 3)}" if missing else f"have {few(mismatched, 3)}, for which the model has no place"
+        )
         raise ConfigError(f"the trained weights {problem}: use the base model that they were trained from")
     model.load_state_dict(state, strict=False)
 
@@ -228,20 +232,20 @@ def detached(parameter: nn.Parameter) -> Tensor:
     return parameter.detach()
 
 
-def adapter_of(layer: Any, dtype: torch.dtype, whole: Whole = detached) -> Adapter:
+def adapter_of(layer: Any, dtype: torch.dtype, gather: Whole = detached) -> Adapter:
     """The adapter of the layer's weight, as that is stored."""
-    adapter = _linear_adapter(layer, dtype, whole)
+    adapter = _linear_adapter(layer, dtype, gather)
     return adapter.transposed() if layer.fan_in_fan_out else adapter
 
 
-def weight_and_adapter(layer: Any, whole: Whole = detached) -> tuple[Tensor, Adapter | None]:
+def weight_and_adapter(layer: Any, gather: Whole = detached) -> tuple[Tensor, Adapter | None]:
     """What a sampler needs of a linear layer. In float32, an adapter is merged into the weight."""
     if not is_adapted(layer):
-        return whole(layer.weight), None
-    weight = whole(layer.base_layer.weight)
+        return gather(layer.weight), None
+    weight = gather(layer.base_layer.weight)
     if weight.dtype is not torch.float32:
-        return weight, adapter_of(layer, weight.dtype, whole)
-    down, up = (whole(part[ADAPTER].weight) for part in (layer.lora_A, layer.lora_B))
+        return weight, adapter_of(layer, weight.dtype, gather)
+    down, up = (gather(part[ADAPTER].weight) for part in (layer.lora_A, layer.lora_B))
     change = float(layer.scaling[ADAPTER]) * (up @ down)
     return weight + (change.T if layer.fan_in_fan_out else change), None
 
@@ -251,7 +255,7 @@ def adapted_weights(model: nn.Module) -> dict[str, Any]:
     return {f"{name}.weight": module for name, module in model.named_modules() if is_adapted(module)}
 
 
-def policy_weights(model: nn.Module, whole: Whole = detached) -> Iterator[tuple[str, Tensor]]:
+def policy_weights(model: nn.Module, gather: Whole = detached) -> Iterator[tuple[str, Tensor]]:
     """All weights and stored buffers under the base model's names, with the adapters that must stay separate.
 
     They come in layer order. Tied weights appear under each of their names.
@@ -259,9 +263,9 @@ def policy_weights(model: nn.Module, whole: Whole = detached) -> Iterator[tuple[
     layers = adapted_weights(model)
     for name, tensor in base_tensors(model).items():
         if name in layers:
-            yield from named_tensors(name, *weight_and_adapter(layers[name], whole))
+            yield from named_tensors(name, *weight_and_adapter(layers[name], gather))
         else:
-            yield name, whole(tensor) if isinstance(tensor, nn.Parameter) else tensor
+            yield name, gather(tensor) if isinstance(tensor, nn.Parameter) else tensor
 
 
 def merged_weights(model: nn.Module) -> Iterator[tuple[str, Tensor]]:

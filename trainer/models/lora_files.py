@@ -42,7 +42,7 @@ ROUNDING = "rounding.json"
 
 
 def save_adapted(model: PreTrainedModel, folder: Path, adapter: Mapping[str, Tensor], weights: Weights | None) -> None:
-    """Writes `adapter`, the `own_state` of `model`, and also the merged model if its `weights` are given."""
+    """Writes the `adapter` weights of `model`, and also the merged model if its `weights` are given."""
     _save_adapter(model, adapter, folder / FOLDER)
     if weights is not None:
         _save_merged(model, folder, merge_adapters(weights), torch.float32)
@@ -106,7 +106,10 @@ def saved_adapter_rank(folder: Path | str, dtype: torch.dtype) -> int:
 
 
 def unmerge_saved(folder: Path | str, dtype: torch.dtype) -> Iterator[tuple[str, Tensor]]:
-    """The `policy_weights` in `dtype` of a saved policy. It subtracts the adapter, and so needs no base model."""
+    """Yields the base weights and adapters of a saved policy, in `dtype`.
+
+    It subtracts the adapter from the merged weights, and so needs no base model.
+    """
     model = load_policy(folder, torch.float32)
     _load_adapter(model, Path(folder))
     layers = adapted_weights(model)

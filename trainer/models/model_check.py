@@ -55,7 +55,10 @@ def inspect_available_files(folder: Path, is_download: bool) -> ModelInventory:
 
 
 def _describe_unused(unused: tuple[str, ...], folder: Path, class_name: str) -> Iterator[str]:
-    """transformers renames some tensors. Their new names do not lead back to the files."""
+    """Yields notes on the tensors that the model does not use.
+
+    Those that transformers has renamed are not saved, because their new names do not lead back to the files.
+    """
     stored = read_meta_tensors(folder).keys() if unused else set()
     for names, outcome in ((stored & set(unused), "saved unchanged"), (set(unused) - stored, "not saved")):
         if names:

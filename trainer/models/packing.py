@@ -26,15 +26,15 @@ def pack(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list
 
 def _first_fit(order: Sequence[int], lengths: Sequence[int], token_budget: int) -> list[list[int]]:
     batches: list[list[int]] = []
-    room: list[int] = []
+    free_tokens: list[int] = []
     for position in order:
-        found = next((number for number, left in enumerate(room) if lengths[position] <= left), None)
-        if found is None:
+        batch_index = next((index for index, free in enumerate(free_tokens) if lengths[position] <= free), None)
+        if batch_index is None:
             batches.append([position])
-            room.append(token_budget - lengths[position])
+            free_tokens.append(token_budget - lengths[position])
         else:
-            batches[found].append(position)
-            room[found] -= lengths[position]
+            batches[batch_index].append(position)
+            free_tokens[batch_index] -= lengths[position]
     return batches
 
 
@@ -67,20 +67,20 @@ def deal(lengths: Sequence[int], token_budget: int, ranks: int, padded: bool = T
     numbers of tokens. With one rank this is `pack`. Example: lengths (3, 2, 1) on two ranks, all within the budget,
     give rows (0,) and (1, 2).
     """
-    hands: list[list[int]] = [[] for _ in range(ranks)]
+    rows_by_rank: list[list[int]] = [[] for _ in range(ranks)]
     for turn, row in enumerate(sorted(range(len(lengths)), key=lambda i: (-lengths[i], i))):
-        lap, seat = divmod(turn, ranks)
-        hands[seat if lap % 2 == 0 else ranks - 1 - seat].append(row)
+        lap, offset = divmod(turn, ranks)
+        rows_by_rank[offset if lap % 2 == 0 else ranks - 1 - offset].append(row)
     packed = [
         [
-            MicroBatch(tuple(hand[i] for i in rows))
-            for rows in pack([lengths[row] for row in hand], token_budget, padded)
+            MicroBatch(tuple(rank_rows[i] for i in rows))
+            for rows in pack([lengths[row] for row in rank_rows], token_budget, padded)
         ]
-        for hand in hands
+        for rank_rows in rows_by_rank
     ]
     shortest = min(range(len(lengths)), key=lengths.__getitem__, default=None)
     if shortest is not None:
-        passes = max(map(len, packed))
+        num_passes = max(map(len, packed))
         for batches in packed:
-            batches += [MicroBatch((shortest,), counts=False)] * (passes - len(batches))
+            batches += [MicroBatch((shortest,), counts=False)] * (num_passes - len(batches))
     return packed

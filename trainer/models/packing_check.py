@@ -51,7 +51,7 @@ def leaks_between_sequences(model: PreTrainedModel) -> bool:
         return torch.cat([states[:, :_LENGTH] * torch.nan, states[:, _LENGTH:]], dim=1)
 
     decoder = language_model(model)
-    usual = decoder.config._attn_implementation
+    original = decoder.config._attn_implementation
     positions = torch.arange(_LENGTH, device=model.device).repeat(1, 2)
     boundaries = torch.tensor([0, _LENGTH, 2 * _LENGTH], dtype=torch.int32, device=model.device)
     decoder.set_attn_implementation(_BY_BOUNDARIES)
@@ -67,7 +67,7 @@ def leaks_between_sequences(model: PreTrainedModel) -> bool:
                 use_cache=False,
             )
     finally:
-        decoder.set_attn_implementation(usual)
+        decoder.set_attn_implementation(original)
     return bool(output.last_hidden_state[:, _LENGTH:].isnan().any())
 
 

@@ -40,19 +40,19 @@ def tree_of(sequences: Sequence[tuple[int, ...]]) -> Tree:
     leaves = list[Numbers]()
     paths: dict[tuple[int, ...], Numbers] = {}
     previous = path = np.empty(0, np.int64)
-    count = 0
+    num_nodes = 0
     for sequence in sorted(set(sequences)):  # no earlier sequence has more in common with it than the previous one
         current = np.array(sequence, np.int64)
         common = _common(previous, current)
-        new = len(current) - common
+        num_new = len(current) - common
         if leaves and common == len(previous):
             leaves.pop()
-        path = paths[sequence] = np.concatenate((path[:common], np.arange(count, count + new)))
+        path = paths[sequence] = np.concatenate((path[:common], np.arange(num_nodes, num_nodes + num_new)))
         leaves.append(path)
         tokens.append(current[common:])
         depths.append(np.arange(common, len(current)))
-        previous, count = current, count + new
-    return Tree(np.concatenate(tokens), np.concatenate(depths), [paths[each] for each in sequences], leaves)
+        previous, num_nodes = current, num_nodes + num_new
+    return Tree(np.concatenate(tokens), np.concatenate(depths), [paths[sequence] for sequence in sequences], leaves)
 
 
 def _common(first: Numbers, second: Numbers) -> int:

@@ -1,4 +1,4 @@
-"""Given models: a local folder, a model of the Hugging Face Hub, or a copy that an earlier release installed."""
+"""Finds pretrained models: in a local folder, on the Hugging Face Hub, or as a copy from an earlier release."""
 
 from __future__ import annotations
 
@@ -53,12 +53,12 @@ def _installed_copy(name: str, runs_dir: Path) -> Path:
     weights.
     """
     folder = place_of(name, runs_dir)
-    instead = f"restore that folder, or start a new trial with model.path={ON_THE_HUB[name]}"
+    advice = f"restore that folder, or start a new trial with model.path={ON_THE_HUB[name]}"
     try:
-        made = read_json(folder / COPY_RECORD)
+        record = read_json(folder / COPY_RECORD)
     except (OSError, ValueError) as error:
-        raise MissingError(f"{folder}, the model that this trial started from, is missing: {instead}") from error
+        raise MissingError(f"{folder}, the model that this trial started from, is missing: {advice}") from error
     files = hashes(files_in(folder, (".*", "README.md", COPY_RECORD)))
-    if (made.get("sha256"), made.get("files")) != (COPIES[name], files):
-        raise ConfigError(f"{folder}, the model that this trial started from, has changed: {instead}")
+    if (record.get("sha256"), record.get("files")) != (COPIES[name], files):
+        raise ConfigError(f"{folder}, the model that this trial started from, has changed: {advice}")
     return folder.resolve()

@@ -26,9 +26,13 @@ LONGEST = 256  # texts with the most characters, which are always tokenized: the
 
 @dataclass(frozen=True, slots=True)
 class PromptRoom:
-    """The most `tokens` that a prompt may have. `bound` says what limits them, and what to change.
+    """The limits on the lengths of prompts and responses.
 
-    response: `rollout.max_response_length`. positions: the model's limit for prompt and response together, if any.
+    Attributes:
+        tokens: The maximum length of a prompt.
+        bound: For messages: what sets that maximum, and how to change it.
+        response: `rollout.max_response_length`.
+        positions: The model's context length, for prompt and response together; None if it has no limit.
     """
 
     tokens: int
@@ -43,7 +47,7 @@ class PromptRoom:
         return min(self.response, self.positions - prompt_tokens)
 
     def limit_of(self, problem: Problem, prompt: Sequence[int]) -> int:
-        """The most tokens that a generator may sample for this problem, whose encoded prompt is `prompt`."""
+        """The most tokens that a sampler may sample for this problem, whose encoded prompt is `prompt`."""
         return problem.limit if isinstance(problem, Continuation) else self.response_limit(len(prompt))
 
 
@@ -65,10 +69,10 @@ def prompt_room(config: RolloutConfig, positions: int | None, model: str, longes
         if tokens < left:
             bound += f" (up to {left}, for the model's positions)"
         else:
-            both = " and raise rollout.max_prompt_length" if tokens == left else ""
+            extra_advice = " and raise rollout.max_prompt_length" if tokens == left else ""
             bound = (
                 f"the {positions} positions of {model} leave {left} after rollout.max_response_length={response}: "
-                f"lower that{both}, shorten the instruction"
+                f"lower that{extra_advice}, shorten the instruction"
             )
         tokens, longest = min(tokens, left), min(longest, positions - 1)
     bound += ", or leave long problems out (`minrl data prepare` with --max-prompt-tokens)"
@@ -76,13 +80,13 @@ def prompt_room(config: RolloutConfig, positions: int | None, model: str, longes
 
 
 def positions_of(config: PreTrainedConfig) -> int | None:
-    """The most tokens that prompt and response may have together; None for a model without a limit."""
+    """The context length, for prompt and response together; None for a model without a limit."""
     positions = getattr(config.get_text_config(decoder=True), "max_position_embeddings", None)
     return int(positions) if positions else None
 
 
 def tokens_at_once(config: TrialConfig, prompt_tokens: int) -> int:
-    """The most tokens that one rank's generator ever holds, with prompts of `prompt_tokens` and the longest responses.
+    """The most tokens that one rank's sampler ever holds, with prompts of `prompt_tokens` and the longest responses.
 
     `rollout.max_tokens_in_flight` limits them, but a step or an evaluation may not have as many. Example: 8 problems
     with 4 responses of at most 64 tokens and prompts of 16 tokens have 8 * 4 * 80. The limit can be exceeded:
@@ -90,25 +94,29 @@ def tokens_at_once(config: TrialConfig, prompt_tokens: int) -> int:
     """
     rollout, evaluation = config.rollout, config.evaluation
     length = prompt_tokens + rollout.max_response_length
-    alone = rollout.backend is not GeneratorBackend.transformers
+    can_split_groups = rollout.backend is not GeneratorBackend.transformers
     ranks = config.engine.ranks if every_rank_samples(config) else 1
 
-    def held(problems: int, n: int) -> int:
-        bound = max(rollout.max_tokens_in_flight, length if alone else n * length)
+    def tokens_in_flight(problems: int, n: int) -> int:
+        bound = max(rollout.max_tokens_in_flight, length if can_split_groups else n * length)
         return min(bound, math.ceil(problems / ranks) * n * length)
 
-    return max(held(rollout.prompts_per_step, rollout.n), held(evaluation.problems, evaluation.k))
+    return max(
+        tokens_in_flight(rollout.prompts_per_step, rollout.n), tokens_in_flight(evaluation.problems, evaluation.k)
+    )
 
 
-def encode_within(tokenizer: PreTrainedTokenizerBase, room: PromptRoom, problems: Sequence[Problem]) -> list[list[int]]:
-    """`encode_prompts`, but raises `ConfigError` if a prompt is longer than `room` allows.
+def encode_within(
+    tokenizer: PreTrainedTokenizerBase, limits: PromptRoom, problems: Sequence[Problem]
+) -> list[list[int]]:
+    """`encode_prompts`, but raises `ConfigError` if a prompt is longer than `limits` allows.
 
     Continuations have their tokens already. A call has only those, or none.
     """
     if continued := [list(problem.tokens) for problem in problems if isinstance(problem, Continuation)]:
         return continued
     encoded = encode_prompts(tokenizer, problems)
-    _refuse_longer(room, "problems", [len(prompt) for prompt in encoded], problems)
+    _refuse_longer(limits, "problems", [len(prompt) for prompt in encoded], problems)
     return encoded
 
 
@@ -128,7 +136,10 @@ class Fitting:
 
 
 def fit_prompts(
-    tokenizer: PreTrainedTokenizerBase | None, room: PromptRoom, training: Sequence[Problem], heldout: Sequence[Problem]
+    tokenizer: PreTrainedTokenizerBase | None,
+    limits: PromptRoom,
+    training: Sequence[Problem],
+    heldout: Sequence[Problem],
 ) -> Fitting:
     """Leaves out training problems whose prompts are too long. Held-out problems stay, so a benchmark is complete.
 
@@ -136,39 +147,39 @@ def fit_prompts(
     Raises `ConfigError` if more than `LEFT_OUT` of the training problems are too long, and if a held-out prompt leaves
     no position for a response.
     """
-    lengths = _lengths(tokenizer, room, training)
-    held_lengths = _lengths(tokenizer, room, heldout)
-    too_long = sum(length > room.tokens for length in lengths)
+    lengths = _lengths(tokenizer, limits, training)
+    heldout_lengths = _lengths(tokenizer, limits, heldout)
+    too_long = sum(length > limits.tokens for length in lengths)
     if too_long > LEFT_OUT * len(training):
-        _refuse_longer(room, "training problems", lengths, training)
+        _refuse_longer(limits, "training problems", lengths, training)
     notes = []
     if too_long:
-        limit = room.bound.partition(":")[0]  # without the advice
+        limit = limits.bound.partition(":")[0]  # without the advice
         notes.append(f"leaving out {too_long} of {len(training)} training problems with too long a prompt: {limit}")
-        training = [problem for problem, length in zip(training, lengths, strict=True) if length <= room.tokens]
-        lengths = [length for length in lengths if length <= room.tokens]
-    if max(held_lengths, default=0) > room.tokens:
-        notes.append(_describe_long_heldout(room, held_lengths, heldout))
-    longest = max(lengths + held_lengths, default=0)
-    return Fitting(training, longest, notes, _longest(lengths, training), _longest(held_lengths, heldout))
+        training = [problem for problem, length in zip(training, lengths, strict=True) if length <= limits.tokens]
+        lengths = [length for length in lengths if length <= limits.tokens]
+    if max(heldout_lengths, default=0) > limits.tokens:
+        notes.append(_describe_long_heldout(limits, heldout_lengths, heldout))
+    longest = max(lengths + heldout_lengths, default=0)
+    return Fitting(training, longest, notes, _longest(lengths, training), _longest(heldout_lengths, heldout))
 
 
-def _describe_long_heldout(room: PromptRoom, lengths: Sequence[int], heldout: Sequence[Problem]) -> str:
+def _describe_long_heldout(limits: PromptRoom, lengths: Sequence[int], heldout: Sequence[Problem]) -> str:
     longest = max(lengths)
     problem = heldout[lengths.index(longest)]
-    limit = room.response_limit(longest)
+    limit = limits.response_limit(longest)
     if limit < 1:
         raise ConfigError(
             f"held-out problem {problem.id} has too long a prompt: its {longest} tokens leave none of the model's "
-            f"{room.positions} positions for a response. Take a model with more positions, or leave the problem out "
+            f"{limits.positions} positions for a response. Take a model with more positions, or leave the problem out "
             "(`minrl data prepare` with --max-prompt-tokens)"
         )
-    count = sum(length > room.tokens for length in lengths)
-    kept = f"keeping {count} of {len(heldout)} held-out problems with a prompt above {room.tokens} tokens"
-    if limit == room.response:
-        return f"{kept}: the longest, {problem.id}, has {longest}, and the model has enough positions"
+    count = sum(length > limits.tokens for length in lengths)
+    note = f"keeping {count} of {len(heldout)} held-out problems with a prompt above {limits.tokens} tokens"
+    if limit == limits.response:
+        return f"{note}: the longest, {problem.id}, has {longest}, and the model has enough positions"
     return (
-        f"{kept}: responses get the positions that remain, {limit} instead of {room.response} tokens for the longest "
+        f"{note}: responses get the positions that remain, {limit} instead of {limits.response} tokens for the longest "
         f"({problem.id}, {longest} tokens)"
     )
 
@@ -181,7 +192,7 @@ def _longest(lengths: Sequence[int], problems: Sequence[Problem]) -> list[Proble
     return [problems[row] for row in _longest_rows(lengths)]
 
 
-def _lengths(tokenizer: PreTrainedTokenizerBase | None, room: PromptRoom, problems: Sequence[Problem]) -> list[int]:
+def _lengths(tokenizer: PreTrainedTokenizerBase | None, limits: PromptRoom, problems: Sequence[Problem]) -> list[int]:
     """The number of tokens of each prompt; 0 for prompts that certainly fit and are not among the longest texts.
 
     A text has no more tokens than bytes, and a chat template adds the same to all problems of a kind. So only long
@@ -193,12 +204,14 @@ def _lengths(tokenizer: PreTrainedTokenizerBase | None, room: PromptRoom, proble
     rows = set(_longest_rows(sizes))
     examples = one_of_each_kind(problems) + [problems[row] for row in rows]
     texts = prompt_texts(tokenizer, examples)
-    added = [len(each.text.encode()) - _bytes(problem) for each, problem in zip(texts, examples, strict=True)]
-    surely_fits = room.tokens - max(added, default=0) - SPECIALS
-    doubtful = [row for row, size in enumerate(sizes) if size > surely_fits or row in rows or len(sizes) <= ALL_UP_TO]
+    added = [len(prompt.text.encode()) - _bytes(problem) for prompt, problem in zip(texts, examples, strict=True)]
+    surely_fits = limits.tokens - max(added, default=0) - SPECIALS
+    rows_to_tokenize = [
+        row for row, size in enumerate(sizes) if size > surely_fits or row in rows or len(sizes) <= ALL_UP_TO
+    ]
     lengths = [0] * len(problems)
-    for start in range(0, len(doubtful), TEXTS_AT_ONCE):
-        batch = doubtful[start : start + TEXTS_AT_ONCE]
+    for start in range(0, len(rows_to_tokenize), TEXTS_AT_ONCE):
+        batch = rows_to_tokenize[start : start + TEXTS_AT_ONCE]
         for row, tokens in zip(batch, encode_prompts(tokenizer, [problems[row] for row in batch]), strict=True):
             lengths[row] = len(tokens)
     return lengths
@@ -209,12 +222,12 @@ def _bytes(problem: Problem) -> int:
     return len(f"{problem.system or ''}{earlier}{problem.prompt}".encode())
 
 
-def _refuse_longer(room: PromptRoom, kind: str, lengths: Sequence[int], problems: Sequence[Problem]) -> None:
+def _refuse_longer(limits: PromptRoom, kind: str, lengths: Sequence[int], problems: Sequence[Problem]) -> None:
     """Raises `ConfigError` if prompts with these lengths are too long."""
-    count = sum(length > room.tokens for length in lengths)
+    count = sum(length > limits.tokens for length in lengths)
     if count:
         longest = max(lengths)
         raise ConfigError(
             f"{count} of {len(problems)} {kind} have too long a prompt; the longest, of problem "
-            f"{problems[lengths.index(longest)].id}, has {longest} tokens, and {room.bound}"
+            f"{problems[lengths.index(longest)].id}, has {longest} tokens, and {limits.bound}"
         )

@@ -9,18 +9,22 @@ from minrl.trainer.rollout import Rollout
 
 
 def deal_shared(rollouts: Sequence[Rollout], token_budget: int, ranks: int) -> list[list[MicroBatch]]:
-    """`deal` for responses that share prompts. The tokens of a shared prompt count once.
+    """The micro-batches of each rank, for responses that share prompts. A shared prompt's tokens count once.
 
     Whatever else the responses have in common makes a pass smaller than its budget.
 
     No group has more than one rank's share of all tokens, so that no rank idles while another has too much.
     """
-    part = -(-sum(shared_tokens(rollouts, [number]) for number in range(len(rollouts))) // ranks)
-    parts = share_prompts(rollouts, min(token_budget, part))
-    hands = deal([shared_tokens(rollouts, each) for each in parts], token_budget, ranks, padded=False)
+    total_tokens = sum(shared_tokens(rollouts, [index]) for index in range(len(rollouts)))
+    tokens_per_rank = -(-total_tokens // ranks)  # rounded up
+    groups = share_prompts(rollouts, min(token_budget, tokens_per_rank))
+    by_rank = deal([shared_tokens(rollouts, group) for group in groups], token_budget, ranks, padded=False)
     return [
-        [MicroBatch(tuple(row for number in micro.rows for row in parts[number]), micro.counts) for micro in hand]
-        for hand in hands
+        [
+            MicroBatch(tuple(row for index in micro.rows for row in groups[index]), micro.counts)
+            for micro in micro_batches
+        ]
+        for micro_batches in by_rank
     ]
 
 
@@ -33,18 +37,18 @@ def share_prompts(rollouts: Sequence[Rollout], token_budget: int) -> list[tuple[
     by_prompt: dict[tuple[int, ...], list[int]] = {}
     for position, rollout in enumerate(rollouts):
         by_prompt.setdefault(rollout.prompt_ids, []).append(position)
-    parts: list[tuple[int, ...]] = []
+    groups: list[tuple[int, ...]] = []
     for positions in by_prompt.values():
         positions.sort(key=lambda i: (-rollouts[i].num_tokens, i))
         for count in range(1, len(positions) + 1):
-            dealt = [tuple(positions[first::count]) for first in range(count)]
-            if all(shared_tokens(rollouts, part) <= token_budget for part in dealt):
+            split = [tuple(positions[first::count]) for first in range(count)]
+            if all(shared_tokens(rollouts, group) <= token_budget for group in split):
                 break
-        parts += dealt
-    return parts
+        groups += split
+    return groups
 
 
-def shared_tokens(rollouts: Sequence[Rollout], together: Sequence[int]) -> int:
+def shared_tokens(rollouts: Sequence[Rollout], rows: Sequence[int]) -> int:
     """The number of tokens of responses to one prompt, with the prompt counted once."""
-    prompt = len(rollouts[together[0]].prompt_ids)
-    return prompt + sum(rollouts[position].num_tokens - prompt for position in together)
+    prompt = len(rollouts[rows[0]].prompt_ids)
+    return prompt + sum(rollouts[position].num_tokens - prompt for position in rows)

@@ -1,4 +1,4 @@
-"""Turns problems into the tokens that every generator starts from."""
+"""Turns problems into the tokens that every sampler starts from."""
 
 from __future__ import annotations
 
@@ -73,16 +73,16 @@ def render_chat(tokenizer: PreTrainedTokenizerBase, messages: Sequence[Mapping[s
     """
     tools = getattr(tokenizer, _TOOLS, None) or None
     template = _with_fixed_date(str(tokenizer.get_chat_template(tools=tools)))
-    how: dict[str, Any] = {"chat_template": template, "add_generation_prompt": True, "tokenize": False}
+    options: dict[str, Any] = {"chat_template": template, "add_generation_prompt": True, "tokenize": False}
     messages = list(messages)
     if template_takes_tools(tokenizer):
-        how["tools"] = tools
+        options["tools"] = tools
     elif tools:
-        first = next(place for place, message in enumerate(messages) if message["role"] == "user")
+        first = next(index for index, message in enumerate(messages) if message["role"] == "user")
         described = "\n".join(json.dumps(tool["function"], ensure_ascii=False) for tool in tools)
         content = TOOLS_IN_WORDS.format(tools=described) + messages[first]["content"]
         messages[first] = {"role": "user", "content": content}
-    return str(tokenizer.apply_chat_template(messages, **getattr(tokenizer, _KWARGS, {}) | how))
+    return str(tokenizer.apply_chat_template(messages, **getattr(tokenizer, _KWARGS, {}) | options))
 
 
 def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: str) -> None:
@@ -92,8 +92,8 @@ def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: st
             raise ConfigError(f"{SETTING}.{name} is set, but {model} has no chat template: leave it out")
         if name in _GIVEN:
             raise ConfigError(f"{SETTING}.{name} cannot be set, because minrl sets it: leave it out")
-        if (read := names_read(text)) is not None and name not in read:
-            hint = nearest(name, get_close_matches(name, read - _GIVEN, cutoff=2 / 3)) or ": leave it out"
+        if (variables := names_read(text)) is not None and name not in variables:
+            hint = nearest(name, get_close_matches(name, variables - _GIVEN, cutoff=2 / 3)) or ": leave it out"
             raise ConfigError(f"the chat template of {model} never reads {SETTING}.{name}{hint}")
 
 
@@ -102,7 +102,7 @@ def with_thinking_tags(
 ) -> list[Problem]:
     """The problems, with a `thinking_tag` where the encoded prompt opens the thinking."""
     tags = (thinking_tag_of(tokenizer, prompt) for prompt in prompts)
-    return [replace(each, thinking_tag=tag) if tag else each for each, tag in zip(problems, tags, strict=True)]
+    return [replace(problem, thinking_tag=tag) if tag else problem for problem, tag in zip(problems, tags, strict=True)]
 
 
 def thinking_tag_of(tokenizer: PreTrainedTokenizerBase, prompt: Sequence[int]) -> str:
@@ -111,7 +111,7 @@ def thinking_tag_of(tokenizer: PreTrainedTokenizerBase, prompt: Sequence[int]) -
 
 
 def encode_prefix(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> tuple[int, ...]:
-    """The tokens of a problem's forced beginning. Raises `ConfigError` if it is neither text nor token ids."""
+    """The tokens of a problem's response prefix. Raises `ConfigError` if it is neither text nor token ids."""
     prefix = problem.prefix
     if isinstance(prefix, str):
         return tuple(tokenizer(prefix, add_special_tokens=False)["input_ids"]) if prefix else ()
@@ -223,13 +223,13 @@ def check_framing(folder: Path, problems: Sequence[Problem], kwargs: Mapping[str
 
     Tries one problem of each kind.
     """
-    text, given = template(folder), kwargs or {}
-    check_template_kwargs(text, given, str(folder))
+    text, template_kwargs = template(folder), kwargs or {}
+    check_template_kwargs(text, template_kwargs, str(folder))
     framed = [problem for problem in one_of_each_kind(problems) if is_framed(problem, text is not None, str(folder))]
-    if problems and given and not framed:
+    if problems and template_kwargs and not framed:
         raise ConfigError(_PLAIN)
     for problem in framed:
-        _check_told(problem, str(folder), lambda changed: prompt_from_files(folder, changed, given))
+        _check_told(problem, str(folder), lambda changed: prompt_from_files(folder, changed, template_kwargs))
 
 
 def prompt_from_files(folder: Path, problem: Problem, kwargs: Mapping[str, Any]) -> str | None:
@@ -263,41 +263,41 @@ def _frame(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> 
 
 @cache
 def _with_fixed_date(template: str) -> str:
-    return _NOW.sub(lambda found: repr(DATE.strftime(found[2])), template)
+    return _NOW.sub(lambda match: repr(DATE.strftime(match[2])), template)
 
 
-def _check_told(problem: Problem, model: str, frame: Callable[[Problem], str | None]) -> None:
+def _check_told(problem: Problem, model: str, render: Callable[[Problem], str | None]) -> None:
     """Raises `ConfigError` for a template that silently drops the prompt, the system text or an earlier turn.
 
     Such a template gives the same result for another text. Searching the result for the text would not work: a prompt
     may happen to contain the system text, and a template may trim its input.
     """
-    text = frame(problem)
+    text = render(problem)
     if text is None:
         return
-    if text == frame(replace(problem, prompt=f"{problem.prompt}.")):
+    if text == render(replace(problem, prompt=f"{problem.prompt}.")):
         raise _refused(problem, model, "it leaves the prompt itself out")
-    if problem.system is not None and text == frame(replace(problem, system=f"{problem.system}.")):
+    if problem.system is not None and text == render(replace(problem, system=f"{problem.system}.")):
         raise _refused(problem, model, "it leaves the system text out")
-    for place, (role, content) in enumerate(problem.turns):
-        turns = (*problem.turns[:place], Turn(role, f"{content}."), *problem.turns[place + 1 :])
-        if text == frame(replace(problem, turns=turns)):
+    for index, (role, content) in enumerate(problem.turns):
+        turns = (*problem.turns[:index], Turn(role, f"{content}."), *problem.turns[index + 1 :])
+        if text == render(replace(problem, turns=turns)):
             raise _refused(problem, model, f"it leaves an earlier message with the role {role} out")
 
 
-def _refused(problem: Problem, model: str, said: str) -> ConfigError:
+def _refused(problem: Problem, model: str, reason: str) -> ConfigError:
     remedy = "take another model"
     if problem.system is not None:
         remedy = (
             "set task.params.system=null or remove the data's system message (put its text into the instruction), or "
             "take a model whose template has one"
         )
-    said = " ".join(said.split())
+    reason = " ".join(reason.split())
     return ConfigError(
-        f"the chat template of {model} does not take the prompt of problem {problem.id} ({said}): {remedy}"
+        f"the chat template of {model} does not take the prompt of problem {problem.id} ({reason}): {remedy}"
     )
 
 
 def has_chat_template(tokenizer: PreTrainedTokenizerBase) -> bool:
-    held = tokenizer.chat_template
-    return "default" in held if isinstance(held, dict) else held is not None
+    stored = tokenizer.chat_template
+    return "default" in stored if isinstance(stored, dict) else stored is not None

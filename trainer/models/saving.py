@@ -48,15 +48,17 @@ def valid_generation_settings(model: PreTrainedModel) -> Iterator[None]:
     It loads settings that it refuses to save, such as a temperature without ``do_sample``. Only the special tokens of
     these are kept. `copy_settings` then restores the base model's file.
     """
-    own = model.generation_config
+    original = model.generation_config
     try:
-        own.validate(strict=True)
+        original.validate(strict=True)
     except ValueError:
-        model.generation_config = GenerationConfig(bos_token_id=own.bos_token_id, eos_token_id=own.eos_token_id)
+        model.generation_config = GenerationConfig(
+            bos_token_id=original.bos_token_id, eos_token_id=original.eos_token_id
+        )
     try:
         yield
     finally:
-        model.generation_config = own
+        model.generation_config = original
 
 
 def copy_settings(base: Path | str, policy: Path) -> None:
@@ -66,17 +68,17 @@ def copy_settings(base: Path | str, policy: Path) -> None:
     it last sampled, and a tokenizer with its current padding settings.
     """
     (policy / GENERATION).unlink(missing_ok=True)
-    home = home_of(base)
+    base_folder = home_of(base)
     if (policy / CONFIG).is_file():  # an adapter alone has none
-        complete_from_base(home, policy)
-    others = [file.name for pattern in OTHER_FILES for file in home.glob(pattern)]
+        complete_from_base(base_folder, policy)
+    others = [file.name for pattern in OTHER_FILES for file in base_folder.glob(pattern)]
     tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(base, trust_remote_code=False)
-    vocabulary = [name for name in tokenizer.vocab_files_names.values() if (home / name).is_file()]
+    vocabulary = [name for name in tokenizer.vocab_files_names.values() if (base_folder / name).is_file()]
     for name in {GENERATION, *TOKENIZER_FILES, *vocabulary, *others}:
-        if (home / name).is_file():
-            shutil.copyfile(home / name, policy / name)
-    if (home / TEMPLATES).is_dir():
-        shutil.copytree(home / TEMPLATES, policy / TEMPLATES)
+        if (base_folder / name).is_file():
+            shutil.copyfile(base_folder / name, policy / name)
+    if (base_folder / TEMPLATES).is_dir():
+        shutil.copytree(base_folder / TEMPLATES, policy / TEMPLATES)
     if not vocabulary:  # some kinds of tokenizer keep it in other files
         with disk_errors(policy):
             tokenizer.save_pretrained(policy)

@@ -27,7 +27,10 @@ def is_finished_prompt(text: str) -> bool:
 
 
 def describe_finished(source: object, count: int, is_ignored: Mapping[str, bool]) -> str:
-    """The note on a dataset with `count` finished prompts. `is_ignored` has parameters of the task."""
+    """The note on a dataset in which `count` prompts already have a chat template.
+
+    `is_ignored` maps parameters of the task to whether these prompts ignore them.
+    """
     left_out = "".join(f" or task.params.{name}" for name in is_ignored if is_ignored[name])
     return (
         f"{source}: {count:,} prompts already have a chat template. The model gets them as they are, without its own "

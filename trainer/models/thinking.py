@@ -34,18 +34,20 @@ class Spoken(NamedTuple):
 def without_thinking(response: str) -> Spoken:
     """The texts around the thinking parts. A closing tag alone also ends one: all text before it was thinking.
 
-    >>> without_thinking("<think>Perhaps 1.</think>7")
-    Spoken(earlier=[''], last='7')
+    >>> split_at_thinking("<think>Perhaps 1.</think>7")
+    VisibleText(earlier=[''], last='7')
     """
-    earlier, start, awaited = list[str](), 0, None
-    for found in _TAG.finditer(response):
-        tag = found[0]
-        if tag in TAGS and awaited is None:
-            earlier.append(response[start : found.start()])
-            awaited = TAGS[tag]
-        elif tag not in TAGS and awaited in (None, tag):
-            start, awaited = found.end(), None
-    return Spoken(earlier, None if awaited else response[start:])
+    earlier: list[str] = []
+    start = 0
+    closing_tag = None
+    for match in _TAG.finditer(response):
+        tag = match[0]
+        if tag in TAGS and closing_tag is None:
+            earlier.append(response[start : match.start()])
+            closing_tag = TAGS[tag]
+        elif tag not in TAGS and closing_tag in (None, tag):
+            start, closing_tag = match.end(), None
+    return Spoken(earlier, None if closing_tag else response[start:])
 
 
 def after_thinking(response: str) -> str | None:
@@ -54,7 +56,7 @@ def after_thinking(response: str) -> str | None:
 
 
 def closed(tag: str, response: str) -> str:
-    """The response to a prompt that ends with `tag`, after the closing tag if it would otherwise be all thinking."""
+    """Puts the closing tag before `response`, if the prompt ends with `tag` and the response never closes it."""
     return f"{TAGS[tag]}\n\n{response}" if tag and after_thinking(tag + response) is None else response
 
 
@@ -64,5 +66,5 @@ def has_thinking_tag(text: str) -> bool:
 
 def tag_at_end(prompt: str) -> str:
     """The opening tag with which a prompt ends, so that the response starts as thinking; empty if there is none."""
-    found = _OPEN_AT_END.search(prompt)
-    return found[1] if found else ""
+    match = _OPEN_AT_END.search(prompt)
+    return match[1] if match else ""

@@ -18,16 +18,16 @@ def pieces(tokenizer: PreTrainedTokenizerBase, ids: Sequence[int]) -> tuple[str,
     the one before it, because some tokenizers need that to place spaces. So the cost per token does not depend on the
     length.
     """
-    found: list[str] = []
+    texts: list[str] = []
     start = end = 0  # the tokens already decoded; only the last one is decoded again
-    for place in range(1, len(ids) + 1):
-        before, now = (
+    for length in range(1, len(ids) + 1):
+        before, current = (
             str(tokenizer.decode(ids[start:stop], skip_special_tokens=False, clean_up_tokenization_spaces=False))
-            for stop in (end, place)
+            for stop in (end, length)
         )
-        if now.endswith(UNFINISHED) and place < len(ids):
-            found.append("")
+        if current.endswith(UNFINISHED) and length < len(ids):
+            texts.append("")
             continue
-        found.append(now[len(before) :])
-        start, end = end, place
-    return tuple(found)
+        texts.append(current[len(before) :])
+        start, end = end, length
+    return tuple(texts)

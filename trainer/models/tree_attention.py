@@ -1,5 +1,4 @@
-"""Attention over the nodes of a prefix tree (`trainer.models.prefix_tree`), without padding and with common tokens only
-once.
+"""Attention over the nodes of a prefix tree (`trainer.models.prefix_tree`), which has common tokens only once.
 
 Most of a layer's work treats each token separately, so here it is done once per node and never for padding. Only
 attention needs a token together with those before it. It copies queries, keys and values to rows, one per leaf of the
@@ -58,22 +57,23 @@ class Rows:
 
 def rows_of(tree: Tree, device: torch.device) -> Rows:
     blocks = _blocks(tree.leaves)
-    nodes, real = list[Numbers](), []
+    nodes: list[Numbers] = []
+    is_token = []
     for block in blocks:
         columns = np.arange(len(block[0]))
         nodes += [path.take(columns, mode="clip") for path in block]
-        real += [columns < len(path) for path in block]
+        is_token += [columns < len(path) for path in block]
     tokens = np.concatenate(nodes)
-    places = np.flatnonzero(np.concatenate(real))
+    places = np.flatnonzero(np.concatenate(is_token))
     places = places[tokens[places].argsort(kind="stable")]
     starts = tokens[places].searchsorted(np.arange(len(tree.tokens)))
     shapes = tuple((len(block), len(block[0])) for block in blocks)
     ancestors = _ancestors(tree) if device.type == "cpu" and _mask_pays(tree) else None
 
-    def sent(numbers: Numbers) -> Tensor:
+    def to_device(numbers: Numbers) -> Tensor:
         return torch.from_numpy(numbers).to(device)
 
-    return Rows(shapes, sent(tokens), sent(places), sent(starts), sent(places[starts]), ancestors)
+    return Rows(shapes, to_device(tokens), to_device(places), to_device(starts), to_device(places[starts]), ancestors)
 
 
 def _mask_pays(tree: Tree) -> bool:
@@ -84,10 +84,10 @@ def _mask_pays(tree: Tree) -> bool:
 
 
 def _ancestors(tree: Tree) -> Tensor:
-    together = np.zeros((len(tree.tokens),) * 2, bool)
+    on_same_path = np.zeros((len(tree.tokens),) * 2, bool)
     for path in tree.leaves:
-        together[np.ix_(path, path)] = True
-    return torch.from_numpy(together).tril()  # ancestors have lower numbers
+        on_same_path[np.ix_(path, path)] = True
+    return torch.from_numpy(on_same_path).tril()  # ancestors have lower numbers
 
 
 def _blocks(paths: Sequence[Numbers]) -> list[list[Numbers]]:
@@ -125,8 +125,8 @@ class _Collect(torch.autograd.Function):
     @staticmethod
     @once_differentiable
     def backward(ctx: Any, gradient: Tensor) -> tuple[Tensor, None]:
-        found = gradient.new_zeros(len(ctx.rows.tokens), gradient.shape[1])
-        return found.index_copy_(0, ctx.rows.home, gradient), None
+        row_gradient = gradient.new_zeros(len(ctx.rows.tokens), gradient.shape[1])
+        return row_gradient.index_copy_(0, ctx.rows.home, gradient), None
 
 
 def attend_in_rows(
@@ -139,7 +139,7 @@ def attend_in_rows(
     rows: Rows | None = None,
     scaling: float | None = None,
     dropout: float = 0.0,
-    **further: Any,
+    **kwargs: Any,
 ) -> tuple[Tensor, None]:
     """The attention function as transformers calls it.
 
@@ -147,10 +147,10 @@ def attend_in_rows(
     """
     if rows is None:
         padded: tuple[Tensor, None] = sdpa_attention_forward(
-            module, query, key, value, attention_mask, scaling=scaling, dropout=dropout, **further
+            module, query, key, value, attention_mask, scaling=scaling, dropout=dropout, **kwargs
         )
         return padded
-    query, key, value = (each[0].transpose(0, 1) for each in (query, key, value))
+    query, key, value = (tensor[0].transpose(0, 1) for tensor in (query, key, value))
     return attend_to_ancestors(query, key, value, rows, scaling, dropout)[None], None
 
 
@@ -160,20 +160,20 @@ def attend_to_ancestors(
     """[N, Hq, d]: each node attends to itself and its ancestors. query: [N, Hq, d], key and value: [N, Hkv, d]."""
     attend = partial(scaled_dot_product_attention, dropout_p=dropout, scale=scale, enable_gqa=query.shape != key.shape)
     if rows.ancestors is not None:
-        query, key, value = (each.transpose(0, 1)[None] for each in (query, key, value))
+        query, key, value = (tensor.transpose(0, 1)[None] for tensor in (query, key, value))
         return attend(query, key, value, rows.ancestors)[0].transpose(0, 1)
-    head = query.shape[-1]
-    spread = [
-        _Spread.apply(each.flatten(1), rows).unflatten(1, (-1, head))  # type: ignore[no-untyped-call]
-        for each in (query, key, value)
+    head_dim = query.shape[-1]
+    in_rows = [
+        _Spread.apply(tensor.flatten(1), rows).unflatten(1, (-1, head_dim))  # type: ignore[no-untyped-call]
+        for tensor in (query, key, value)
     ]
     sizes = [count * length for count, length in rows.shapes]
-    found = []
-    for shape, *block in zip(rows.shapes, *(each.split(sizes) for each in spread), strict=True):
-        states = attend(*(each.unflatten(0, shape).transpose(1, 2) for each in block), is_causal=True)
-        found.append(states.transpose(1, 2).flatten(2).flatten(0, 1))
-    own: Tensor = _Collect.apply(found[0] if len(found) == 1 else torch.cat(found), rows)  # type: ignore[no-untyped-call]
-    return own.view(query.shape)
+    outputs = []
+    for shape, *block in zip(rows.shapes, *(tensor.split(sizes) for tensor in in_rows), strict=True):
+        states = attend(*(tensor.unflatten(0, shape).transpose(1, 2) for tensor in block), is_causal=True)
+        outputs.append(states.transpose(1, 2).flatten(2).flatten(0, 1))
+    by_node: Tensor = _Collect.apply(outputs[0] if len(outputs) == 1 else torch.cat(outputs), rows)  # type: ignore[no-untyped-call]
+    return by_node.view(query.shape)
 
 
 AttentionInterface.register(ROWS, attend_in_rows)

@@ -44,7 +44,7 @@ def read_meta_tensors(folder: Path) -> dict[str, Tensor]:
 
 
 def read_tensors(folder: Path, names: Collection[str]) -> dict[str, Tensor]:
-    """The files are mapped, so only these tensors take memory."""
+    """Reads the tensors with these names. The files are mapped, so other tensors take no memory."""
     tensors = {}
     for file in list_weight_files(folder):
         mapped = load_state_dict(str(file))

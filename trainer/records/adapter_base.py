@@ -17,13 +17,16 @@ from minrl.trainer.records.trial_ids import digest, given_hash, weights_hash
 def base_of(policy: Path, trial: TrialRecord) -> str:
     """The folder or Hub name of the base model. Raises `ConfigError` if its folder is not found.
 
-    The adapter records a path. Its ends are also tried below each parent of the policy, because the two usually move
+    The adapter records a path. Its suffixes are also tried in each parent of the policy, because the two usually move
     together. A folder counts only if it has the model that the trial has recorded.
     """
     recorded = str(read_json(policy / ADAPTER / "adapter_config.json")["base_model_name_or_path"])
-    found = next((it for it in _places(Path(recorded), policy.resolve()) if _is_base(it, recorded, trial)), None)
-    if found is not None:
-        return str(found)
+    folder = next(
+        (candidate for candidate in _places(Path(recorded), policy.resolve()) if _is_base(candidate, recorded, trial)),
+        None,
+    )
+    if folder is not None:
+        return str(folder)
     if not Path(recorded).is_absolute() and (not trial.exists or _is_of_hub(recorded, trial)):
         return recorded
     raise ConfigError(
@@ -34,7 +37,8 @@ def base_of(policy: Path, trial: TrialRecord) -> str:
 
 def _places(recorded: Path, policy: Path) -> Iterator[Path]:
     yield recorded
-    for start in range(recorded.is_absolute(), len(recorded.parts)):
+    first = 1 if recorded.is_absolute() else 0  # skips the root
+    for start in range(first, len(recorded.parts)):
         yield from (parent.joinpath(*recorded.parts[start:]) for parent in policy.parents)
 
 

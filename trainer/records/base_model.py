@@ -44,10 +44,10 @@ FIRST_MODEL = (
 def kept_base(record: TrialRecord, config: TrialConfig, bases_dir: Path) -> str | None:
     """The id of the trial's trained base model; None if the record does not show it, or `bases_dir` lacks the model."""
     try:
-        base = _recorded_id(record.environment(), config)
+        base_id = _recorded_id(record.environment(), config)
     except (DamagedError, FileNotFoundError):  # not begun, or to be repaired when it resumes
         return None
-    return base if base is not None and (bases_dir / base).is_dir() else None
+    return base_id if base_id is not None and (bases_dir / base_id).is_dir() else None
 
 
 def describe_base(record: TrialRecord, base: Path) -> dict[str, str]:
@@ -55,11 +55,11 @@ def describe_base(record: TrialRecord, base: Path) -> dict[str, str]:
 
     Logs a warning if the trial began with another model. Empty for a model that is used without training it first.
     """
-    config, before = record.config(), record.environment()
+    config, environment = record.config(), record.environment()
     if not is_trained_first(config.model):
         return {}
     weights = weights_hash(base)
-    if before.get(BASE_WEIGHTS, weights) != weights or _recorded_id(before, config) not in (None, base.name):
+    if environment.get(BASE_WEIGHTS, weights) != weights or _recorded_id(environment, config) not in (None, base.name):
         log.warning(
             "%s continues with another base model than it began with, because that was trained again: "
             "its KL is to the new one",
@@ -72,8 +72,8 @@ def _recorded_id(environment: Mapping[str, Any], config: TrialConfig) -> str | N
     if re.fullmatch("[0-9a-f]{16}", base := str(environment.get(BASE_ID))):  # a record must not name any other path
         return base
     # With a hash of weights, a later release has resumed the trial from a base model of its own.
-    first = environment.get("code_hash") == VERSIONS[0].label and BASE_WEIGHTS not in environment
-    return _first_id(config) if first and is_trained_first(config.model) else None
+    is_first_release = environment.get("code_hash") == VERSIONS[0].label and BASE_WEIGHTS not in environment
+    return _first_id(config) if is_first_release and is_trained_first(config.model) else None
 
 
 def _first_id(config: TrialConfig) -> str:

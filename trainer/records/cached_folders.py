@@ -18,29 +18,29 @@ TRUNKS = "trunks"  # next to the base models: the common beginnings of trials (`
 log = logging.getLogger(__name__)
 
 
-def made_once(folder: Path, what: str, make: Callable[[Path], None]) -> Path:
-    """Returns `folder`, and fills it with `make` if it is missing or corrupted. `what` names it in a warning."""
+def made_once(folder: Path, description: str, fill: Callable[[Path], None]) -> Path:
+    """Returns `folder`, and fills it with `fill` if it is missing or corrupted. `description` names it in a warning."""
     with locked(folder.with_name(f"{folder.name}.lock")):
-        if not _is_whole(folder, what):
+        if not _is_whole(folder, description):
             try:
                 with atomic_folder(folder) as temporary:
-                    make(temporary)
+                    fill(temporary)
                     write_sums(temporary, (file for file in temporary.rglob("*") if file.is_file()))
             except OSError:
-                if not _is_whole(folder, what):  # otherwise a machine that cannot see the lock was faster
+                if not _is_whole(folder, description):  # otherwise a machine that cannot see the lock was faster
                     raise
     return folder
 
 
-def _is_whole(folder: Path, what: str) -> bool:
+def _is_whole(folder: Path, description: str) -> bool:
     """Whether the folder exists and is intact. A corrupted one is logged and removed."""
     if not folder.is_dir():
         return False
     try:
-        harmed = [str(file) for file in changed(folder)]
+        corrupted = [str(file) for file in changed(folder)]
     except DamagedError as error:
-        harmed = [str(error)]
-    if harmed:
-        log.warning("%s %s is damaged (%s): made again", what, folder, harmed[0])
+        corrupted = [str(error)]
+    if corrupted:
+        log.warning("%s %s is damaged (%s): made again", description, folder, corrupted[0])
         shutil.rmtree(folder)
-    return not harmed
+    return not corrupted

@@ -60,12 +60,12 @@ def save_checkpoint(
     with atomic_folder(target) as temporary:
         if write_parts is not None:
             write_parts(temporary)
-        with atomic_path(temporary / "state.pt") as half, open(half, "wb") as file:
+        with atomic_path(temporary / "state.pt") as temporary_file, open(temporary_file, "wb") as file:
             torch.save({"progress": _plain(progress), "engine": engine_state}, file)
 
 
 def _plain(progress: TrialProgress) -> dict[str, Any]:
-    """Without a pass rate unless there is one, so that earlier releases can read the checkpoints of their settings."""
+    """The progress as a dictionary. An unset pass rate is left out, so that earlier releases can read it."""
     content = asdict(progress)
     if progress.pass_rate is None:
         del content["pass_rate"]
@@ -83,9 +83,9 @@ def drop_checkpoints(folder: Path, keep: int) -> None:
 def load_checkpoint(folder: Path) -> tuple[TrialProgress, dict[str, Any]] | None:
     """The newest intact checkpoint in `folder`, or None. Damaged ones are removed."""
     for step in steps_in(folder):
-        if not isinstance(found := read_checkpoint(folder / f"step_{step}"), str):
-            return found
-        log.warning("%s: resuming from the previous checkpoint, or from the start", found)
+        if not isinstance(result := read_checkpoint(folder / f"step_{step}"), str):
+            return result
+        log.warning("%s: resuming from the previous checkpoint, or from the start", result)
         shutil.rmtree(folder / f"step_{step}")
     return None
 

@@ -28,14 +28,14 @@ def changed(folder: Path, below: str = "") -> list[Path]:
     Empty if the folder has no checksums. Raises `DamagedError` if they cannot be read.
     """
     try:
-        lines, _, seal = read_bytes(folder / SUMS).decode(errors="replace").rpartition(_SEAL)
+        lines, _, crc = read_bytes(folder / SUMS).decode(errors="replace").rpartition(_SEAL)
     except FileNotFoundError:
         return []
-    if seal.strip() != str(zlib.crc32(lines.encode())):
+    if crc.strip() != str(zlib.crc32(lines.encode())):
         raise damaged(folder / SUMS, "its own checksum does not match")
-    found = [_LINE.fullmatch(line) for line in lines.splitlines()]
-    expected = {folder / match[2]: match[1] for match in found if match and match[2].startswith(below)}
-    return [file for file, wanted in expected.items() if _hash(file) != wanted]
+    matches = [_LINE.fullmatch(line) for line in lines.splitlines()]
+    expected = {folder / match[2]: match[1] for match in matches if match and match[2].startswith(below)}
+    return [file for file, checksum in expected.items() if _hash(file) != checksum]
 
 
 def _hash(file: Path) -> str | None:

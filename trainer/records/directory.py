@@ -244,8 +244,8 @@ class TrialRecord:
             return 0
         return sum(_whole(text) is None for text in raw.split(b"\n") if text)
 
-    def metrics_since(self, place: int) -> tuple[list[MetricLine], int]:
-        """The lines after the first `place` bytes, and where the last of them ends. For following a running trial.
+    def metrics_since(self, offset: int) -> tuple[list[MetricLine], int]:
+        """The lines after the first `offset` bytes, and where the last of them ends. For following a running trial.
 
         Returns no lines and 0 if the file is shorter than before, because it was rewritten.
         """
@@ -254,9 +254,9 @@ class TrialRecord:
         except FileNotFoundError:
             return [], 0
         end = raw.rfind(b"\n") + 1
-        if end < place:
+        if end < offset:
             return [], 0
-        return [line for text in raw[place:end].split(b"\n") if (line := _parse(text)) is not None], end
+        return [line for text in raw[offset:end].split(b"\n") if (line := _parse(text)) is not None], end
 
     def first_metrics(self) -> MetricLine | None:
         """The line of the first step; None if it is missing or damaged."""
@@ -291,12 +291,12 @@ class TrialRecord:
             lines = read_bytes(self.path / "metrics.jsonl").split(b"\n")
         except FileNotFoundError:
             return False
-        found = {int(step[1]) for line in lines if (body := _whole(line)) and (step := _STEP.match(body))}
-        if len(found) > last:
-            return found >= set(range(last + 1))
+        steps = {int(match[1]) for line in lines if (body := _whole(line)) and (match := _STEP.match(body))}
+        if len(steps) > last:
+            return steps >= set(range(last + 1))
         with suppress(DamagedError, FileNotFoundError):
-            is_intact = len(found) == len([line for line in lines if line])
-            return bool(self.environment().get(PROGRAM)) and is_intact and (last in found or not last)
+            is_intact = len(steps) == len([line for line in lines if line])
+            return bool(self.environment().get(PROGRAM)) and is_intact and (last in steps or not last)
         return False
 
     def repair_metrics(self) -> list[MetricLine]:
@@ -308,8 +308,8 @@ class TrialRecord:
     def kept_files(self) -> list[Path]:
         """The files of a finished trial that nobody changes afterwards."""
         folders = (self.path / name for name in ("samples", "eval", "policy", POLICIES))
-        inside = [file for folder in folders for file in folder.rglob("*") if file.is_file()]
-        return [self.path / "config.yaml", self.path / "metrics.jsonl", *inside]
+        files = [file for folder in folders for file in folder.rglob("*") if file.is_file()]
+        return [self.path / "config.yaml", self.path / "metrics.jsonl", *files]
 
     def artifacts(self) -> Iterator[Path]:
         """The files that MLflow gets as artifacts."""
@@ -336,8 +336,8 @@ def parse_config(text: bytes) -> dict[str, Any]:
 
 def steps_in(folder: Path, suffix: str = "") -> list[int]:
     """The number k of each entry named ``step_<k>`` plus `suffix`, newest first."""
-    found = (_NUMBERED.fullmatch(path.name.removesuffix(suffix)) for path in folder.glob(f"step_*{suffix}"))
-    return sorted((int(match[1]) for match in found if match), reverse=True)
+    matches = (_NUMBERED.fullmatch(path.name.removesuffix(suffix)) for path in folder.glob(f"step_*{suffix}"))
+    return sorted((int(match[1]) for match in matches if match), reverse=True)
 
 
 def _format(line: MetricLine) -> bytes:
@@ -347,8 +347,8 @@ def _format(line: MetricLine) -> bytes:
 
 def _whole(text: bytes) -> bytes | None:
     """The JSON object of a line, or None if its checksum is wrong."""
-    prefix, mark, rest = text.partition(b', "line": ')
-    if not mark or not rest.endswith(b"}"):
+    prefix, separator, rest = text.partition(b', "line": ')
+    if not separator or not rest.endswith(b"}"):
         return None
     body = rest[:-1]
     if prefix != f'{{"crc32": {zlib.crc32(body)}'.encode():

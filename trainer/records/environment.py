@@ -50,7 +50,7 @@ def environment() -> dict[str, Any]:
     commit, dirty = git_state()
     return {
         "python": platform.python_version(),
-        "versions": {name: found for name in PACKAGES if (found := _version(name)) is not None},
+        "versions": {name: installed for name in PACKAGES if (installed := _version(name)) is not None},
         "platform": platform.platform(),
         "hardware": f"{len(gpus)} x {gpus[0]}" if gpus else f"{available_cores()} cores of {cpu}",
         "cpu": cpu,
@@ -66,7 +66,7 @@ def environment() -> dict[str, Any]:
 
 
 def with_commit(environment: Mapping[str, Any], config: TrialConfig) -> dict[str, Any]:
-    """`environment` with hashes of custom code (`own_code`), and the commit of a hub model once it is downloaded.
+    """Copies an environment, and adds the hashes of custom code and the commit of a downloaded Hub model.
 
     `model_commits` lists every commit that the trial started or resumed with, because a model's owner may publish a new
     one in between.
@@ -74,11 +74,11 @@ def with_commit(environment: Mapping[str, Any], config: TrialConfig) -> dict[str
     commit = None
     if config.model.path is not None and model_folder(config.model.path) is None:
         commit = cached_commit(config.model.path)
-    known = list(environment.get("model_commits", ()))
-    latest = known[-1] if known else None
+    commits = list(environment.get("model_commits", ()))
+    latest = commits[-1] if commits else None
     extended = dict(environment)
     if commit is not None and commit != latest:
-        extended["model_commits"] = [*known, commit]
+        extended["model_commits"] = [*commits, commit]
     if code := code_of(config.task) | algorithm_code(config):
         extended[CODE] = code
     return extended
@@ -118,8 +118,8 @@ def git_state() -> tuple[str | None, bool | None]:
     Untracked files do not count as changes. Sources that were sent to a cluster have no repository there, so `COMMIT`
     gives their commit. For an installation from a git URL, pip has recorded it.
     """
-    if told := os.environ.get(COMMIT):
-        return told.partition(" ")[0], " " in told
+    if from_env := os.environ.get(COMMIT):
+        return from_env.partition(" ")[0], " " in from_env
     if installed := installed_commit():
         return installed, False
     for folder in (OWN, Path.cwd()):
@@ -131,7 +131,7 @@ def git_state() -> tuple[str | None, bool | None]:
 
 def _git(folder: Path, *arguments: str) -> str | None:
     try:
-        answer = subprocess.run(["git", "-C", str(folder), *arguments], capture_output=True, text=True, timeout=10)
+        result = subprocess.run(["git", "-C", str(folder), *arguments], capture_output=True, text=True, timeout=10)
     except (FileNotFoundError, subprocess.TimeoutExpired):
         return None
-    return answer.stdout.strip() if answer.returncode == 0 else None
+    return result.stdout.strip() if result.returncode == 0 else None

@@ -15,17 +15,20 @@ def once_dropped(config: TrialConfig) -> bool:
     The task `math` left out those of its data files. Fine-tuning on an environment left out the system message, and
     used the chat template even for plain text.
     """
-    params, tuned = config.task.params, config.model.sft.steps > 0
+    params = config.task.params
+    has_sft = config.model.sft.steps > 0
     match module_of(config.task.name):
         case "trainer.tasks.math":
             from minrl.trainer.data.files import has_chats  # here, because it brings pyarrow
 
             heldout = params.get("eval") or ()
             paths = [params.get("train"), *(heldout.values() if isinstance(heldout, Mapping) else heldout)]
-            places = [local_path(path, "task.params") for path in paths if path and isinstance(path, str)]
-            return any(has_chats(place.resolve()) for place in places if place.exists())
+            files = [local_path(path, "task.params") for path in paths if path and isinstance(path, str)]
+            return any(has_chats(file.resolve()) for file in files if file.exists())
         case "trainer.tasks.environments.reasoning_gym":
-            return tuned and (params.get("system") is not None or params.get("chat") is False)
+            return has_sft and (params.get("system") is not None or params.get("chat") is False)
         case "trainer.tasks.environments.verifiers_env":
-            return tuned and any(len(each.messages) > 1 or not each.chat for each in load_task(config.task).train())
+            return has_sft and any(
+                len(problem.messages) > 1 or not problem.chat for problem in load_task(config.task).train()
+            )
     return False

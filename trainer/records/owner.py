@@ -34,26 +34,26 @@ def owned(trial: Path) -> Iterator[None]:
     Raises `ConfigError` with the owner if another process has it. The directory is removed if nothing was written
     there.
     """
-    made = [folder for folder in trial.parents if not folder.exists()]
+    new_parents = [folder for folder in trial.parents if not folder.exists()]
     status = _readable_status(trial)
     running = status is not None and status.state is State.running and owner_alive(status, trial)
     owner = describe_owner(status, trial) if status is not None and running else None
-    file, certain = _locked(trial)
+    file, supports_locks = _locked(trial)
     try:
-        if owner is not None and status is not None and (_elsewhere(status) or not certain):
+        if owner is not None and status is not None and (_elsewhere(status) or not supports_locks):
             raise ConfigError(f"{trial} is being run {owner}")
         yield
     finally:
         if {path.name for path in trial.glob("*")} == {ALIVE}:
             shutil.rmtree(trial, ignore_errors=True)
             with suppress(OSError):  # the folder holds another trial by now
-                for folder in made:
+                for folder in new_parents:
                     folder.rmdir()
         os.close(file)
 
 
 def wait_until_left(trial: Path, stopped: Callable[[], bool]) -> bool:
-    """Waits while an owner on another host may still run the trial. Returns False if `stopped` does.
+    """Waits while an owner on another host may still run the trial. Returns False once `stopped` is true.
 
     For callers that know that the owner died.
     """
@@ -96,8 +96,8 @@ def _locked(trial: Path) -> tuple[int, bool]:
         except BlockingIOError:
             os.close(file)
             status = _readable_status(trial)
-            told = describe_owner(status, trial) if status else "by another process: wait for it, or stop it first"
-            raise ConfigError(f"{trial} is being run {told}") from None
+            owner = describe_owner(status, trial) if status else "by another process: wait for it, or stop it first"
+            raise ConfigError(f"{trial} is being run {owner}") from None
         except FileNotFoundError:
             pass
         os.close(file)
@@ -107,9 +107,9 @@ def describe_owner(status: Status, trial: Path) -> str:
     """Which process runs a trial, and what the user can do about it."""
     if not _elsewhere(status):
         return f"by process {status.pid}: wait for it, or stop it first"
-    silent = time.time() - _last_word(status, trial)
+    silent_s = time.time() - _last_word(status, trial)
     return (
-        f"on {status.host}, last heard of {max(silent, 0):.0f} s ago: wait for it, or stop it first "
+        f"on {status.host}, last heard of {max(silent_s, 0):.0f} s ago: wait for it, or stop it first "
         f"(it counts as gone after {REMOTE_SILENCE_S / 60:g} min of silence)"
     )
 
@@ -122,21 +122,26 @@ def heartbeat(trial: Path, every_s: float = HEARTBEAT_S) -> Iterator[Callable[[s
     only after a step, which may take minutes, and this shows readers what happens meanwhile. Phases of a few
     milliseconds are mostly never written.
     """
-    said, written, touched_at = [""], "", -math.inf
+    current_phase = written_phase = ""
+    touched_at = -math.inf
+
+    def set_phase(phase: str) -> None:
+        nonlocal current_phase
+        current_phase = phase
 
     def beat() -> None:
-        nonlocal written, touched_at
+        nonlocal written_phase, touched_at
         with suppress(OSError):  # a disk that is full for a moment must not stop the heartbeat
-            if (phase := said[0]) != written:
+            if (phase := current_phase) != written_phase:
                 (trial / ALIVE).write_text(phase)
-                written = phase
+                written_phase = phase
             elif time.monotonic() >= touched_at + every_s:
                 (trial / ALIVE).touch()
                 touched_at = time.monotonic()
 
-    with Repeater(beat, min(every_s, NOTED_S), "heartbeat of the trial") as beating:
-        beating.wake()
-        yield lambda doing: said.__setitem__(0, doing)
+    with Repeater(beat, min(every_s, NOTED_S), "heartbeat of the trial") as repeater:
+        repeater.wake()
+        yield set_phase
 
 
 def doing(trial: Path) -> str | None:
@@ -170,8 +175,8 @@ def _last_word(status: Status, trial: Path) -> float:
         return status.updated_at
 
 
-def is_alive(pid: int, moment: float = math.inf) -> bool:
-    """Whether process `pid` runs, is not a zombie, and had started by `moment`, in seconds since the epoch.
+def is_alive(pid: int, started_by: float = math.inf) -> bool:
+    """Whether process `pid` runs, is not a zombie, and had started by `started_by`, in seconds since the epoch.
 
     A dead process keeps its id until its parent has read its exit status. Orphans belong to the system's first process,
     which in a container often never reads it (``sleep infinity``). This uses Linux's /proc. On other systems any
@@ -190,4 +195,4 @@ def is_alive(pid: int, moment: float = math.inf) -> bool:
         return not Path("/proc/uptime").exists()
     state, started_ticks = fields[0], float(fields[19])
     started_at = time.time() - uptime + started_ticks / os.sysconf("SC_CLK_TCK")
-    return state not in "ZX" and started_at <= moment + 1.0  # the two clocks agree to hundredths of a second
+    return state not in "ZX" and started_at <= started_by + 1.0  # the two clocks agree to hundredths of a second

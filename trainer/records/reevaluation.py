@@ -30,7 +30,7 @@ def final_metrics(record: TrialRecord) -> Mapping[str, float]:
 def write(
     record: TrialRecord,
     line: MetricLine,
-    asked: Mapping[str, Any],
+    settings: Mapping[str, Any],
     groups: Sequence[Group],
     averaged: Sequence[Group] = (),
 ) -> None:
@@ -44,19 +44,19 @@ def write(
 
     if (record.path / FILE).exists():
         (record.path / MIRROR).unlink(missing_ok=True)
-    for folder, solved in ((FINAL, groups), (AVERAGED, averaged)):
-        if solved:
+    for folder, graded_groups in ((FINAL, groups), (AVERAGED, averaged)):
+        if graded_groups:
             (record.path / folder).mkdir(exist_ok=True)
-            write_solved(record.path / folder / f"step_{line.step}.parquet", solved)
+            write_solved(record.path / folder / f"step_{line.step}.parquet", graded_groups)
         else:
             shutil.rmtree(record.path / folder, ignore_errors=True)
-    write_metrics(record, line, asked)
+    write_metrics(record, line, settings)
 
 
-def write_metrics(record: TrialRecord, line: MetricLine, asked: Mapping[str, Any]) -> None:
+def write_metrics(record: TrialRecord, line: MetricLine, settings: Mapping[str, Any]) -> None:
     """Writes the metrics and settings of the evaluation, after the file of its problems."""
     content = {"step": line.step, "timestamp_ms": line.timestamp_ms, "metrics": dict(line.metrics)}
-    write_sealed(record.path / FILE, {**content, "asked": dict(asked)})
+    write_sealed(record.path / FILE, {**content, "asked": dict(settings)})
 
 
 def drop(record: TrialRecord) -> None:
@@ -69,8 +69,8 @@ def drop(record: TrialRecord) -> None:
 def all_lines(record: TrialRecord) -> list[MetricLine]:
     """The metric lines of training and of the final evaluation. Raises `DamagedError`."""
     content = _read(record)
-    after = [] if content is None else [MetricLine(content["step"], content["timestamp_ms"], content["metrics"])]
-    return [*record.metric_lines(), *after]
+    final_lines = [] if content is None else [MetricLine(content["step"], content["timestamp_ms"], content["metrics"])]
+    return [*record.metric_lines(), *final_lines]
 
 
 def _read(record: TrialRecord) -> dict[str, Any] | None:

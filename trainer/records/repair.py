@@ -51,7 +51,7 @@ def faults(record: TrialRecord) -> Iterator[DamagedError]:
 
 
 def repair(record: TrialRecord, config: TrialConfig, identity: TrialIdentity) -> None:
-    """Restores what the plan knows of a trial, and reopens a trial that looks finished but lacks files.
+    """Rewrites a corrupted trial.json or config.yaml, and reopens a trial that looks finished but lacks files.
 
     Raises `DamagedError` if the record no longer shows which code ran the trial.
     """
@@ -71,13 +71,13 @@ def repair(record: TrialRecord, config: TrialConfig, identity: TrialIdentity) ->
         reopen(record)
 
 
-def reopen(record: TrialRecord, harmed: Iterable[Path] = ()) -> None:
+def reopen(record: TrialRecord, corrupted: Iterable[Path] = ()) -> None:
     """Makes a finished trial run again with the same command, which then rewrites the files that are set aside here.
 
     Metrics stay: each line has a checksum, and intact lines keep the timestamps that MLflow has.
     """
     _part_from_lost_points(record)
-    for file in (*harmed, record.path / "status.json"):
+    for file in (*corrupted, record.path / "status.json"):
         if file.name != "metrics.jsonl":
             _set_aside(file)
     if (record.path / SUMS).exists():  # the trial was finished: resuming from its last state would rewrite nothing

@@ -43,7 +43,7 @@ class Version:
 
 
 def _files(settings: Settings) -> Path | None:
-    """The folder of a given model, if it is here."""
+    """The folder of a pretrained model; None if it is not downloaded."""
     path = settings.get("model", {}).get("path")
     return model_folder(path) or (None if path is None else cached_folder(path))
 
@@ -221,7 +221,7 @@ def toy_base_hash(task_module: str | None) -> str:
 
 
 def sft_hash(task_module: str | None) -> str:
-    """The same for a given model that is fine-tuned first."""
+    """The label for the fine-tuning of a pretrained model on a task, which is part of that model's hash."""
     return _of_task(FINE_TUNED, task_module)
 
 
@@ -250,7 +250,11 @@ def describe_earlier_episodes(environment: Mapping[str, Any], metrics: Mapping[s
 
 
 def _applying(versions: Sequence[Version], settings: Settings | None) -> list[Version]:
-    return [each for each in versions if each.applies is None or (settings is not None and each.applies(settings))]
+    return [
+        version
+        for version in versions
+        if version.applies is None or (settings is not None and version.applies(settings))
+    ]
 
 
 def _of_task(labels: Mapping[str, str], module: str | None) -> str:

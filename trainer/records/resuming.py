@@ -51,9 +51,9 @@ class EarlierDefault(NamedTuple):
     today: object
 
 
-def same_experiment(one: TrialConfig, other: TrialConfig) -> bool:
+def same_experiment(config: TrialConfig, other: TrialConfig) -> bool:
     """Whether two configurations differ only in how a trial runs, not in what it computes."""
-    differing = [tuple(key.split(".")) for key in changed(one, other)]
+    differing = [tuple(key.split(".")) for key in changed(config, other)]
     if not all(_is_in(path, operational_settings()) for path in differing):
         return False
     return not any(_is_in(path, _part_of_experiment(other)) for path in differing)
@@ -65,13 +65,13 @@ def _part_of_experiment(config: TrialConfig) -> set[str]:
     These are all that custom code reads. The number of steps also counts if offline training samples once for all
     steps, or if a decay of the learning rate ends at the last step.
     """
-    found = settings_read(config)
+    settings = settings_read(config)
     if config.rollout.refresh_every is None or config.optim.schedule is not Schedule.constant:
-        found.add("trainer.steps")
+        settings.add("trainer.steps")
     if config.trainer.trunks is not None:
         for trunk in trunks_of(config).values():
-            found |= _part_of_experiment(trunk.config) - changed(config, trunk.config).keys()
-    return found
+            settings |= _part_of_experiment(trunk.config) - changed(config, trunk.config).keys()
+    return settings
 
 
 def changed(before: TrialConfig, after: TrialConfig) -> dict[str, tuple[object, object]]:
@@ -89,20 +89,20 @@ def begun_with(record: TrialRecord) -> TrialConfig:
 
 
 def with_changes(
-    recorded: TrialConfig, before: TrialConfig, now: TrialConfig, named: Collection[str] = ()
+    recorded: TrialConfig, before: TrialConfig, now: TrialConfig, explicit: Collection[str] = ()
 ) -> TrialConfig:
-    """`recorded`, changed wherever `before` and `now` differ, and in the `named` settings and sections.
+    """`recorded`, changed wherever `before` and `now` differ, and in the `explicit` settings and sections.
 
     `before` and `now` are the settings that the user wrote then and writes now, both composed with today's presets. So
     a preset that a release has changed does not count as a change by the user. Raises `ConfigError` for an invalid
     combination.
     """
     content = to_dict(recorded)
-    if "task.clean" in named and now.task.clean and not recorded.task.clean:
-        named = (*named, "task.clean_version")
-    leaves, old, new = (dict(_leaves(each)) for each in (content, to_dict(before), to_dict(now)))
+    if "task.clean" in explicit and now.task.clean and not recorded.task.clean:
+        explicit = (*explicit, "task.clean_version")
+    leaves, old, new = (dict(_leaves(settings)) for settings in (content, to_dict(before), to_dict(now)))
     for path in {**leaves, **old, **new}:
-        if old.get(path, ...) != new.get(path, ...) or _is_in(path, (*named, *OF_EACH_TRIAL)):
+        if old.get(path, ...) != new.get(path, ...) or _is_in(path, (*explicit, *OF_EACH_TRIAL)):
             leaves.pop(path, None)
             if path in new:
                 leaves[path] = new[path]
@@ -113,21 +113,24 @@ def with_changes(
 
 
 def earlier_defaults(trials: Iterable[tuple[TrialConfig, TrialConfig]]) -> list[EarlierDefault]:
-    """What a release has changed. Each of `trials` is a recorded configuration and the same one as composed today."""
-    found: list[EarlierDefault] = []
+    """The defaults that a release has changed.
+
+    Each of `trials` is a recorded configuration, and the same one as composed today.
+    """
+    changes: list[EarlierDefault] = []
     for recorded, today in trials:
         if recorded != today:
-            old, new = (dict(_leaves(to_dict(each))) for each in (recorded, today))
+            old, new = (dict(_leaves(to_dict(config))) for config in (recorded, today))
             values = [EarlierDefault(path, old.get(path, ...), new.get(path, ...)) for path in {**old, **new}]
-            found += [each for each in values if each.then != each.today and each not in found]
-    return found
+            changes += [change for change in values if change.then != change.today and change not in changes]
+    return changes
 
 
-def with_defaults(config: TrialConfig, defaults: Iterable[EarlierDefault], named: Collection[str]) -> TrialConfig:
-    """`config` with earlier defaults in place of today's, except in the `named` settings and sections."""
+def with_defaults(config: TrialConfig, defaults: Iterable[EarlierDefault], explicit: Collection[str]) -> TrialConfig:
+    """`config` with earlier defaults in place of today's, except in the `explicit` settings and sections."""
     leaves = dict(_leaves(to_dict(config)))
     for path, then, today in defaults:
-        if leaves.get(path, ...) == today and not _is_in(path, named):
+        if leaves.get(path, ...) == today and not _is_in(path, explicit):
             leaves[path] = then
     earlier = from_dict(_nested({path: value for path, value in leaves.items() if value is not ...}))
     validate(earlier)
@@ -135,12 +138,12 @@ def with_defaults(config: TrialConfig, defaults: Iterable[EarlierDefault], named
 
 
 def begun_before(
-    folder: Path, identity: TrialIdentity, config: TrialConfig, given: Sequence[str]
+    folder: Path, identity: TrialIdentity, config: TrialConfig, overrides: Sequence[str]
 ) -> tuple[TrialIdentity, TrialConfig]:
     """Finds the trial in `folder` that was started with the same settings, perhaps by an earlier release.
 
     Returns its identity and the configuration to resume it with, or `identity` and `config` if there is no such trial.
-    `given` are the settings as the user writes them now.
+    `overrides` are the settings as the user writes them now.
     """
     if (folder / identity.folder).exists():
         with suppress(ConfigError, FileNotFoundError):  # equal ids show that both versions keep the same rows
@@ -149,9 +152,9 @@ def begun_before(
                 config = replace(config, task=replace(config.task, clean_version=recorded.clean_version))
         return identity, config
     records = [TrialRecord(path) for path in folder.glob(f"{glob.escape(identity.folder[:-ID_DIGITS])}*")]
-    for record in sorted(records, key=lambda each: each.path.stat().st_mtime, reverse=True):
+    for record in sorted(records, key=lambda candidate: candidate.path.stat().st_mtime, reverse=True):
         try:
-            resumed = _resumed(record, config, given)
+            resumed = _resumed(record, config, overrides)
             if resumed is None or not same_experiment(record.config(), resumed):
                 continue
             if not _had_other_prompts(record) and not changed_inputs(record.environment(), resumed):
@@ -167,19 +170,21 @@ def _had_other_prompts(record: TrialRecord) -> bool:
     return once_dropped(config) and trial_id(config) != record.identity().trial_id
 
 
-def _resumed(record: TrialRecord, config: TrialConfig, given: Sequence[str]) -> TrialConfig | None:
+def _resumed(record: TrialRecord, config: TrialConfig, overrides: Sequence[str]) -> TrialConfig | None:
     """The configuration to resume `record` with; None if it is certainly another trial."""
     recorded, environment = record.config(), record.environment()
     if GIVEN in environment:
-        newly = {key_of(override) for override in given if override not in environment[GIVEN]}
-        return with_changes(recorded, compose(environment[GIVEN]), config, {*newly, TRUNKS})
-    presets = next((each.presets for each in VERSIONS if each.label == environment.get("code_hash")), {})
-    named, now = {key_of(override) for override in given}, flatten(config)
-    for key, (then, _) in changed(recorded, config).items():
-        by_release = key not in named and (then in presets.get(key, ()) or key in ("task.clean", "task.clean_version"))
-        if not by_release and not _is_in(tuple(key.split(".")), operational_settings()):
+        new_keys = {key_of(override) for override in overrides if override not in environment[GIVEN]}
+        return with_changes(recorded, compose(environment[GIVEN]), config, {*new_keys, TRUNKS})
+    presets = next((version.presets for version in VERSIONS if version.label == environment.get("code_hash")), {})
+    explicit, now = {key_of(override) for override in overrides}, flatten(config)
+    for key, (old_value, _) in changed(recorded, config).items():
+        changed_by_release = key not in explicit and (
+            old_value in presets.get(key, ()) or key in ("task.clean", "task.clean_version")
+        )
+        if not changed_by_release and not _is_in(tuple(key.split(".")), operational_settings()):
             return None
-    return with_values(recorded, {key: now[key] for key in operational_settings() & named & now.keys()})
+    return with_values(recorded, {key: now[key] for key in operational_settings() & explicit & now.keys()})
 
 
 def with_values(config: TrialConfig, values: Mapping[str, object]) -> TrialConfig:
@@ -187,10 +192,10 @@ def with_values(config: TrialConfig, values: Mapping[str, object]) -> TrialConfi
     content = to_dict(config)
     for key, value in values.items():
         *path, name = key.split(".")
-        place = content
+        section = content
         for part in path:
-            place = place[part]
-        place[name] = value
+            section = section[part]
+        section[name] = value
     return from_dict(content)
 
 
@@ -221,7 +226,10 @@ def resume_with(record: TrialRecord, config: TrialConfig) -> Status | None:
 
 
 def _warn_of_read(record: TrialRecord, settings: Collection[str], step: int) -> None:
-    """For settings that custom code reads, but that are in no id, so that a change cannot make a new trial."""
+    """Records a warning for each changed setting that custom code reads.
+
+    These settings are not part of the id, so a change cannot start a new trial.
+    """
     for key in sorted(settings):
         environment = record.environment()
         line = f"custom code reads {key}, which changed after step {step}. Use algorithm.step_params for such values"
@@ -229,7 +237,7 @@ def _warn_of_read(record: TrialRecord, settings: Collection[str], step: int) -> 
 
 
 def why_outdated(record: TrialRecord) -> str | None:
-    """`computed_otherwise` for a trial's record."""
+    """Why the recorded trial would have other results today; None if it would not."""
     environment = record.environment()
     try:
         is_toy = environment.get(MODEL_CONTENTS, "") is None
@@ -245,16 +253,16 @@ def has_more_steps(status: Status, steps: int) -> bool:
 
 
 def _last_code(record: TrialRecord) -> str | None:
-    """The version of the results (`record.results`) that computed the newest steps."""
+    """The label of the results version that computed the newest steps."""
     environment = record.environment()
-    codes = [change["code_hash"][1] for change in environment.get(CHANGES, ()) if "code_hash" in change]
-    last: str | None = codes[-1] if codes else environment.get("code_hash")
+    labels = [change["code_hash"][1] for change in environment.get(CHANGES, ()) if "code_hash" in change]
+    last: str | None = labels[-1] if labels else environment.get("code_hash")
     return last
 
 
-def _note(record: TrialRecord, status: Status | None, what: Mapping[str, Any]) -> None:
+def _note(record: TrialRecord, status: Status | None, details: Mapping[str, Any]) -> None:
     environment = record.environment()
-    change = {"step": status.step if status else 0, "at": round(time.time(), 3), **what}
+    change = {"step": status.step if status else 0, "at": round(time.time(), 3), **details}
     record.write_environment({**environment, CHANGES: [*environment.get(CHANGES, ()), change]})
 
 
@@ -275,11 +283,11 @@ def _leaves(content: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[
 def _nested(leaves: Mapping[tuple[str, ...], Any]) -> dict[str, Any]:
     content: dict[str, Any] = {}
     for path, value in leaves.items():
-        place = content
+        section = content
         for key in path[:-1]:
-            if not isinstance(place.get(key), dict):
-                place[key] = {}
-            place = place[key]
-        if value != {} or path[-1] not in place:
-            place[path[-1]] = value
+            if not isinstance(section.get(key), dict):
+                section[key] = {}
+            section = section[key]
+        if value != {} or path[-1] not in section:
+            section[path[-1]] = value
     return content

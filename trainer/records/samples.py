@@ -94,13 +94,13 @@ LATER = LISTS[3:]  # missing in files of earlier versions
 def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
     """Writes the rows atomically and in order. Raises ValueError if the token columns of a row differ in length."""
     rows = list(rows)
-    names = dict.fromkeys(name for row in rows for name in row.parts)
+    part_names = dict.fromkeys(name for row in rows for name in row.parts)
     columns: dict[str, list[object]] = {name: [] for name in SCHEMA.names}
     for row in rows:
         lengths = {name: len(getattr(row, name)) for name in LISTS if name not in LATER or getattr(row, name)}
         if len(set(lengths.values())) > 1:
-            told = ", ".join(f"{length} {name}" for name, length in lengths.items())
-            raise ValueError(f"{row.problem_id}, sample {row.sample_index}: {told}")
+            details = ", ".join(f"{length} {name}" for name, length in lengths.items())
+            raise ValueError(f"{row.problem_id}, sample {row.sample_index}: {details}")
         for name, column in columns.items():
             column.append(getattr(row, name))
     with atomic_path(path) as temporary:
@@ -108,7 +108,7 @@ def write_samples(path: Path, rows: Iterable[SampleRow]) -> None:
         for name in (EARLIER, TURNS):
             if any(texts := [getattr(row, name) for row in rows]):
                 table = table.append_column(name, pa.array(texts, pa.string()))
-        for name in names:
+        for name in part_names:
             table = table.append_column(keys.PART + name, pa.array([row.parts.get(name) for row in rows], pa.float32()))
         pq.write_table(table, temporary, compression="zstd", write_page_checksum=True)
 
@@ -138,5 +138,5 @@ def read_samples(path: Path) -> list[SampleRow]:
 
 
 def _row(row: Mapping[str, Any]) -> SampleRow:
-    own = {name: value for name, value in row.items() if not name.startswith(keys.PART)}
-    return SampleRow(**{**own, **{name: tuple(row.get(name, ())) for name in LISTS}}, parts=keys.parts_in(row))
+    fields = {name: value for name, value in row.items() if not name.startswith(keys.PART)}
+    return SampleRow(**{**fields, **{name: tuple(row.get(name, ())) for name in LISTS}}, parts=keys.parts_in(row))

@@ -36,7 +36,7 @@ def write_solved(path: Path, groups: Sequence[Group]) -> None:
         "difficulty": [problem.difficulty for problem in problems],
         "correct": [group.num_correct for group in groups],
         "responses": [len(group.verdicts) for group in groups],
-        "outcomes": ["".join(str(int(each is Verdict.correct)) for each in group.verdicts) for group in groups],
+        "outcomes": ["".join(str(int(verdict is Verdict.correct)) for verdict in group.verdicts) for group in groups],
     }
     write_table(path, pa.table(columns, schema=SCHEMA))
 

@@ -165,12 +165,12 @@ def ids_of(config: TrialConfig) -> Ids:
         del content["model"]["path"]
     _name_by_contents(config, content, base)
     plain = digest({"schema": SCHEMA_VERSION, "base": base, "config": content, **source, **_device(config)})
-    further = further_inputs(config)
-    return Ids(digest([plain, further]) if further else plain, base, plain)
+    dependencies = further_inputs(config)
+    return Ids(digest([plain, dependencies]) if dependencies else plain, base, plain)
 
 
 def task_hash(config: TrialConfig) -> str:
-    """16 hex digits over what asks and grades a trial's problems: the task's settings, data and code."""
+    """A hash of the task's settings, data and code, in 16 hex digits."""
     only_task = TrialConfig(task=config.task)
     code = [_task_source(config), task_function_code(config.task), further_inputs(only_task)]
     return digest([_content(only_task)["task"], *code])
@@ -178,14 +178,18 @@ def task_hash(config: TrialConfig) -> str:
 
 def _by_hashes(names: str, code: Mapping[str, str]) -> list[str]:
     """The functions in a setting. Hashes replace the names of their files, which may move."""
-    named = (name.partition(":") for name in names_in(names))
-    return [f"{code.get(module, module)}:{function}" for module, _, function in named]
+    parts = (name.partition(":") for name in names_in(names))
+    return [f"{code.get(module, module)}:{function}" for module, _, function in parts]
 
 
 def further_inputs(config: TrialConfig) -> dict[str, str]:
     """The hashes of local modules and of files that the custom code of a trial or of its trunks depends on."""
-    found = helper_hashes(config) | parameter_hashes(config) | import_hashes(config) if has_custom_code(config) else {}
-    return found | {key: it for trunk in trunks_of(config).values() for key, it in further_inputs(trunk.config).items()}
+    dependencies = (
+        helper_hashes(config) | parameter_hashes(config) | import_hashes(config) if has_custom_code(config) else {}
+    )
+    return dependencies | {
+        key: value for trunk in trunks_of(config).values() for key, value in further_inputs(trunk.config).items()
+    }
 
 
 def _name_by_contents(config: TrialConfig, content: dict[str, Any], base: str) -> None:
@@ -227,25 +231,27 @@ def base_hash(config: TrialConfig) -> str:
 
 
 def _base_hash(config: TrialConfig, content: Mapping[str, Any]) -> str:
-    given = given_hash(config.model)
+    pretrained_hash = given_hash(config.model)
     module = module_of(config.task.name)
     left_out = (*REWARD_SETTINGS, *EPISODE_LIMITS, "stops")
     task = {key: value for key, value in content["task"].items() if key not in left_out}
     task["params"] = base_parameters(config.task.name, task["params"])
     if "tool_params" in task:  # their names change what the model reads about the tools, but their values do not
         task["tool_params"] = sorted(task["tool_params"])
-    if given is None:
+    if pretrained_hash is None:
         model = {
             key: value for key, value in content["model"].items() if key not in ("path", *IN_THE_BASE, *ON_THE_BASE)
         }
         sources = toy_base_hash(module)
         return digest({"model": model, "task": task, "sources": sources, **_task_source(config)})
     if not is_trained_first(config.model):
-        return given
-    made = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": task}
+        return pretrained_hash
+    recipe = {"sft": content["model"]["sft"], "seed": config.model.base_seed, "task": task}
     if config.model.chat_template_kwargs:
-        made["template"] = config.model.chat_template_kwargs
-    return digest({"from": given, **made, "sources": sft_hash(module), **_task_source(config), **_device(config)})
+        recipe["template"] = config.model.chat_template_kwargs
+    return digest(
+        {"from": pretrained_hash, **recipe, "sources": sft_hash(module), **_task_source(config), **_device(config)}
+    )
 
 
 def weights_hash(folder: Path) -> str:
@@ -254,7 +260,7 @@ def weights_hash(folder: Path) -> str:
 
 
 def given_hash(model: ModelConfig) -> str | None:
-    """16 hex digits over a given model before any training (`base_hash`); None for a toy base model."""
+    """The hash of a pretrained model before any training, in 16 hex digits; None for a toy base model."""
     if model.fetched is not None:
         return digest({"file": COPIES[model.fetched], "conversion": 1})
     folder = model_folder(model.path)
@@ -272,17 +278,17 @@ def _task_source(config: TrialConfig) -> dict[str, Any]:
 
     Also the descriptions of its tools, and whether its prompts differ from those of earlier releases.
     """
-    own = task_source_hash(config.task.name)
+    source_hash = task_source_hash(config.task.name)
     foreign = {module: foreign_source_hash(module, file) for module, file in foreign_modules(config.task).items()}
     packages = task_packages(config.task.name)
-    found = {
-        "task_source": own,
+    fingerprint = {
+        "task_source": source_hash,
         "task_foreign": foreign,
         "task_packages": packages,
         "chats": once_dropped(config),
         "tool_texts": tool_texts(config.task),
     }
-    return {name: value for name, value in found.items() if value}
+    return {name: value for name, value in fingerprint.items() if value}
 
 
 def _content(config: TrialConfig) -> dict[str, Any]:
@@ -368,13 +374,13 @@ def _data_hash(value: str, key: str) -> str:
     The path itself if nothing is there, because a plan can be made without the data.
     """
     path = local_path(value, key)
-    there = value != "" and (path.is_dir() or path.is_file())
-    return contents_hash(path.resolve()) if there else value
+    exists = value != "" and (path.is_dir() or path.is_file())
+    return contents_hash(path.resolve()) if exists else value
 
 
 @cache
 def contents_hash(path: Path) -> str:
-    """The hash of a file or folder. A prepared data set has it in its manifest, and reading the set verifies it."""
+    """The hash of a file or folder. A prepared dataset has it in its manifest, and reading the set verifies it."""
     if path.is_file():
         return file_hash(path)
     # Imported here because it brings pyarrow, which a trial without such data does not need.
@@ -383,7 +389,7 @@ def contents_hash(path: Path) -> str:
     if (path / MANIFEST).is_file() and (path / PROBLEMS).is_file():
         sha256 = (read_manifest(path) or {}).get("sha256")
         if not isinstance(sha256, str) or not sha256:
-            raise ConfigError(f"{path / MANIFEST} is not the manifest of a data set: {AGAIN} once more")
+            raise ConfigError(f"{path / MANIFEST} is not the manifest of a dataset: {AGAIN} once more")
         return sha256
     return digest(hashes(files_in(path)))
 

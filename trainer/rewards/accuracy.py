@@ -26,9 +26,10 @@ def mean_scores(groups: Sequence[Group]) -> dict[str, float]:
     """The mean score, and the mean of each named part over the responses that have it."""
     score = mean_score(groups)
     parts: dict[str, list[float]] = {}
-    for each in (each for group in groups for each in group.parts):
-        for name, value in each.items():
-            parts.setdefault(keys.score_of(name), []).append(value)
+    for group in groups:
+        for response_parts in group.parts:
+            for name, value in response_parts.items():
+                parts.setdefault(keys.score_of(name), []).append(value)
     means = {name: sum(values) / len(values) for name, values in parts.items()}
     return means if score is None else {keys.SCORE: score, **means}
 
@@ -42,7 +43,7 @@ def unclosed_thinking(groups: Sequence[Group]) -> float | None:
 
 
 def pass_curve(groups: Sequence[Group], k: int) -> dict[str, float]:
-    """pass_at_<size> for the sizes in `keys.pass_sizes`.
+    """The metrics pass_at_<size> for the sizes 2, 4, 8, ... and k.
 
     It shows whether training narrows what the base model could do.
     """
@@ -50,15 +51,15 @@ def pass_curve(groups: Sequence[Group], k: int) -> dict[str, float]:
 
 
 def mean_of_sets(groups: Sequence[Group], k: int) -> dict[str, float]:
-    """`accuracy`, `pass_curve` and `mean_scores` as means over the held-out sets, whatever their sizes."""
+    """Averages accuracy, pass@k and scores over the held-out sets. Each set has the same weight."""
     sets: dict[str, list[Group]] = {}
     for group in groups:
         sets.setdefault(group.problem.split_set, []).append(group)
     values: dict[str, list[float]] = {}
-    for members in sets.values():
-        for name, value in (accuracy(members, k) | pass_curve(members, k) | mean_scores(members)).items():
+    for set_groups in sets.values():
+        for name, value in (accuracy(set_groups, k) | pass_curve(set_groups, k) | mean_scores(set_groups)).items():
             values.setdefault(name, []).append(value)
-    return {name: sum(of_sets) / len(of_sets) for name, of_sets in values.items()}
+    return {name: sum(per_set) / len(per_set) for name, per_set in values.items()}
 
 
 def _passed(groups: Sequence[Group], k: int) -> float:

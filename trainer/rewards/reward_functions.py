@@ -55,7 +55,7 @@ def check_reward(task: Task, config: TaskConfig) -> None:
     functions = load_functions(config)
     if is_decided_by_task(config) and isinstance(task, TaskWithRows):
         raise ConfigError("task.correct_by=task needs an answer checker, and task data has none: use task=math")
-    problems = list({each.split_set: each for each in task.heldout()}.values())
+    problems = list({problem.split_set: problem for problem in task.heldout()}.values())
     for problem in problems:
         for function in functions:
             rollout = Rollout(problem, 0, (), (), "", "stop")
@@ -70,7 +70,7 @@ def check_reward(task: Task, config: TaskConfig) -> None:
 
 
 def is_decided_by_task(config: TaskConfig) -> bool:
-    return config.correct_by == BY_TASK and all(each.name != BY_TASK for each in load_functions(config))
+    return config.correct_by == BY_TASK and all(function.name != BY_TASK for function in load_functions(config))
 
 
 def load_functions(config: TaskConfig) -> list[RewardFunction]:
@@ -78,32 +78,32 @@ def load_functions(config: TaskConfig) -> list[RewardFunction]:
 
     A name may stand for a list of functions. Raises `ConfigError` for wrong settings.
     """
-    found: list[RewardFunction] = []
+    functions: list[RewardFunction] = []
     for name in names_in(config.reward or ""):
         loaded = load_custom("task.reward", name, "function: write file.py:function, e.g. rewards.py:accuracy")
         is_list = isinstance(loaded, list | tuple)
         for function in loaded if is_list and loaded else [loaded]:
             label = _label(function) if is_list else name.partition(":")[2]
-            given = f"task.reward={name}{f' ({label})' if is_list else ''}"
+            setting = f"task.reward={name}{f' ({label})' if is_list else ''}"
             if inspect.isclass(function) or not callable(function):
-                raise ConfigError(f"{given} must be a function or a list of them, not {shortened(repr(function))}")
-            taken = {SCORE, *(each.name for each in found)}
-            number = len(found) + 1
-            found.append(RewardFunction(given, f"{label}_{number}" if label in taken else label, function))
+                raise ConfigError(f"{setting} must be a function or a list of them, not {shortened(repr(function))}")
+            used_names = {SCORE, *(reward.name for reward in functions)}
+            number = len(functions) + 1
+            functions.append(RewardFunction(setting, f"{label}_{number}" if label in used_names else label, function))
     weights = config.reward_weights
-    names = ", ".join(each.name for each in found)
-    if weights is not None and (len(weights) != len(found) or not all(map(is_finite, weights))):
+    names = ", ".join(reward.name for reward in functions)
+    if weights is not None and (len(weights) != len(functions) or not all(map(is_finite, weights))):
         raise ConfigError(f"task.reward_weights={weights} must have one finite number for each of {names}")
     if ":" in (name := config.correct_by or ""):
         function = load_custom("task.correct_by", name, "function: write file.py:function")
         if inspect.isclass(function) or not callable(function):
             raise ConfigError(f"task.correct_by={name} must be a function, not {shortened(repr(function))}")
-        found.append(RewardFunction(f"task.correct_by={name}", name, function))
+        functions.append(RewardFunction(f"task.correct_by={name}", name, function))
     for key in config.reward_params:
-        if not any(each.takes_any or key in each.named for each in found):
-            known = [name for each in found for name in each.named]
+        if not any(reward.takes_any or key in reward.named for reward in functions):
+            known = [name for reward in functions for name in reward.named]
             raise ConfigError(f"unknown key 'task.reward_params.{key}' for {config.reward}{nearest(key, known)}")
-    return found
+    return functions
 
 
 def grade(task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: TrainerState) -> list[Graded | None]:
@@ -116,40 +116,50 @@ def grade(task: Task, rollouts: Sequence[Rollout], config: TaskConfig, state: Tr
         return []
     functions = load_functions(config)
     rows = rows_of(task, [rollout.problem for rollout in rollouts])
-    found = [_call(function, rollouts, rows, config, state) for function in functions]
-    deciding = found.pop() if ":" in (config.correct_by or "") else None
-    names = [function.name for function in functions[: len(found)]]
-    weights = config.reward_weights or [1.0] * len(found)
-    with_acc = [name for name, own in zip(names, found, strict=True) if any(ACCURACY in it for _, it in own)]
+    all_results = [_call(function, rollouts, rows, config, state) for function in functions]
+    deciding_results = all_results.pop() if ":" in (config.correct_by or "") else None
+    names = [function.name for function in functions[: len(all_results)]]
+    weights = config.reward_weights or [1.0] * len(all_results)
+    with_acc = [
+        name
+        for name, function_results in zip(names, all_results, strict=True)
+        if any(ACCURACY in numbers for _, numbers in function_results)
+    ]
     graded: list[Graded | None] = []
-    for place, each in enumerate(zip(*found, strict=True)):
-        scores = {name: score for name, (score, _) in zip(names, each, strict=True) if score is not None}
-        total = sum(weight * score for weight, (score, _) in zip(weights, each, strict=True) if score is not None)
+    for index, response_results in enumerate(zip(*all_results, strict=True)):
+        scores = {name: score for name, (score, _) in zip(names, response_results, strict=True) if score is not None}
+        total = sum(
+            weight * score for weight, (score, _) in zip(weights, response_results, strict=True) if score is not None
+        )
         logged: dict[str, float] = {}
-        for name, (_, numbers) in zip(names, each, strict=True):
-            logged |= {f"{name}_{key}" if key in logged or key in scores else key: it for key, it in numbers.items()}
+        for name, (_, numbers) in zip(names, response_results, strict=True):
+            logged |= {
+                f"{name}_{key}" if key in logged or key in scores else key: number for key, number in numbers.items()
+            }
         has_abstained = len(scores) < len(names)
-        by = config.correct_by or (ACCURACY if ACCURACY in logged or set(with_acc) - scores.keys() else SCORE)
-        value = {**logged, **scores, SCORE: total}.get(by)
-        if deciding is not None:
-            value = deciding[place][1].get(ACCURACY, deciding[place][0])
-        elif value is None and not has_abstained and by != BY_TASK:
+        abstained_with_acc = set(with_acc) - scores.keys()
+        correct_by = config.correct_by or (ACCURACY if ACCURACY in logged or abstained_with_acc else SCORE)
+        value = {**logged, **scores, SCORE: total}.get(correct_by)
+        if deciding_results is not None:
+            deciding_score, deciding_numbers = deciding_results[index]
+            value = deciding_numbers.get(ACCURACY, deciding_score)
+        elif value is None and not has_abstained and correct_by != BY_TASK:
             raise ConfigError(
-                f"task.correct_by={by} is unknown for problem {rollouts[place].problem.id!r}: write one of "
+                f"task.correct_by={correct_by} is unknown for problem {rollouts[index].problem.id!r}: write one of "
                 f"{', '.join([SCORE, *scores, *logged])}"
             )
-        if value is None and scores and by != BY_TASK:
-            hint(ABSTAINED.format(f"{by}, which decides what is correct,"))
+        if value is None and scores and correct_by != BY_TASK:
+            hint(ABSTAINED.format(f"{correct_by}, which decides what is correct,"))
         parts = logged | (scores if len(names) > 1 else {})
         graded.append(Graded(_verdict(value, config.correct_from), total, parts) if scores else None)
     return graded
 
 
-def _verdict(value: float | None, least: float) -> Verdict:
+def _verdict(value: float | None, threshold: float) -> Verdict:
     if value is None:
         return Verdict.unparsable
     # 0.7 + 0.2 + 0.1 is below 1, and float32 rounds 0.9 down.
-    return Verdict.correct if value >= least - 1e-7 * abs(least) else Verdict.wrong
+    return Verdict.correct if value >= threshold - 1e-7 * abs(threshold) else Verdict.wrong
 
 
 def _call(
@@ -163,15 +173,15 @@ def _call(
     threaded = bool(getattr(function.function, "threaded", False))
     batch_size = len(rollouts) if batched else None
     try:
-        returned = results(function.function, [((), each) for each in arguments], config, threaded, batch_size)
+        returned = results(function.function, [((), kwargs) for kwargs in arguments], config, threaded, batch_size)
     except FailedCallError as failed:
         rollout = None if batched or failed.place is None else rollouts[failed.place]
-        at = "" if rollout is None else f"problem {rollout.problem.id!r}"
-        raise failure(function.given, failed.error, _advice(failed.error, rollout, rows[0]), at) from failed.error
+        context = "" if rollout is None else f"problem {rollout.problem.id!r}"
+        raise failure(function.given, failed.error, _advice(failed.error, rollout, rows[0]), context) from failed.error
     values = _as_list(function, returned[0], len(rollouts)) if batched else returned
     # A metric of the call goes to one scored response. On all of them, it would look like a part that never varies.
-    first = next((place for place, value in enumerate(values) if value is not None), 0)
-    extras[first] |= {name: fmean(each) for name, each in metrics.items()}
+    first_scored = next((index for index, value in enumerate(values) if value is not None), 0)
+    extras[first_scored] |= {name: fmean(logged) for name, logged in metrics.items()}
     return [
         _result(function, value, rollout.problem, extra)
         for value, rollout, extra in zip(values, rollouts, extras, strict=True)
@@ -205,7 +215,9 @@ def _as_list(function: RewardFunction, returned: Any, count: int) -> list[Any]:
 
 
 def _result(function: RewardFunction, returned: Any, problem: Problem, logged: Mapping[str, Any]) -> Result:
-    logged = {f"logged_{key}" if key in (SCORE, ACCURACY) else key: x for key, x in logged.items()}  # decides nothing
+    logged = {
+        f"logged_{key}" if key in (SCORE, ACCURACY) else key: value for key, value in logged.items()
+    }  # decides nothing
     has_score = isinstance(returned, Mapping) and SCORE in returned
     others = {**logged, **returned} if has_score else {**logged, SCORE: returned}
     score = others.pop(SCORE)

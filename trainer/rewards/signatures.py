@@ -51,7 +51,7 @@ class Row:
     - `columns`: the cells as the file has them
     - `prompt`: a text, or a list of messages. TRL's `completions` have the same form.
     - `answers`: the columns that may have the reference answer; if there is one, `ground_truth` is its cell
-    - `source`: the name of the data set
+    - `source`: the name of the dataset
     - `extra_info`: verl's column of this name, also if a CSV file has it as text
     """
 
@@ -75,13 +75,13 @@ def rows_of(task: object, problems: Sequence[Problem]) -> list[Row]:
         return [task.reward_row(problem) for problem in problems]
     return [
         Row(
-            {name: getattr(each, name) for name in ("id", "answer", "difficulty")},
-            prompt_of(each),
+            {name: getattr(problem, name) for name in ("id", "answer", "difficulty")},
+            prompt_of(problem),
             ["answer"],
-            each.answer,
-            each.split_set,
+            problem.answer,
+            problem.split_set,
         )
-        for each in problems
+        for problem in problems
     ]
 
 
@@ -113,25 +113,34 @@ class RewardFunction:
             return []
 
     @cached_property
-    def _fixed(self) -> Mapping[str, Any]:
+    def _partial_kwargs(self) -> Mapping[str, Any]:
         return self.function.keywords if isinstance(self.function, partial) else {}
 
     @cached_property
     def named(self) -> dict[str, inspect.Parameter]:
         """The parameters, without those that a `partial` has set."""
         kinds = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
-        return {each.name: each for each in self._parameters if each.kind in kinds and each.name not in self._fixed}
+        return {
+            parameter.name: parameter
+            for parameter in self._parameters
+            if parameter.kind in kinds and parameter.name not in self._partial_kwargs
+        }
 
     @cached_property
     def takes_any(self) -> bool:
-        return any(each.kind is each.VAR_KEYWORD for each in self._parameters)
+        return any(parameter.kind is parameter.VAR_KEYWORD for parameter in self._parameters)
 
     def form(self, row: Row) -> Form:
-        """Raises `ConfigError` for a function that takes no response."""
-        signs = {Form.trl: OF_TRL, Form.verl: ["solution_str"], Form.verl_batch: ["solution_strs"], Form.plain: TEXTS}
-        for form, names in signs.items():
+        """Detects how the function is called. Raises `ConfigError` if it takes no response."""
+        marker_args = {
+            Form.trl: OF_TRL,
+            Form.verl: ["solution_str"],
+            Form.verl_batch: ["solution_strs"],
+            Form.plain: TEXTS,
+        }
+        for convention, names in marker_args.items():
             if self.named.keys() & names:
-                return form
+                return convention
         if self.takes_any:  # it reads the response from there, as for the trainer that the data was made for
             return Form.verl if "reward_model" in row.columns else Form.trl
         raise ConfigError(
@@ -149,19 +158,19 @@ class RewardFunction:
 
         `shared` are the arguments that TRL passes once. Raises `ConfigError` for a parameter without a value.
         """
-        form = self.form(rows[0])
+        convention = self.form(rows[0])
         columns = list(dict.fromkeys(name for row in rows for name in row.columns))
-        passed = {
-            Form.trl: [*(each for each in columns if each not in ("prompt", "completion")), *OF_TRL, *shared],
+        default_names = {
+            Form.trl: [*(column for column in columns if column not in ("prompt", "completion")), *OF_TRL, *shared],
             Form.verl: list(OF_VERL),
             Form.verl_batch: list(OF_BATCH),
             Form.plain: [*columns, "prompt"],
-        }[form]
-        known = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]
+        }[convention]
+        available = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]
         for name in (EPISODE, EPISODES) if self.is_batched(rows[0]) else (EPISODE,):
             # With a default such as 0, the name means something else.
             if name in self.named and not isinstance(self.named[name].default, int | float | str):
-                known.append(name)
+                available.append(name)
         for name, parameter in self.named.items():
             if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
                 raise ConfigError(f"{self.given} has {OPENRLHF}")
@@ -171,30 +180,33 @@ class RewardFunction:
                     f"the column {name} of the data replaces the default {name}={parameter.default!r} of {self.given}: "
                     f"task.reward_params.{name}=VALUE sets one value instead"
                 )
-            if parameter.default is parameter.empty and name not in known and name not in params:
+            if parameter.default is parameter.empty and name not in available and name not in params:
                 raise ConfigError(
                     f"{self.given} needs {name!r}{nearest(name, columns)}: add this column to those of the data "
                     f"({', '.join(columns)}), or set task.reward_params.{name}=VALUE"
                 )
-            if name in (EPISODE, EPISODES, *NOT_PASSED) and name not in (*known, *params):
+            if name in (EPISODE, EPISODES, *NOT_PASSED) and name not in (*available, *params):
                 hint(
                     f"{self.given} keeps its default {name}={parameter.default!r}, because minrl does not pass this "
                     "argument (docs/reference/rewards.md)"
                 )
-        names = [name for name in self.named if name in known]
+        names = [name for name in self.named if name in available]
         if self.takes_any:
-            names = [*passed, *names]
-        names = [name for name in dict.fromkeys(names) if name not in params and name not in self._fixed]
-        same = {name: shared[name] for name in names if name in shared}
-        same |= {name: value for name, value in params.items() if self.takes_any or name in self.named}
-        own = [name for name in names if name not in same]
-        self._note_transcripts(own, rollouts, rows[0])
-        each = [{name: _value(name, form, *pair) for name in own} for pair in zip(rollouts, rows, strict=True)]
+            names = [*default_names, *names]
+        names = [name for name in dict.fromkeys(names) if name not in params and name not in self._partial_kwargs]
+        common_kwargs = {name: shared[name] for name in names if name in shared}
+        common_kwargs |= {name: value for name, value in params.items() if self.takes_any or name in self.named}
+        per_response_names = [name for name in names if name not in common_kwargs]
+        self._warn_about_transcripts(per_response_names, rollouts, rows[0])
+        response_kwargs = [
+            {name: _value(name, convention, *pair) for name in per_response_names}
+            for pair in zip(rollouts, rows, strict=True)
+        ]
         if self.is_batched(rows[0]):
-            return [{name: [values[name] for values in each] for name in own} | same]
-        return [values | same for values in each]
+            return [{name: [values[name] for values in response_kwargs] for name in per_response_names} | common_kwargs]
+        return [values | common_kwargs for values in response_kwargs]
 
-    def _note_transcripts(self, names: Sequence[str], rollouts: Sequence[Rollout], row: Row) -> None:
+    def _warn_about_transcripts(self, names: Sequence[str], rollouts: Sequence[Rollout], row: Row) -> None:
         for name in names:
             is_text = name.startswith("solution_str") or (name == "completions" and isinstance(row.prompt, str))
             if is_text and any(map(_is_multi_turn, rollouts)):
@@ -208,13 +220,13 @@ def _is_multi_turn(rollout: Rollout) -> bool:
     return rollout.episode is not None and len(rollout.episode.turns) > 1
 
 
-def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
+def _value(name: str, convention: Form, rollout: Rollout, row: Row) -> Any:
     """One response's value of an argument. Cells and messages are copies, because a function may change them."""
-    if form is Form.verl_batch and name in OF_BATCH:
+    if convention is Form.verl_batch and name in OF_BATCH:
         name = name.removesuffix("s")
-    if name == "response" and form is Form.plain:
+    if name == "response" and convention is Form.plain:
         return rollout.problem.thinking_tag + rollout.response
-    if name in TEXTS and (form is Form.plain or name not in row.columns):
+    if name in TEXTS and (convention is Form.plain or name not in row.columns):
         return rollout.response
     if name == "solution_str" or (name == "completions" and isinstance(row.prompt, str)):
         return rollout.transcript if _is_multi_turn(rollout) else rollout.response
@@ -226,19 +238,19 @@ def _value(name: str, form: Form, rollout: Rollout, row: Row) -> Any:
         return list(rollout.completion_ids if _is_multi_turn(rollout) else rollout.response_ids)
     if name in ("prompt", "prompts"):
         return deepcopy(row.prompt)
-    if name == "extra_info" and form in (Form.verl, Form.verl_batch):
-        return deepcopy(_complete_extra_info(row.extra_info or {}, form, rollout))
-    if name == "ground_truth" and (form is not Form.trl or name not in row.columns):
+    if name == "extra_info" and convention in (Form.verl, Form.verl_batch):
+        return deepcopy(_complete_extra_info(row.extra_info or {}, convention, rollout))
+    if name == "ground_truth" and (convention is not Form.trl or name not in row.columns):
         return deepcopy(_ground_truth(row))
     return deepcopy(row.columns.get(name, row.source if name == "data_source" else None))
 
 
-def _complete_extra_info(info: Any, form: Form, rollout: Rollout) -> Any:
+def _complete_extra_info(info: Any, convention: Form, rollout: Rollout) -> Any:
     """Adds the keys that verl's reward managers and its tool loop add."""
     if not isinstance(info, dict):
         return info
     info = {"rollout_reward_scores": {}} | info
-    if form is Form.verl_batch:
+    if convention is Form.verl_batch:
         return info
     if rollout.episode is None:
         return {"num_turns": TURNS} | info

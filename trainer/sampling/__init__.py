@@ -1,7 +1,7 @@
 """Samplers: built-in, transformers and vLLM.
 
-A generator samples responses from the policy at `rollout.temperature`, without top-p or top-k. A response ends with one
-of the model's end-of-sequence tokens (`trainer.models.eos_tokens`), or at the maximum length. Evaluations may sample
+A sampler samples responses from the policy at `rollout.temperature`, without top-p or top-k. A response ends with one
+of the model's EOS tokens (`trainer.models.eos_tokens`), or at the maximum length. Evaluations may sample
 differently.
 """
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Sampler(Protocol):
-    """Everything that an evaluation needs from a generator."""
+    """Everything that an evaluation needs from a sampler."""
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
         """n responses to each problem, in the problems' order. Equal weights and seeds give equal responses.
@@ -29,7 +29,7 @@ class Sampler(Protocol):
 
 
 class Generator(Sampler, Protocol):
-    """What the training loop needs from a generator."""
+    """What the training loop needs from a sampler."""
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
@@ -40,30 +40,30 @@ class Generator(Sampler, Protocol):
         """Copies the policy's weights. Called before the first samples of a process and after every update."""
 
     def close(self) -> None:
-        """Releases what the generator holds. Called once at the end of a trial, because the process may run others."""
+        """Releases what the sampler holds. Called once at the end of a trial, because the process may run others."""
 
 
 @runtime_checkable
 class SleepingGenerator(Protocol):
-    """A generator that discards its prefix cache, and perhaps its weights, between two calls of `sample`."""
+    """A sampler that discards its prefix cache, and perhaps its weights, between two calls of `sample`."""
 
     def keep_awake(self, is_kept: bool) -> None:
-        """Keeps both until it is called with False."""
+        """Keeps the prefix cache and the weights until it is called with False."""
 
 
-def set_awake(generator: Generator, is_kept: bool) -> None:
-    if isinstance(generator, SleepingGenerator):
-        generator.keep_awake(is_kept)
+def set_awake(sampler: Generator, is_kept: bool) -> None:
+    if isinstance(sampler, SleepingGenerator):
+        sampler.keep_awake(is_kept)
 
 
 @contextmanager
-def stay_awake(generator: Generator) -> Iterator[None]:
-    """Keeps a generator's weights and prefix cache during the block, in which the policy must not change."""
-    set_awake(generator, True)
+def stay_awake(sampler: Generator) -> Iterator[None]:
+    """Keeps a sampler's weights and prefix cache during the block, in which the policy must not change."""
+    set_awake(sampler, True)
     try:
         yield
     except BaseException:
-        with suppress(Exception):  # the generator itself may have failed, and that is the error to report
-            set_awake(generator, False)
+        with suppress(Exception):  # the sampler itself may have failed, and that is the error to report
+            set_awake(sampler, False)
         raise
-    set_awake(generator, False)
+    set_awake(sampler, False)

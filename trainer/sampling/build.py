@@ -1,4 +1,4 @@
-"""Builds the generator that a configuration names."""
+"""Builds the sampler that a configuration names."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ log = logging.getLogger(__name__)
 def build_generator(
     config: TrialConfig, base: Path | str, policy: PreTrainedModel | None, device: torch.device, prompt_tokens: int
 ) -> Generator:
-    """The generator for `rollout.backend` on `device`. It uses `policy` itself, or a copy loaded from `base`.
+    """The sampler for `rollout.backend` on `device`. It uses `policy` itself, or a copy loaded from `base`.
 
     vLLM always has its own copy. The others load one if there is no `policy`, because an engine may have sharded its
     weights. `prompt_tokens` is the approximate length of the longest prompts, from which vLLM calculates the size of
@@ -40,39 +40,41 @@ def build_generator(
     tokenizer = load_tokenizer(base, config.model.chat_template_kwargs)
     dtype = compute_dtype(config.engine, device)
     speed_up_bfloat16(dtype, device)
-    rank = 0 if dtype is torch.float32 else config.model.lora_rank  # of adapters that are not merged
+    adapter_rank = 0 if dtype is torch.float32 else config.model.lora_rank  # of adapters that are not merged
     match config.rollout.backend:
         case GeneratorBackend.transformers | GeneratorBackend.native:
             shared = policy is not None
-            sampled = (policy or load_policy_copy(base, dtype, rank)).to(device=device)
-            if _native(config, sampled):
-                return NativeGenerator(sampled, tokenizer, config.rollout, dtype, shared, prompt_tokens)
-            return TransformersGenerator(sampled, tokenizer, config.rollout, shared, prompt_tokens)
+            model = (policy or load_policy_copy(base, dtype, adapter_rank)).to(device=device)
+            if _native(config, model):
+                return NativeGenerator(model, tokenizer, config.rollout, dtype, shared, prompt_tokens)
+            return TransformersGenerator(model, tokenizer, config.rollout, shared, prompt_tokens)
         case GeneratorBackend.vllm:
             check_installed(config)
             # Imported here because most runs do not need it, and many machines have no vLLM.
             from minrl.trainer.sampling.vllm_sampler import VllmGenerator
 
             tokens = tokens_at_once(config, prompt_tokens)
-            same = config.trainer.deterministic
+            deterministic = config.trainer.deterministic
             shared = 0 < config.resources.gpus < 1
             rollout = replace(config.rollout, sleep=sleeps(config))
-            return VllmGenerator(base, tokenizer, rollout, dtype, device, tokens, prompt_tokens, same, shared, rank)
+            return VllmGenerator(
+                base, tokenizer, rollout, dtype, device, tokens, prompt_tokens, deterministic, shared, adapter_rank
+            )
 
 
-def build_saved_generator(config: TrialConfig, place: str, device: torch.device, prompt_tokens: int) -> Generator:
-    """The generator for the saved model at `place`. It samples a policy with LoRA as its trial did."""
+def build_saved_generator(config: TrialConfig, model_path: str, device: torch.device, prompt_tokens: int) -> Generator:
+    """The sampler for the saved model at `model_path`. It samples a policy with LoRA as its trial did."""
     dtype = compute_dtype(config.engine, device)
-    rank = saved_adapter_rank(place, dtype)
-    with_rank = replace(config, model=replace(config.model, lora_rank=rank))
-    generator = build_generator(with_rank, place, None, device, prompt_tokens)
+    adapter_rank = saved_adapter_rank(model_path, dtype)
+    with_rank = replace(config, model=replace(config.model, lora_rank=adapter_rank))
+    sampler = build_generator(with_rank, model_path, None, device, prompt_tokens)
     try:
-        if rank:
-            generator.load_weights(unmerge_saved(place, dtype))
+        if adapter_rank:
+            sampler.load_weights(unmerge_saved(model_path, dtype))
     except BaseException:
-        generator.close()
+        sampler.close()
         raise
-    return generator
+    return sampler
 
 
 def _native(config: TrialConfig, policy: PreTrainedModel) -> bool:

@@ -22,13 +22,13 @@ def assign_ranks(problems: Sequence[Problem], ranks: int) -> list[int]:
 
 
 class RankSampler:
-    """The part of one rank.
+    """Samples one rank's share of the problems.
 
     `weights` returns the policy's weights, in a collective of all ranks if they are sharded.
     """
 
-    def __init__(self, generator: Generator, weights: Callable[[], Iterator[tuple[str, Tensor]]], world: World) -> None:
-        self._generator = generator
+    def __init__(self, sampler: Generator, weights: Callable[[], Iterator[tuple[str, Tensor]]], world: World) -> None:
+        self._sampler = sampler
         self._weights = weights
         self._rank, self._ranks = world.rank, world.ranks
 
@@ -36,24 +36,24 @@ class RankSampler:
         """The responses for this rank's share of the problems."""
         ranks = assign_ranks(problems, self._ranks)
         share = [problem for problem, rank in zip(problems, ranks, strict=True) if rank == self._rank]
-        return self._generator.sample(share, n, seed, sampling)
+        return self._sampler.sample(share, n, seed, sampling)
 
     def keep_awake(self, is_kept: bool) -> None:
-        set_awake(self._generator, is_kept)
+        set_awake(self._sampler, is_kept)
 
     def load_weights(self) -> None:
-        self._generator.load_weights(self._weights())
+        self._sampler.load_weights(self._weights())
 
     def close(self) -> None:
-        self._generator.close()
+        self._sampler.close()
 
 
 class RankedGenerator:
-    """Rank 0's view: a `Generator` that samples on all ranks. `own` is rank 0's part, which ends after the others."""
+    """Samples on all ranks, at rank 0's command. `local` is rank 0's part, which is closed after the others."""
 
-    def __init__(self, controller: Controller, own: RankSampler) -> None:
+    def __init__(self, controller: Controller, local: RankSampler) -> None:
         self._controller = controller
-        self._own = own
+        self._local = local
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
@@ -71,4 +71,4 @@ class RankedGenerator:
 
     def close(self) -> None:
         """Closes rank 0's part. Call it after closing the engine, which ends the other ranks."""
-        self._own.close()
+        self._local.close()

@@ -1,6 +1,6 @@
-"""Samples multi-turn episodes, and responses with a prefix or stop strings, with any generator.
+"""Samples multi-turn episodes, and responses with a prefix or stop strings, with any sampler.
 
-All episodes take their turns in step: the generator samples one turn of each, then the task answers them all.
+All episodes take their turns in step: the sampler samples one turn of each, then the task answers them all.
 `rollout.max_response_length` covers everything after the prompt. So an episode needs no more memory than a response.
 """
 
@@ -39,13 +39,13 @@ class Episodes:
     max_turns: int | None = None
 
     def plays(self, problems: Sequence[Problem]) -> bool:
-        """Whether these problems need more than a plain call of the generator."""
+        """Whether these problems need more than a plain call of the sampler."""
         return self.rules.has_environment or bool(self.rules.stops) or any(len(problem.prefix) for problem in problems)
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
-        """Like `Generator.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
+        """Like `TrainingSampler.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
         if not problems or not self.plays(problems):
             return self.generator.sample(problems, n, seed, sampling)
         prompts = encode_within(self.rules.tokenizer, self.rules.room, problems)
@@ -54,10 +54,10 @@ class Episodes:
         with open_contexts(self.rules, contexts), stay_awake(self.generator):
             if not any(context.episode.turns for context in contexts):
                 self._sample_turn(list(enumerate(groups)), seed, sampling)
-            number = 1
+            turn_number = 1
             while unfinished := _find_unfinished(groups):
-                self._sample_turn(unfinished, derive(seed, "turn", number), sampling)
-                number += 1
+                self._sample_turn(unfinished, derive(seed, "turn", turn_number), sampling)
+                turn_number += 1
             return [[context.to_rollout() for context in group] for group in groups]
 
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:

@@ -20,22 +20,22 @@ if TYPE_CHECKING:
 
 
 class _Evaluating:
-    def __init__(self, generator: Generator, sampling: Sampling) -> None:
-        self._generator, self._sampling = generator, sampling
+    def __init__(self, sampler: Generator, sampling: Sampling) -> None:
+        self._inner, self._sampling = sampler, sampling
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
-        """Returns no log-probabilities, because the generator's are not those of the policy's own distribution."""
-        sampled = self._generator.sample(problems, n, seed, self._sampling)
-        return [[replace(each, logprobs=None, entropies=None) for each in group] for group in sampled]
+        """Returns no log-probabilities, because the sampler's are not those of the policy's own distribution."""
+        sampled = self._inner.sample(problems, n, seed, self._sampling)
+        return [[replace(rollout, logprobs=None, entropies=None) for rollout in group] for group in sampled]
 
 
 class _WithFewLogprobs:
-    def __init__(self, generator: Generator, sampling: Sampling) -> None:
-        self._generator = generator
+    def __init__(self, sampler: Generator, sampling: Sampling) -> None:
+        self._inner = sampler
         self._sampling = sampling
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
-        return self._generator.sample(problems, n, seed, self._sampling)
+        return self._inner.sample(problems, n, seed, self._sampling)
 
 
 class _Shortened:
@@ -47,9 +47,9 @@ class _Shortened:
         self._tokenizer = tokenizer
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
-        return [[self._cut(each) for each in group] for group in self._sampler.sample(problems, n, seed)]
+        return [[self._truncate(rollout) for rollout in group] for group in self._sampler.sample(problems, n, seed)]
 
-    def _cut(self, rollout: Rollout) -> Rollout:
+    def _truncate(self, rollout: Rollout) -> Rollout:
         if len(rollout.response_ids) <= self._limit:
             return rollout
         tokens = rollout.response_ids[: self._limit]
@@ -64,7 +64,7 @@ class _Shortened:
 
 
 def evaluating(
-    generator: Generator,
+    training_sampler: Generator,
     config: TrialConfig,
     tokenizer: PreTrainedTokenizerBase | None = None,
     scored: Iterable[Problem] = (),
@@ -76,14 +76,16 @@ def evaluating(
     """
     sampling = evaluation_sampling(config)
     limit = config.evaluation.max_response_length
-    if isinstance(generator, Episodes):  # an episode cannot be shortened afterwards, because its state has moved on
-        generator = replace(generator, limit=limit, max_turns=config.evaluation.max_turns)
-    sampler: Sampler = generator
+    if isinstance(
+        training_sampler, Episodes
+    ):  # an episode cannot be shortened afterwards, because its state has moved on
+        training_sampler = replace(training_sampler, limit=limit, max_turns=config.evaluation.max_turns)
+    sampler: Sampler = training_sampler
     if sampling != training_sampling(config):
-        sampler = _Evaluating(generator, replace(sampling, logprobs_of=frozenset()))
+        sampler = _Evaluating(training_sampler, replace(sampling, logprobs_of=frozenset()))
     elif config.rollout.backend is GeneratorBackend.vllm:
         ids = frozenset(problem.id for problem in scored)
-        sampler = _WithFewLogprobs(generator, replace(sampling, logprobs_of=ids))
+        sampler = _WithFewLogprobs(training_sampler, replace(sampling, logprobs_of=ids))
     if limit is None or limit >= config.rollout.max_response_length:
         return sampler
     if tokenizer is None:

@@ -30,9 +30,8 @@ from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
 class NativeGenerator:
     """Samples from `policy`. If that is the engine's own model (`shared`), no weights need to be copied.
 
-    It computes in `dtype`, whatever the type of the policy's weights. A response stops at any of the model's
-    end-of-sequence tokens. Raises `ConfigError` for a model without any. Do not use a model that `network.refusal`
-    rejects.
+    It computes in `dtype`, whatever the type of the policy's weights. A response stops at any of the model's EOS
+    tokens. Raises `ConfigError` for a model without any. Check the model with `find_unsupported_reason` first.
     """
 
     def __init__(
@@ -47,11 +46,11 @@ class NativeGenerator:
         self._policy = policy
         self._shared = shared
         self._dtype = dtype
-        self._as_engine = shared and dtype is policy.dtype is torch.float32
+        self._matches_engine = shared and dtype is policy.dtype is torch.float32
         self._tokenizer = tokenizer
         self._config = config
-        self._ends = ends_of(policy.generation_config, policy.config, tokenizer)
-        self._room = prompt_room(
+        self._eos_ids = ends_of(policy.generation_config, policy.config, tokenizer)
+        self._length_limits = prompt_room(
             config, positions_of(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
         )
 
@@ -61,21 +60,21 @@ class NativeGenerator:
     ) -> list[list[Rollout]]:
         if not problems:
             return []
-        prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
+        prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
-        limits = list(map(self._room.limit_of, problems, prompts))
-        longest = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
-        ends = self._ends if sampling is None or sampling.stops else ()
-        network = Network(self._policy, self._dtype, longest)
-        at_once = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // longest))
-        decoding = Decoding(
+        limits = list(map(self._length_limits.limit_of, problems, prompts))
+        max_length = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
+        eos_ids = self._eos_ids if sampling is None or sampling.stops else ()
+        network = Network(self._policy, self._dtype, max_length)
+        max_responses = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // max_length))
+        scheduler = Decoding(
             network,
-            ends,
-            at_once,
-            longest,
+            eos_ids,
+            max_responses,
+            max_length,
             self._config.max_response_length,
             self._policy.device,
-            entropies=self._as_engine and sampling is None,
+            entropies=self._matches_engine and sampling is None,
             sampling=sampling or Sampling(self._config.temperature),
         )
         groups = []
@@ -83,28 +82,28 @@ class NativeGenerator:
             check = make_stop_check(self._tokenizer, problem, sampling)
             seeds = [derive(seed, problem.id + problem.draw, i) for i in range(n)]
             groups.append([Response(i, prompt, seeds[i], limit, stop_check=check) for i in range(n)])
-        decoding.run(groups)
+        scheduler.run(groups)
         return [
-            [self._rollout(problem, response) for response in group]
+            [self._build_rollout(problem, response) for response in group]
             for problem, group in zip(problems, groups, strict=True)
         ]
 
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        """Copies the weights, unless generator and engine share one model."""
+        """Copies the weights, unless sampler and engine share one model."""
         if not self._shared:
             copy_weights(self._policy, weights)
 
     def close(self) -> None:
         """There is nothing to release."""
 
-    def _rollout(self, problem: Problem, response: Response) -> Rollout:
-        ended = response.is_stopped or response.tokens[-1] in self._ends
+    def _build_rollout(self, problem: Problem, response: Response) -> Rollout:
+        ended = response.is_stopped or response.tokens[-1] in self._eos_ids
         return Rollout(
             problem=problem,
             sample_index=response.index,
             prompt_ids=response.prompt,
             response_ids=tuple(response.tokens),
-            response=decode_response(self._tokenizer, response.tokens, self._ends),
+            response=decode_response(self._tokenizer, response.tokens, self._eos_ids),
             finish_reason="stop" if ended else "length",
             logprobs=tuple(response.logprobs),
             entropies=tuple(response.entropies) or None,

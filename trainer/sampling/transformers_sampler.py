@@ -32,7 +32,7 @@ from minrl.trainer.sampling.multi_turn.stopping import StopCheck, make_stop_chec
 class TransformersGenerator:
     """Samples from `policy`. If that is the engine's own model (`shared`), no weights need to be copied.
 
-    A response stops at any of the model's end-of-sequence tokens. Raises `ConfigError` for a model without any.
+    A response stops at any of the model's EOS tokens. Raises `ConfigError` for a model without any.
     """
 
     def __init__(
@@ -47,44 +47,46 @@ class TransformersGenerator:
         self._shared = shared
         self._tokenizer = tokenizer
         self._config = config
-        self._ends = ends_of(policy.generation_config, policy.config, tokenizer)
-        self._pad = self._ends[0] if tokenizer.pad_token_id is None else tokenizer.pad_token_id
-        self._room = prompt_room(
+        self._eos_ids = ends_of(policy.generation_config, policy.config, tokenizer)
+        self._pad_id = self._eos_ids[0] if tokenizer.pad_token_id is None else tokenizer.pad_token_id
+        self._length_limits = prompt_room(
             config, positions_of(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
         )
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
-        how = sampling or Sampling(self._config.temperature)
-        settings = sampling_settings(self._config, self._ends, self._pad, how)
-        prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._room, problems)]
+        options = sampling or Sampling(self._config.temperature)
+        settings = sampling_settings(self._config, self._eos_ids, self._pad_id, options)
+        prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         sampled: dict[int, list[Rollout]] = {}
-        limits = list(map(self._room.limit_of, problems, prompts))
-        for number, rows in enumerate(self._chunks(prompts, limits, n)):
+        limits = list(map(self._length_limits.limit_of, problems, prompts))
+        for chunk_index, rows in enumerate(self._split_into_batches(prompts, limits, n)):
             settings.max_new_tokens = limits[rows[0]]
-            if not how.stops:
+            if not options.stops:
                 settings.min_new_tokens = settings.max_new_tokens
-            checks = [make_stop_check(self._tokenizer, problems[row], how) for row in rows for _ in range(n)]
-            chunk_seed = derive(seed, "chunk", number)
+            checks = [make_stop_check(self._tokenizer, problems[row], options) for row in rows for _ in range(n)]
+            chunk_seed = derive(seed, "chunk", chunk_index)
             responses = self._generate([prompts[row] for row in rows], n, chunk_seed, settings, checks)
             for row in rows:
-                sampled[row] = [self._rollout(problems[row], prompts[row], i, *next(responses)) for i in range(n)]
+                sampled[row] = [self._build_rollout(problems[row], prompts[row], i, *next(responses)) for i in range(n)]
         return [sampled[row] for row in range(len(problems))]
 
     def load_weights(self, weights: Iterable[tuple[str, Tensor]]) -> None:
-        """Copies the weights, unless generator and engine share one model."""
+        """Copies the weights, unless sampler and engine share one model."""
         if not self._shared:
             copy_weights(self._policy, weights)
 
     def close(self) -> None:
         """There is nothing to release."""
 
-    def _chunks(self, prompts: Sequence[tuple[int, ...]], limits: Sequence[int], n: int) -> Iterator[list[int]]:
+    def _split_into_batches(
+        self, prompts: Sequence[tuple[int, ...]], limits: Sequence[int], n: int
+    ) -> Iterator[list[int]]:
         """The rows that are sampled together. They have the same limit on the length of responses."""
-        room = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
-        for rows in pack(room, self._config.max_tokens_in_flight):
+        token_counts = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
+        for rows in pack(token_counts, self._config.max_tokens_in_flight):
             by_limit: dict[int, list[int]] = {}
             for row in sorted(rows):
                 by_limit.setdefault(limits[row], []).append(row)
@@ -100,11 +102,13 @@ class TransformersGenerator:
         checks: Sequence[StopCheck | None],
     ) -> Iterator[tuple[list[int], int | None]]:
         """The new tokens of n responses to each prompt, with padding, and where its check has stopped each."""
-        criterion = _StopCriterion(checks, self._ends)
+        criterion = _StopCriterion(checks, self._eos_ids)
         device = self._policy.device
         longest = max(map(len, prompts))
-        input_ids = torch.tensor([[self._pad] * (longest - len(p)) + list(p) for p in prompts], device=device)
-        mask = torch.tensor([[0] * (longest - len(p)) + [1] * len(p) for p in prompts], device=device)
+        input_ids = torch.tensor(
+            [[self._pad_id] * (longest - len(prompt)) + list(prompt) for prompt in prompts], device=device
+        )
+        mask = torch.tensor([[0] * (longest - len(prompt)) + [1] * len(prompt) for prompt in prompts], device=device)
         was_training = self._policy.training
         self._policy.eval()
         rng = torch.random.fork_rng(devices=[device] if device.type == "cuda" else [])
@@ -121,18 +125,18 @@ class TransformersGenerator:
         self._policy.train(was_training)
         yield from zip(tokens[:, longest:].tolist(), criterion.lengths, strict=True)
 
-    def _rollout(
+    def _build_rollout(
         self, problem: Problem, prompt_ids: tuple[int, ...], index: int, tokens: list[int], length: int | None
     ) -> Rollout:
         if length is None:
-            length = next((place + 1 for place, token in enumerate(tokens) if token in self._ends), None)
+            length = next((position + 1 for position, token in enumerate(tokens) if token in self._eos_ids), None)
         response_ids = tuple(tokens[:length])
         return Rollout(
             problem=problem,
             sample_index=index,
             prompt_ids=prompt_ids,
             response_ids=response_ids,
-            response=decode_response(self._tokenizer, response_ids, self._ends),
+            response=decode_response(self._tokenizer, response_ids, self._eos_ids),
             finish_reason="length" if length is None else "stop",
         )
 
@@ -140,9 +144,9 @@ class TransformersGenerator:
 class _StopCriterion:
     """A stopping criterion of `generate`. `lengths` has the length of each response that has ended."""
 
-    def __init__(self, checks: Sequence[StopCheck | None], ends: Sequence[int]) -> None:
+    def __init__(self, checks: Sequence[StopCheck | None], eos_ids: Sequence[int]) -> None:
         self._checks = checks
-        self._ends = ends
+        self._eos_ids = eos_ids
         self._sampled: list[list[int]] = [[] for _ in checks]
         self.lengths: list[int | None] = [None] * len(checks)
 
@@ -152,7 +156,7 @@ class _StopCriterion:
             check = self._checks[row]
             if check is not None and self.lengths[row] is None:
                 self._sampled[row].append(token)
-                if token in self._ends or check(self._sampled[row]):
+                if token in self._eos_ids or check(self._sampled[row]):
                     self.lengths[row] = len(self._sampled[row])
         return torch.tensor([length is not None for length in self.lengths], device=input_ids.device)
 
@@ -168,14 +172,14 @@ def _finite(input_ids: Tensor, logits: Tensor) -> Tensor:
 
 
 def sampling_settings(
-    config: RolloutConfig, ends: Sequence[int], pad: int, sampling: Sampling = PLAIN
+    config: RolloutConfig, eos_ids: Sequence[int], pad: int, sampling: Sampling = PLAIN
 ) -> GenerationConfig:
-    """Settings for sampling until one of `ends` or the maximum length."""
-    drawn = {"do_sample": True, "temperature": sampling.temperature, "top_k": 0, "top_p": sampling.top_p}
+    """Settings for sampling until one of `eos_ids` or the maximum length."""
+    random_options = {"do_sample": True, "temperature": sampling.temperature, "top_k": 0, "top_p": sampling.top_p}
     return GenerationConfig(
-        **({"do_sample": False} if sampling.is_greedy else drawn),
+        **({"do_sample": False} if sampling.is_greedy else random_options),
         max_new_tokens=config.max_response_length,
-        eos_token_id=ends[0] if len(ends) == 1 else list(ends),
+        eos_token_id=eos_ids[0] if len(eos_ids) == 1 else list(eos_ids),
         pad_token_id=pad,
     )
 
@@ -188,9 +192,9 @@ def _generating_by(policy: PreTrainedModel, settings: GenerationConfig) -> Itera
     top-p from there would change the distribution. The model's own settings are restored, because the policy is saved
     with them.
     """
-    own = policy.generation_config
+    original = policy.generation_config
     policy.generation_config = settings
     try:
         yield
     finally:
-        policy.generation_config = own
+        policy.generation_config = original

@@ -1,4 +1,4 @@
-"""Makes vLLM's linear layers compute with the trainer's `adapted_linear`. Import it only inside `OwnProcess`.
+"""Makes vLLM's linear layers compute with the trainer's `adapted_linear`. Import it only inside `VllmIsolation`.
 
 verl and prime-rl use vLLM's own LoRA. That adds the adapter's output to a rounded product, and so loses small updates.
 Here, a model loader gives each linear layer an adapter before vLLM compiles the model. The adapters are updated in
@@ -77,9 +77,9 @@ class AdapterModelLoader(DefaultModelLoader):  # type: ignore[misc]
     """Loads the base model as usual, and adds adapters of zeros."""
 
     def __init__(self, load_config: Any) -> None:
-        usual = copy.copy(load_config)
-        usual.load_format = "auto"
-        super().__init__(usual)
+        default_config = copy.copy(load_config)
+        default_config.load_format = "auto"
+        super().__init__(default_config)
 
     def load_weights(self, model: Any, model_config: Any) -> None:
         super().load_weights(model, model_config)
@@ -92,7 +92,10 @@ class AdapterModelLoader(DefaultModelLoader):  # type: ignore[misc]
 
 
 def _add_adapter(layer: Any, sources: list[str], rank: int) -> None:
-    """The matrices are plain attributes, because `reload_weights` expects values for all parameters and buffers."""
+    """Gives a layer an adapter of zeros.
+
+    The matrices are plain attributes, because `reload_weights` expects values for all parameters and buffers.
+    """
     rows, columns = layer.weight.shape
     layer.adapter_sources = sources
     layer.adapter_down = torch.zeros(rank * len(sources), columns).to(layer.weight.device, layer.weight.dtype)

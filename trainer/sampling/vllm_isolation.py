@@ -41,7 +41,10 @@ T = TypeVar("T")
 
 
 class OwnProcess:
-    """Everything that vLLM does must be inside `with guest():`, including its start and end."""
+    """Confines vLLM's changes to the process. Every use of vLLM must be inside ``with isolation():``.
+
+    That includes its start and its end.
+    """
 
     def __init__(self, on_cpu: bool, same_bits: bool = False) -> None:
         """`same_bits` makes vLLM use kernels whose results do not depend on the other requests in a batch.
@@ -57,8 +60,8 @@ class OwnProcess:
     @contextmanager
     def __call__(self) -> Iterator[None]:
         with ExitStack() as undo:
-            undo.enter_context(self._exchanged_groups())
-            undo.enter_context(self._own_threads())
+            undo.enter_context(self._swapped_process_groups())
+            undo.enter_context(self._use_vllm_thread_count())
             undo.enter_context(_restored())
             for name, value in self._variables.items():
                 os.environ.setdefault(name, value)
@@ -70,7 +73,7 @@ class OwnProcess:
         """The `items`, each created with the process's own groups: an engine may gather weights from its ranks."""
         iterator = iter(items)
         while True:
-            with self._exchanged_groups():
+            with self._swapped_process_groups():
                 try:
                     item = next(iterator)
                 except StopIteration:
@@ -78,7 +81,7 @@ class OwnProcess:
             yield item
 
     @contextmanager
-    def _own_threads(self) -> Iterator[None]:
+    def _use_vllm_thread_count(self) -> Iterator[None]:
         """Keeps vLLM's number of threads to its blocks. With another number, its compiled code would compile again."""
         threads = torch.get_num_threads()
         torch.set_num_threads(self._threads or threads)
@@ -89,19 +92,19 @@ class OwnProcess:
             torch.set_num_threads(threads)
 
     @contextmanager
-    def _exchanged_groups(self) -> Iterator[None]:
+    def _swapped_process_groups(self) -> Iterator[None]:
         """Swaps the process's groups and vLLM's during the block. Inside vLLM's block, this swaps them back."""
-        self._exchange()
+        self._swap_process_groups()
         try:
             yield
         finally:
-            self._exchange()
+            self._swap_process_groups()
 
-    def _exchange(self) -> None:
-        there = {name: getattr(c10d, name) for name in self._groups}
+    def _swap_process_groups(self) -> None:
+        current = {name: getattr(c10d, name) for name in self._groups}
         for name, value in self._groups.items():
             setattr(c10d, name, value)
-        self._groups = there
+        self._groups = current
 
 
 @cache

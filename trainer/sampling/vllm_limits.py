@@ -21,21 +21,21 @@ CPU_HEAD_SIZES = (32, 64, 80, 96, 112, 128, 160, 192, 224, 256, 512)  # CPUAtten
 WORK_BYTES = 3 * 2**29
 
 
-def left_for_cache(memory: int, shape: PretrainedConfig, dtype: torch.dtype) -> int:
+def left_for_cache(memory: int, hf_config: PretrainedConfig, dtype: torch.dtype) -> int:
     """Bytes for the cache in vLLM's share of a GPU's `memory`. Raises `ConfigError` if nothing is left for it."""
     # Imported here because it takes seconds, and the checks of a configuration do not need it.
     import torch
     from transformers import AutoModelForCausalLM
 
     with torch.device("meta"):
-        model = AutoModelForCausalLM.from_config(shape)
-    weights = int(sum(each.numel() for each in model.parameters())) * dtype.itemsize
-    if (left := memory - weights - WORK_BYTES) <= 0:
+        model = AutoModelForCausalLM.from_config(hf_config)
+    weights = int(sum(parameter.numel() for parameter in model.parameters())) * dtype.itemsize
+    if (cache_bytes := memory - weights - WORK_BYTES) <= 0:
         raise ConfigError(
             f"rollout.gpu_memory_utilization gives vLLM {memory / 2**30:.1f} GiB, and it needs "
             f"{(weights + WORK_BYTES) / 2**30:.1f} GiB and a cache: set it higher, with fewer trials on a GPU"
         )
-    return left
+    return cache_bytes
 
 
 def check_sleep(sleep: bool, on_cpu: bool) -> None:
@@ -88,14 +88,14 @@ def check_architecture(names: Sequence[str]) -> None:
 
     `names` are from config.json. Without names or without vLLM, nothing can be checked.
     """
-    known = _registry()
-    if not names or known is None or any(f'"{name}"' in known for name in names):
+    registry = _registry()
+    if not names or registry is None or any(f'"{name}"' in registry for name in names):
         return
     # Imported here because it takes seconds, and nearly every model is in vLLM's own list.
     import transformers
 
     classes = [getattr(transformers, name, None) for name in names]
-    if not any(each is not None and _runs_as_it_is(each) for each in classes):
+    if not any(model_class is not None and _runs_as_it_is(model_class) for model_class in classes):
         raise ConfigError(f"vLLM has no model {' or '.join(names)}: set rollout=transformers, or take another model")
 
 

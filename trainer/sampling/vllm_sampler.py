@@ -5,7 +5,7 @@ Version 0.33 has no CPU build, so it was checked only by reading its source: the
 ``collective_rpc("reload_weights")``, ``reset_prefix_cache``, ``sleep``, ``wake_up`` and ``SamplingParams`` still exist,
 and generation_config.json still ends responses in the same way.
 
-vLLM is imported in functions and isolated (`own_process`), because it changes the process that imports it.
+vLLM is imported in functions and isolated (`vllm_isolation`), because it changes the process that imports it.
 """
 
 from __future__ import annotations
@@ -57,7 +57,8 @@ log = logging.getLogger(__name__)
 SLEEPING = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
 # Defaults of the CPU build, written out because the size of the cache depends on them: responses that are sampled at
 # once, and prompt tokens that are processed at once.
-SEQUENCES, BATCHED_TOKENS = 256, 4096
+SEQUENCES = 256
+BATCHED_TOKENS = 4096
 BLOCK = 32  # tokens in a block of the CPU's cache. Responses share only whole blocks of a prompt, so 128 is too many.
 
 
@@ -75,7 +76,7 @@ class VllmGenerator:
 
     With an `adapter_rank`, it applies LoRA adapters of that rank without merging them (`vllm_adapters`).
 
-    With `config.sleep`, it has no weights after its start and after `sample`. Wrap it in `Reloading`.
+    With `config.sleep`, it has no weights after its start and after `sample`. Wrap it in `WeightReloadingSampler`.
 
     Raises `ConfigError` if vLLM cannot run the model. `close` ends the engine, and then the process can start another.
     """
@@ -103,17 +104,17 @@ class VllmGenerator:
         self._has_warned = False
         self._is_kept_awake = False
         self._keeps_cache = False
-        shape = load_shape(base)
+        hf_config = load_shape(base)
         self._dtype = dtype
-        self._vocab_size = shape.get_text_config(decoder=True).vocab_size
-        self._checks_weights = shape.model_type in CHECKED_TYPES
-        self._ends = ends_of(read_generation(base, shape), shape, tokenizer)
-        self._room = prompt_room(config, positions_of(shape), str(base), prompt_tokens)
-        length = self._room.tokens + self._room.response_limit(self._room.tokens)
+        self._vocab_size = hf_config.get_text_config(decoder=True).vocab_size
+        self._checks_weights = hf_config.model_type in CHECKED_TYPES
+        self._eos_ids = ends_of(read_generation(base, hf_config), hf_config, tokenizer)
+        self._length_limits = prompt_room(config, positions_of(hf_config), str(base), prompt_tokens)
+        length = self._length_limits.tokens + self._length_limits.response_limit(self._length_limits.tokens)
         check_sleep(config.sleep, on_cpu)
-        check_layout(shape.to_dict(), on_cpu)
-        check_heads(_head_dim(shape), on_cpu, of_toy=False)
-        check_architecture(shape.architectures or ())
+        check_layout(hf_config.to_dict(), on_cpu)
+        check_heads(_head_dim(hf_config), on_cpu, of_toy=False)
+        check_architecture(hf_config.architectures or ())
         options: dict[str, Any] = {
             "model": str(base),
             "runner": "generate",  # rejects a model with another head now, not at the first prompt
@@ -131,7 +132,7 @@ class VllmGenerator:
             blocks = blocks_for(tokens, prompt_tokens + config.max_response_length, length)
             options |= {
                 "enforce_eager": True,
-                "kv_cache_memory_bytes": blocks * BLOCK * _cache_bytes(shape, dtype),
+                "kv_cache_memory_bytes": blocks * BLOCK * _cache_bytes(hf_config, dtype),
                 "block_size": BLOCK,
                 "max_num_seqs": SEQUENCES,
                 # With a prompt in parts, a sampled token must sometimes be discarded, and only CUDA can then reset the
@@ -143,10 +144,13 @@ class VllmGenerator:
             options["gpu_memory_utilization"] = config.gpu_memory_utilization
             if shared:
                 memory = int(torch.cuda.mem_get_info(device)[1] * config.gpu_memory_utilization)
-                options |= {"kv_cache_memory_bytes": left_for_cache(memory, shape, dtype), "max_num_seqs": SEQUENCES}
+                options |= {
+                    "kv_cache_memory_bytes": left_for_cache(memory, hf_config, dtype),
+                    "max_num_seqs": SEQUENCES,
+                }
         with self._guest():
             load_vllm()
-            if shape.model_type not in CHECKED_TYPES:  # for which vLLM has its own classes
+            if hf_config.model_type not in CHECKED_TYPES:  # for which vLLM has its own classes
                 protect_transformers_classes()
             if adapter_rank:
                 from minrl.trainer.sampling.vllm_adapters import adaptable_weights, adapter_options
@@ -166,16 +170,16 @@ class VllmGenerator:
             return []
         if "weights" in self._asleep:
             raise SyncError("vLLM has discarded its weights in its sleep, and was not given them again")
-        prompts = encode_within(self._tokenizer, self._room, problems)
+        prompts = encode_within(self._tokenizer, self._length_limits, problems)
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
-        how = sampling or Sampling(self._config.temperature)
+        options = sampling or Sampling(self._config.temperature)
         params = [
-            self._params(derive(seed, problem.id + problem.draw, i), how, prompt, problem)
+            self._build_sampling_params(derive(seed, problem.id + problem.draw, i), options, prompt, problem)
             for problem, prompt in zip(problems, prompts, strict=True)
             for i in range(n)
         ]
-        checks = [make_stop_check(self._tokenizer, problem, how) for problem in problems for _ in range(n)]
+        checks = [make_stop_check(self._tokenizer, problem, options) for problem in problems for _ in range(n)]
         with self._guest():
             self._wake(*SLEEPING)
             if not self._keeps_cache:
@@ -188,7 +192,7 @@ class VllmGenerator:
                 outputs = (output.outputs[0] for output in self._llm.generate(requests, params, use_tqdm=False))
             self._sleep()
         return [
-            [self._rollout(problem, tuple(prompt), i, next(outputs)) for i in range(n)]
+            [self._build_rollout(problem, tuple(prompt), i, next(outputs)) for i in range(n)]
             for problem, prompt in zip(problems, prompts, strict=True)
         ]
 
@@ -205,25 +209,25 @@ class VllmGenerator:
         vLLM treats a tied head as separate while it reloads. If it were missing, vLLM would silently keep the old one.
         Raises `SyncError` if vLLM has other weights afterwards.
         """
-        sample = WeightSample(self._dtype)
+        fingerprint = WeightSample(self._dtype)
         adapters: dict[str, Adapter] = {}
         with self._guest():
             self._wake("weights")
             if self._on_cpu:
                 self._llm.apply_model(reset_expert_kernels)
+            base_weights = fingerprint.noted(self._split_off_adapters(weights, adapters))
             # Without an iterator, this call would silently read the base model from disk again.
-            taken = {"weights_iterator": self._guest.outside(sample.noted(self._take_adapters(weights, adapters)))}
-            self._llm.collective_rpc("reload_weights", kwargs=taken)
+            self._llm.collective_rpc("reload_weights", kwargs={"weights_iterator": self._guest.outside(base_weights)})
             if self._adaptable:
                 from minrl.trainer.sampling.vllm_adapters import set_adapters
 
                 self._llm.apply_model(partial(set_adapters, adapters=adapters))
             self._llm.reset_prefix_cache()
-            differing = self._llm.apply_model(sample.differing)[0] if self._checks_weights else []
+            differing = self._llm.apply_model(fingerprint.differing)[0] if self._checks_weights else []
         if differing:
             raise SyncError(f"after a copy, vLLM has other weights than the trained policy: {few(differing, 3)}")
 
-    def _take_adapters(self, weights: Weights, adapters: dict[str, Adapter]) -> Iterator[tuple[str, Tensor]]:
+    def _split_off_adapters(self, weights: Weights, adapters: dict[str, Adapter]) -> Iterator[tuple[str, Tensor]]:
         """Yields the weights, and puts their adapters into `adapters`. Those that vLLM cannot apply are merged."""
         for name, weight, adapter in pair_with_adapters(weights):
             if adapter is None:
@@ -257,26 +261,28 @@ class VllmGenerator:
             del self._llm
             cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
 
-    def _params(self, seed: int, how: Sampling, prompt: Sequence[int], problem: Problem) -> SamplingParams:
+    def _build_sampling_params(
+        self, seed: int, options: Sampling, prompt: Sequence[int], problem: Problem
+    ) -> SamplingParams:
         from vllm import SamplingParams
 
-        needs_logprobs = how.logprobs_of is None or problem.id in how.logprobs_of
-        stop_tokens = list(self._ends)
+        needs_logprobs = options.logprobs_of is None or problem.id in options.logprobs_of
+        stop_tokens = list(self._eos_ids)
         if isinstance(problem, Continuation):
             stop_tokens += [token for token in problem.stop_tokens if token < self._vocab_size]
         return SamplingParams(
-            temperature=how.temperature,
-            top_p=how.top_p,
+            temperature=options.temperature,
+            top_p=options.top_p,
             top_k=0,
-            max_tokens=self._room.limit_of(problem, prompt),
-            stop_token_ids=stop_tokens if how.stops else [],
-            ignore_eos=not how.stops,
+            max_tokens=self._length_limits.limit_of(problem, prompt),
+            stop_token_ids=stop_tokens if options.stops else [],
+            ignore_eos=not options.stops,
             seed=seed,
             logprobs=0 if needs_logprobs else None,  # 0 is only that of the sampled token
             detokenize=False,
         )
 
-    def _rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, output: Any) -> Rollout:
+    def _build_rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, output: Any) -> Rollout:
         tokens = tuple(output.token_ids)
         logprobs = None
         if output.logprobs is not None:
@@ -286,7 +292,7 @@ class VllmGenerator:
             sample_index=index,
             prompt_ids=prompt,
             response_ids=tokens,
-            response=decode_response(self._tokenizer, tokens, self._ends),
+            response=decode_response(self._tokenizer, tokens, self._eos_ids),
             finish_reason=output.finish_reason,
             logprobs=logprobs,
         )
@@ -316,24 +322,25 @@ def _start(options: dict[str, Any], on_cpu: bool) -> Any:
         return load_vllm()(**options)
     except ValueError as error:
         reason = " ".join(str(error).split())
-        lever = "rollout.max_tokens_in_flight" if on_cpu else "rollout.gpu_memory_utilization"
-        raise ConfigError(f"vLLM cannot run this model here (see {lever}): {reason}") from error
+        setting = "rollout.max_tokens_in_flight" if on_cpu else "rollout.gpu_memory_utilization"
+        raise ConfigError(f"vLLM cannot run this model here (see {setting}): {reason}") from error
 
 
-def _head_dim(shape: PretrainedConfig) -> int:
-    return int(getattr(shape, "head_dim", None) or shape.hidden_size // shape.num_attention_heads)
+def _head_dim(hf_config: PretrainedConfig) -> int:
+    return int(getattr(hf_config, "head_dim", None) or hf_config.hidden_size // hf_config.num_attention_heads)
 
 
-def blocks_for(tokens: int, usual: int, longest: int) -> int:
+def blocks_for(tokens: int, typical_length: int, longest: int) -> int:
     """The blocks that the cache needs for `tokens` tokens, or for one response of the `longest` length.
 
-    `usual` is the length of a prompt with its response. Each response uses whole blocks. vLLM keeps one more block for
-    places where nothing is written.
+    `typical_length` is that of a prompt with its response. Each response uses whole blocks. vLLM keeps one more block
+    for positions where nothing is written.
     """
-    rows = min(SEQUENCES, math.ceil(tokens / usual))
-    return max(rows * math.ceil(usual / BLOCK), math.ceil(longest / BLOCK)) + 1
+    rows = min(SEQUENCES, math.ceil(tokens / typical_length))
+    return max(rows * math.ceil(typical_length / BLOCK), math.ceil(longest / BLOCK)) + 1
 
 
-def _cache_bytes(shape: PretrainedConfig, dtype: torch.dtype) -> int:
+def _cache_bytes(hf_config: PretrainedConfig, dtype: torch.dtype) -> int:
     """Bytes for the keys and values of one token in all layers."""
-    return 2 * int(shape.num_hidden_layers * shape.num_key_value_heads) * _head_dim(shape) * dtype.itemsize
+    num_heads = int(hf_config.num_hidden_layers * hf_config.num_key_value_heads)
+    return 2 * num_heads * _head_dim(hf_config) * dtype.itemsize

@@ -31,18 +31,18 @@ class WeightSample:
     @torch.no_grad()
     def differing(self, model: Any) -> list[str]:
         """The weights of vLLM's `model` that have other values than those noted, or were not among them."""
-        joined = getattr(model, "packed_modules_mapping", {})
+        packed_modules = getattr(model, "packed_modules_mapping", {})
         names = []
         for name, parameter in model.named_parameters(remove_duplicate=False):
             if not name.endswith((".weight", ".bias")):  # vLLM's own, such as the scales of its cache
                 continue
-            sources = source_names(name, joined)
+            sources = source_names(name, packed_modules)
             if any(source not in self._values for source in sources):
                 names.append(name)
                 continue
             expected = torch.cat([self._values[source] for source in sources])
-            found = _read(model.get_submodule(name.rpartition(".")[0]), parameter, expected)
-            if not torch.equal(found[: len(expected)].cpu(), expected.cpu()):  # vLLM pads the vocabulary
+            actual = _read(model.get_submodule(name.rpartition(".")[0]), parameter, expected)
+            if not torch.equal(actual[: len(expected)].cpu(), expected.cpu()):  # vLLM pads the vocabulary
                 names.append(name)
         return names
 
@@ -51,14 +51,17 @@ def _some_of(weight: Tensor) -> Tensor:
     return weight[:, :COLUMNS] if weight.dim() == 2 else weight
 
 
-def source_names(name: str, joined: Mapping[str, list[str]]) -> list[str]:
+def source_names(name: str, packed_modules: Mapping[str, list[str]]) -> list[str]:
     """The names in transformers, such as q_proj, k_proj and v_proj for vLLM's qkv_proj."""
     *path, module, kind = name.split(".")
-    return [".".join([*path, part, kind]) for part in joined.get(module, [module])]
+    return [".".join([*path, part, kind]) for part in packed_modules.get(module, [module])]
 
 
 def _read(layer: Any, parameter: Tensor, expected: Tensor) -> Tensor:
-    """The CPU build multiplies with a rearranged copy of a matrix. Unit vectors then give its columns."""
+    """The first columns of a weight, as vLLM computes with them.
+
+    The CPU build multiplies with a rearranged copy of a matrix. Unit vectors then give its columns.
+    """
     if expected.dim() == 1 or not hasattr(layer, "cpu_linear"):
         return _some_of(parameter)
     width = getattr(layer, "input_size", None) or layer.embedding_dim

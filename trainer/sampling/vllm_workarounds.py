@@ -11,7 +11,7 @@ def protect_transformers_classes() -> None:
     vLLM runs some families, such as OLMo 3, with transformers' class. It would replace the constructor of that class to
     compile it. So these families sample without compilation.
     """
-    from vllm.model_executor.models.transformers.base import Base  # only inside `OwnProcess`
+    from vllm.model_executor.models.transformers.base import Base  # only inside `VllmIsolation`
 
     Base._decorate_for_torch_compile = lambda *_, **__: None
 

@@ -20,26 +20,26 @@ Weights = Iterable[tuple[str, Tensor]]
 class Reloading:
     """Copies the policy's current `weights` just before each call of `sample`, or once for all turns of episodes."""
 
-    def __init__(self, generator: Generator, weights: Callable[[], Weights]) -> None:
-        self._generator = generator
-        self._weights = weights
+    def __init__(self, sampler: Generator, weights: Callable[[], Weights]) -> None:
+        self._sampler = sampler
+        self._get_weights = weights
         self._is_kept_awake = False
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
         if not self._is_kept_awake:
-            self._generator.load_weights(self._weights())
-        return self._generator.sample(problems, n, seed, sampling)
+            self._sampler.load_weights(self._get_weights())
+        return self._sampler.sample(problems, n, seed, sampling)
 
     def keep_awake(self, is_kept: bool) -> None:
         if is_kept:
-            self._generator.load_weights(self._weights())
+            self._sampler.load_weights(self._get_weights())
         self._is_kept_awake = is_kept
-        set_awake(self._generator, is_kept)
+        set_awake(self._sampler, is_kept)
 
     def load_weights(self, weights: Weights) -> None:
         """Does nothing, so that the sampler takes no memory until it samples again."""
 
     def close(self) -> None:
-        self._generator.close()
+        self._sampler.close()

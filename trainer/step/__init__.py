@@ -1,1 +1,1 @@
-"""The parts of one training step: sampling, checking and measuring responses."""
+"""The parts of one training step: sampling, grading, scoring and metrics."""

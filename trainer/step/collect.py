@@ -1,4 +1,4 @@
-"""Samples, checks and scores the responses of one step, and keeps count of them."""
+"""Samples, grades and scores the responses of one step, and counts them."""
 
 from __future__ import annotations
 
@@ -43,30 +43,35 @@ def refresh_interval(config: TrialConfig) -> int:
 
 
 class Collector:
-    """The samples of step `number`. In all methods, a `sampling` of None is that of training.
+    """Samples, grades and scores the responses of one step. A `sampling` of None means the settings of training.
 
-    measurable: for each call, the samples of unchanged training problems by one policy.
-    is_stale: the sampler lacks the newest update.
-    spares: responses get only the scores that metrics need. `Step.update` adds those for the loss.
+    Attributes:
+        measurable: For each call, the samples that metrics may cover: unchanged training problems, from one policy.
+        is_sampler_stale: Whether the sampler lacks the newest update.
+        scores_partially: Responses get only the scores that metrics need. `Step.update` adds those for the loss.
     """
 
-    def __init__(self, number: int, parts: Parts, progress: TrialProgress, clock: Clock) -> None:
-        self.number, self.clock = number, clock
-        self._parts = parts
-        self._config = parts.config
+    def __init__(self, number: int, components: Parts, progress: TrialProgress, clock: Clock) -> None:
+        self.number = number
+        self.clock = clock
+        self._parts = components
+        self._config = components.config
         self._progress = progress
-        self._reward_seed = derive(parts.config.seed, "assign", number)
-        self._calls = 0
+        self._reward_seed = derive(components.config.seed, "assign", number)
+        self._num_sample_calls = 0
         self.parents = ParentIndex()
-        self.spares = spares_passes(parts.config)
+        self.scores_partially = spares_passes(components.config)
         self.tokens = self.responses = 0
-        self.has_batch = self.is_stale = self.has_updated = False
+        self.has_batch = self.is_sampler_stale = self.has_updated = False
         self.measurable: list[MeasuredSamples] = []
         self.metrics: dict[str, float] = {}
 
     @property
     def measured(self) -> MeasuredSamples | None:
-        """The first group of each problem. If these include the whole batch, other problems are left out."""
+        """The samples for the step's metrics: the first group of each problem.
+
+        If these include the whole batch, other problems are left out.
+        """
         if not self.measurable:
             return None
         if self._config.algorithm.step is None:
@@ -74,100 +79,113 @@ class Collector:
         return _first_groups(self.measurable, self._parts.order.batch(self.number))
 
     def batch(self, n: int, sampling: Sampling | None = None) -> list[list[Response]]:
-        """The groups of the problems that all variants of the seed get, after dynamic sampling if that is set."""
-        config, problems = self._config, self._parts.order.batch(self.number)
+        """Samples the problems that all variants of the seed get in this step, with dynamic sampling if it is set."""
+        config = self._config
+        problems = self._parts.order.batch(self.number)
         seed = self._next_seed(sampling) if self.has_batch else derive(config.seed, "rollout", self.number)
         self.has_batch |= sampling != GREEDY
         if config.algorithm.rejected is Rejected.resample and sampling != GREEDY:
-            return self._resampled(problems, n, seed, sampling)
+            return self._sample_dynamically(problems, n, seed, sampling)
         groups = self.draw(problems, [n] * len(problems), seed, sampling)
-        return self._scored(groups, sampling, range(len(groups)))
+        return self._score_and_record(groups, sampling, range(len(groups)))
 
     def sample(
         self, problems: Sequence[Problem], sizes: Sequence[int], sampling: Sampling | None
     ) -> list[list[Response]]:
-        """A group of each size for each problem."""
+        """Samples, grades and scores ``sizes[i]`` responses to ``problems[i]``."""
         problems = [
             self.parents.link_to_parent(problem)
             if len(problem.prefix) and not self._parts.order.has(problem)
             else problem
             for problem in problems
         ]
-        asked = [(problem, size) for problem, size in zip(problems, sizes, strict=True) if size]
-        if not asked:
+        requests = [(problem, size) for problem, size in zip(problems, sizes, strict=True) if size]
+        if not requests:
             return [[] for _ in problems]
-        groups = self.draw([it for it, _ in asked], [size for _, size in asked], self._next_seed(sampling), sampling)
-        unchanged = [place for place, group in enumerate(groups) if self._parts.order.has(group.problem)]
-        scored = iter(self._scored(groups, sampling, unchanged))
+        seed = self._next_seed(sampling)
+        groups = self.draw([problem for problem, _ in requests], [size for _, size in requests], seed, sampling)
+        unchanged = [index for index, group in enumerate(groups) if self._parts.order.has(group.problem)]
+        scored = iter(self._score_and_record(groups, sampling, unchanged))
         return [next(scored) if size else [] for size in sizes]
 
-    def _resampled(
+    def _sample_dynamically(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None
     ) -> list[list[Response]]:
         """Dynamic sampling (DAPO, arXiv 2503.14476, section 3.2): other problems replace rejected groups."""
-        size = len(problems)
+        batch_size = len(problems)
         rounds = self._config.algorithm.resample_rounds or 0
-        is_ahead = self._config.rollout.resample_ahead
-        waiting = islice(self._parts.order.further(self.number), rounds * size)  # bounds the cost if few groups pass
-        asked = list(problems)
-        if is_ahead and self._progress.pass_rate is not None:
-            asked += islice(waiting, dynamic_sampling.asked_with_batch(size, self._progress.pass_rate))
-        groups = self.draw(asked, [n] * len(asked), seed, sampling)
-        responses = self._scored(groups[:size], sampling, range(size))
-        rejected = [place for place in range(size) if not self._passes(groups[place])]
-        found = list(filter(self._passes, groups[size:]))
-        tried = len(asked)
+        samples_ahead = self._config.rollout.resample_ahead
+        # The limit bounds the cost if few groups pass.
+        spare_problems = islice(self._parts.order.further(self.number), rounds * batch_size)
+        requested = list(problems)
+        if samples_ahead and self._progress.pass_rate is not None:
+            requested += islice(spare_problems, dynamic_sampling.asked_with_batch(batch_size, self._progress.pass_rate))
+        groups = self.draw(requested, [n] * len(requested), seed, sampling)
+        responses = self._score_and_record(groups[:batch_size], sampling, range(batch_size))
+        rejected = [index for index in range(batch_size) if not self._passes(groups[index])]
+        accepted = list(filter(self._passes, groups[batch_size:]))
+        num_tried = len(requested)
 
-        def rate() -> float:
-            return dynamic_sampling.pass_rate(size - len(rejected) + len(found), tried)
+        def current_pass_rate() -> float:
+            return dynamic_sampling.pass_rate(batch_size - len(rejected) + len(accepted), num_tried)
 
         for _ in range(rounds):
-            missing = max(0, len(rejected) - len(found))
-            asked = list(islice(waiting, dynamic_sampling.asked_for(missing, rate()) if is_ahead else missing))
-            if not asked:
+            missing = max(0, len(rejected) - len(accepted))
+            requested = list(
+                islice(
+                    spare_problems,
+                    dynamic_sampling.asked_for(missing, current_pass_rate()) if samples_ahead else missing,
+                )
+            )
+            if not requested:
                 break
-            tried += len(asked)
-            found += filter(self._passes, self.draw(asked, [n] * len(asked), self._next_seed(sampling), sampling))
-        self._progress.pass_rate = rate() if is_ahead else None
-        replacements = self._scored(found[: len(rejected)], sampling, ())
-        for place, group in zip(rejected, replacements, strict=False):
-            responses[place] = group
+            num_tried += len(requested)
+            accepted += filter(
+                self._passes, self.draw(requested, [n] * len(requested), self._next_seed(sampling), sampling)
+            )
+        self._progress.pass_rate = current_pass_rate() if samples_ahead else None
+        replacements = self._score_and_record(accepted[: len(rejected)], sampling, ())
+        for index, group in zip(rejected, replacements, strict=False):
+            responses[index] = group
         unfilled = len(rejected) - len(replacements)
-        self.metrics.setdefault(keys.BATCH_FURTHER_PROMPTS, float(tried - size))
+        self.metrics.setdefault(keys.BATCH_FURTHER_PROMPTS, float(num_tried - batch_size))
         self.metrics.setdefault(keys.BATCH_UNFILLED, unfilled / self._config.rollout.prompts_per_step)
         return responses
 
     def _passes(self, group: Group) -> bool:
-        return passes_filter(self._rewarded(group), self._config.algorithm)
+        return passes_filter(self._apply_reward_settings(group), self._config.algorithm)
 
-    def _rewarded(self, group: Group) -> Group:
+    def _apply_reward_settings(self, group: Group) -> Group:
         if group.undecided and reads_verdicts(self._config.algorithm):  # otherwise they would be punished as wrong
             group = replace(group, unscored=group.unscored | group.undecided)
         return as_rewarded(group, self._config.algorithm, self._reward_seed)
 
     def _next_seed(self, sampling: Sampling | None) -> int:
-        self._calls += sampling != GREEDY
-        return derive(self._config.seed, "rollout", self.number, self._calls)
+        if sampling != GREEDY:
+            self._num_sample_calls += 1
+        return derive(self._config.seed, "rollout", self.number, self._num_sample_calls)
 
-    # --- sampling and checking ----------------------------------------------------------------------------------------
+    # --- sampling and grading -----------------------------------------------------------------------------------------
 
     def draw(
         self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: Sampling | None
     ) -> list[Group]:
-        """Checked groups without scores."""
-        if self.is_stale:
+        """Samples and grades a group for each problem. The engine does not score them yet."""
+        if self.is_sampler_stale:
             self.refresh()
         sampled: dict[int, list[Rollout]] = {}
         distinct = _with_own_draws(problems)
-        sampling = sampling or self._with_few_logprobs()
-        how = () if sampling is None else (sampling,)
+        sampling = sampling or self._sampling_with_few_logprobs()
+        sampling_args = () if sampling is None else (sampling,)
         with self._time_sampling():
-            for number, n in enumerate(dict.fromkeys(sizes)):  # a sampler takes one size at a time
-                places = [place for place, size in enumerate(sizes) if size == n]
-                own_seed = derive(seed, n) if number else seed
-                found = self._parts.generator.sample([distinct[place] for place in places], n, own_seed, *how)
-                sampled |= zip(places, found, strict=True)
-        groups = [sampled[place] for place in range(len(problems))]
+            for call_index, n in enumerate(dict.fromkeys(sizes)):  # a sampler takes one size at a time
+                indices = [index for index, size in enumerate(sizes) if size == n]
+                call_seed = derive(seed, n) if call_index else seed
+                new_groups = self._parts.generator.sample(
+                    [distinct[index] for index in indices], n, call_seed, *sampling_args
+                )
+                sampled |= zip(indices, new_groups, strict=True)
+        groups = [sampled[index] for index in range(len(problems))]
         self.responses += sum(sizes)
         self.tokens += sum(len(rollout.response_ids) for group in groups for rollout in group)
         for group in groups:
@@ -185,15 +203,19 @@ class Collector:
         if rules is not None and rules.has_environment:
             self.clock.move_seconds(rules.replies.seconds - tool_seconds, source="sample", target="tools")
 
-    def _with_few_logprobs(self) -> Sampling | None:
-        """vLLM takes seconds to return log-probabilities. If only `check_sync` reads them, it needs just a few."""
+    def _sampling_with_few_logprobs(self) -> Sampling | None:
+        """Asks vLLM for only a few log-probabilities if just the sync check reads them. All would take seconds."""
         config = self._config
-        if not self.spares or config.rollout.backend is not GeneratorBackend.vllm or config.algorithm.tis_clip:
+        if (
+            not self.scores_partially
+            or config.rollout.backend is not GeneratorBackend.vllm
+            or config.algorithm.tis_clip
+        ):
             return None
-        return replace(training_sampling(config), logprobs_of=self._sample_of_batch)
+        return replace(training_sampling(config), logprobs_of=self._metric_problem_ids)
 
     @cached_property
-    def _sample_of_batch(self) -> frozenset[str]:
+    def _metric_problem_ids(self) -> frozenset[str]:
         return sampled_problems(self._parts.order.batch(self.number), self._config, self.number)
 
     def checked(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
@@ -206,76 +228,83 @@ class Collector:
         """Gives the sampler the policy's weights."""
         with self.clock("update"):
             self._parts.generator.load_weights(self._parts.engine.weights())
-        self.is_stale = False
+        self.is_sampler_stale = False
 
     # --- scoring ------------------------------------------------------------------------------------------------------
 
-    def _scored(
+    def _score_and_record(
         self, groups: Sequence[Group], sampling: Sampling | None, measurable: Sequence[int]
     ) -> list[list[Response]]:
-        """measurable: the places of the groups that metrics may cover."""
+        """Scores the groups, and records those at the indices `measurable` for the step's metrics."""
         if not groups:
             return []
         algorithm = self._config.algorithm
         if sampling != GREEDY and algorithm.advantage is not None and advantage_function(algorithm).needs_greedy:
             greedy = self.draw([group.problem for group in groups], [1] * len(groups), 0, GREEDY)
-            groups = [replace(group, greedy=one) for group, one in zip(groups, greedy, strict=True)]
+            groups = [replace(group, greedy=greedy_group) for group, greedy_group in zip(groups, greedy, strict=True)]
         responses, scores = self.score(groups)
         if sampling is None and not self.measurable:
             rollouts = [rollout for group in groups for rollout in group.rollouts]
             self.metrics |= check_sync(rollouts, scores, self._progress, self._parts.dtype)
         if sampling is None and measurable and not (self.measurable and self.has_updated):
-            rewards = [tuple(each.reward for each in group) for group in responses]
+            rewards = [tuple(response.reward for response in group) for group in responses]
             self.measurable.append(_of_places(MeasuredSamples(groups, scores, rewards), measurable))
         return responses
 
     def score(self, groups: Sequence[Group]) -> tuple[list[list[Response]], Scores]:
-        """The responses under the current policy, and their scores with the base model as the reference."""
+        """Scores the groups with the current policy.
+
+        Returns:
+            The responses to train on, and the scores for metrics, whose reference is always the base model.
+        """
         with self.clock("score"):
             rollouts = [rollout for group in groups for rollout in group.rollouts]
             frozen = self._parts.frozen
-            if self.spares:
-                scores = seen = score_sample(self._parts.engine, groups, self._sample_of_batch)
+            if self.scores_partially:
+                scores = training_scores = score_sample(self._parts.engine, groups, self._metric_problem_ids)
             else:
-                scores = seen = self._parts.engine.score(rollouts)
+                scores = training_scores = self._parts.engine.score(rollouts)
             if frozen is not None and frozen.has_reference:
-                seen = replace(scores, ref_logprobs=frozen.score("reference", rollouts)[0])
-            return responses_of(list(map(self._rewarded, groups)), seen, self._config.algorithm), scores
+                training_scores = replace(scores, ref_logprobs=frozen.score("reference", rollouts)[0])
+            return responses_of(
+                list(map(self._apply_reward_settings, groups)), training_scores, self._config.algorithm
+            ), scores
 
     def scores_of(self, responses: Sequence[Response]) -> Scores:
-        return as_spared_scores(responses) if self.spares else as_scores(responses)
+        return as_spared_scores(responses) if self.scores_partially else as_scores(responses)
 
 
-def _of_places(measured: MeasuredSamples, places: Sequence[int]) -> MeasuredSamples:
+def _of_places(measured: MeasuredSamples, indices: Sequence[int]) -> MeasuredSamples:
     starts = [0, *accumulate(map(len, measured.rewards))]
-    rows = [row for place in places for row in range(starts[place], starts[place + 1])]
-    groups = [measured.groups[place] for place in places]
-    rewards = [measured.rewards[place] for place in places]
+    rows = [row for index in indices for row in range(starts[index], starts[index + 1])]
+    groups = [measured.groups[index] for index in indices]
+    rewards = [measured.rewards[index] for index in indices]
     return MeasuredSamples(groups, measured.scores.of_rows(rows), rewards)
 
 
 def _first_groups(calls: Sequence[MeasuredSamples], batch: Sequence[Problem]) -> MeasuredSamples:
     groups = [group for call in calls for group in call.groups]
-    wanted = Counter(problem.id for problem in batch)
+    batch_counts = Counter(problem.id for problem in batch)
     seen = Counter[str]()
-    places = []
-    has_batch = wanted.keys() <= {group.problem.id for group in groups}
-    of_others = 0 if has_batch else 1
-    for place, group in enumerate(groups):
+    indices = []
+    has_batch = batch_counts.keys() <= {group.problem.id for group in groups}
+    max_for_other_problems = 0 if has_batch else 1
+    for index, group in enumerate(groups):
         seen[group.problem.id] += 1
-        if seen[group.problem.id] <= wanted.get(group.problem.id, of_others):
-            places.append(place)
+        if seen[group.problem.id] <= batch_counts.get(group.problem.id, max_for_other_problems):
+            indices.append(index)
     scores = Scores(
         [row for call in calls for row in call.scores.logprobs],
         [row for call in calls for row in call.scores.entropies],
         [row for call in calls for row in call.scores.ref_logprobs],
     )
-    return _of_places(MeasuredSamples(groups, scores, [rewards for call in calls for rewards in call.rewards]), places)
+    return _of_places(MeasuredSamples(groups, scores, [rewards for call in calls for rewards in call.rewards]), indices)
 
 
 def _with_own_draws(problems: Sequence[Problem]) -> list[Problem]:
-    """A response's random numbers follow from its problem's id. A problem that is named twice must get other ones."""
-    seen, distinct = Counter[str](), []
+    """Sets `Problem.draw` for repeated problems, which would otherwise get the same random numbers."""
+    seen = Counter[str]()
+    distinct = []
     for problem in problems:
         draw = f"#{seen[problem.id]}" if seen[problem.id] else ""
         distinct.append(problem if problem.draw == draw else replace(problem, draw=draw))

@@ -1,4 +1,4 @@
-"""Builds task, sampler and engine from a configuration."""
+"""The task, sampler, engine and other objects that all steps of a trial share."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Parts:
     generator: Generator
     engine: Engine
     ahead: dict[int, Any] = field(default_factory=dict)  # samples that `trainer.loop` has drawn ahead, by step
-    dtype: torch.dtype = torch.float32  # in which the generator and the engine compute
+    dtype: torch.dtype = torch.float32  # in which the sampler and the engine compute
     frozen: FrozenModels | None = None
     state: dict[Any, Any] = field(default_factory=dict)  # of a step function
     data: CheckedData | None = None

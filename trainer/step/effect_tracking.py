@@ -18,89 +18,94 @@ PATIENCE = 10  # steps after which an action is reported that might still have a
 
 
 class Action(NamedTuple):
-    """What a line of custom code does, such as setting ``reward``. A setting has no place."""
+    """What a line of custom code does, such as setting ``reward``. `place` is its location; empty for a setting."""
 
     place: str
     what: str
 
 
 class Effects:
-    """seen: the actions whose values custom code has read in this step.
+    """Tracks which actions of a step function have reached an update.
 
-    has_state: the function has kept values, which a later step may use.
+    Attributes:
+        seen: The actions whose values custom code has read in this step.
+        has_state: Whether the function has kept values, which a later step may use.
     """
 
     def __init__(self) -> None:
         self.seen: set[Action] = set()
-        self._texts: dict[Action, str] = {}
-        self._current: set[Action] = set()
+        self._warning_texts: dict[Action, str] = {}
+        self._current_actions: set[Action] = set()
         self._steps: dict[Action, set[int]] = defaultdict(set)
         self._sources: dict[Action, set[Action]] = defaultdict(set)
         self._used: set[Action] = set()
         self._missed: set[Action] = set()
-        self._certain: set[Action] = set()
+        self._certainly_missed: set[Action] = set()
         self._faults: dict[str, None] = {}
         self.has_state = self._has_first_step = False
-        self._deferred: Callable[[], None] | None = None
+        self._deferred_check: Callable[[], None] | None = None
 
     def expect(self, action: Action, text: str) -> None:
-        """The action should have an effect. text: the warning if it has none."""
-        self._texts[action] = text
-        self._current.add(action)
+        """Registers an action that should have an effect. `text` is the warning if it has none."""
+        self._warning_texts[action] = text
+        self._current_actions.add(action)
 
     def use(self, actions: Iterable[Action]) -> None:
         self._used.update(actions)
 
     def feed(self, sources: Iterable[Action], action: Action) -> None:
+        """Records that `sources` have an effect if `action` has one."""
         self._sources[action].update(sources)
 
     def miss(self, action: Action, is_certain: bool) -> None:
-        """A call has ignored or overwritten the value. is_certain: it would do so with any samples."""
+        """Records that a call has ignored or overwritten the value; `is_certain` if it would with any samples."""
         self._missed.add(action)
         if is_certain:
-            self._certain.add(action)
+            self._certainly_missed.add(action)
 
     def warn(self, text: str) -> None:
-        """A fault that no later step can undo."""
+        """Records a warning that no later step can withdraw."""
         self._faults[text] = None
 
     def defer(self, check: Callable[[], None]) -> None:
         """Keeps a check for the next `catch_up`."""
-        self._deferred = check
+        self._deferred_check = check
 
     def catch_up(self) -> None:
-        check, self._deferred = self._deferred, None
+        check, self._deferred_check = self._deferred_check, None
         if check is not None:
             check()
 
     def end_step(self, number: int, has_trained: bool) -> None:
         self.use(self.seen - self._missed)  # a value that met no update served only the code itself
         if has_trained:
-            for action in self._current:
+            for action in self._current_actions:
                 self._steps[action].add(number)
         self._has_first_step |= number == 1
-        self.seen, self._current = set(), set()
+        self.seen = set()
+        self._current_actions = set()
 
     def warnings(self, is_over: bool = False) -> list[str]:
-        """is_over: no step will follow."""
-        least = PATIENCE
+        """The warnings so far. `is_over` means that no step will follow."""
+        min_steps = PATIENCE
         if is_over and self._has_first_step:  # a resumed trial does not know the effects in its earlier steps
-            least = 2 if self.has_state else 1
-        lines, effective = list(self._faults), self._effective()
-        certain = self._certain.difference(*(sources - {action} for action, sources in self._sources.items()))
-        for action, text in self._texts.items():
+            min_steps = 2 if self.has_state else 1
+        lines = list(self._faults)
+        effective = self._find_effective_actions()
+        certain = self._certainly_missed.difference(*(sources - {action} for action, sources in self._sources.items()))
+        for action, text in self._warning_texts.items():
             is_certain = action in certain and (is_over or not self.has_state)
-            if action not in effective and (is_certain or len(self._steps[action]) >= least):
+            if action not in effective and (is_certain or len(self._steps[action]) >= min_steps):
                 lines.append(text)
         return lines
 
-    def _effective(self) -> set[Action]:
-        found, waiting = set(self._used), list(self._used)
-        while waiting:
-            new = self._sources[waiting.pop()] - found
-            found |= new
-            waiting += new
-        return found
+    def _find_effective_actions(self) -> set[Action]:
+        effective, pending = set(self._used), list(self._used)
+        while pending:
+            new = self._sources[pending.pop()] - effective
+            effective |= new
+            pending += new
+        return effective
 
 
 def is_own(frame: FrameType) -> bool:

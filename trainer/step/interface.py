@@ -44,7 +44,19 @@ Item = TypeVar("Item")
 
 
 class Step:
-    """One step of a trial. A group is a list of responses. Methods raise `ConfigError` for wrong arguments."""
+    """One training step, which a custom step function (``algorithm.step``) receives.
+
+    A group is a list of `Response` objects. To try a step function, use `open_step`.
+
+    Example:
+        >>> def train_on_correct(step: minrl.Step):
+        ...     groups = step.sample()
+        ...     for group in groups:
+        ...         for response in group:
+        ...             response.advantage = 1.0 if response.correct else None
+        ...     step.update(groups)
+        >>> train_on_correct(step)
+    """
 
     def __init__(self, parts: Parts, tally: Tally) -> None:
         self._parts = parts
@@ -61,7 +73,7 @@ class Step:
 
     @property
     def number(self) -> int:
-        """1 for the first step."""
+        """The step's number, starting at 1."""
         return self._collector.number
 
     @cached_property
@@ -82,31 +94,32 @@ class Step:
 
     @property
     def state(self) -> dict[Any, Any]:
-        """What the method remembers between steps. It starts empty, and is in every checkpoint."""
+        """A dictionary for values that you keep between steps. It starts empty, and is in every checkpoint."""
         return self._parts.state
 
     @cached_property
     def rng(self) -> random.Random:
-        """Random numbers that depend only on the trial's seed and on the step's number."""
+        """A random generator that depends only on the trial's seed and the step's number."""
         return random.Random(derive(self._config.seed, "method", self.number))
 
     @property
     def problems(self) -> list[Problem]:
         """All training problems."""
-        return self._given("problems", list(self._parts.order.problems))
+        return self._watch_problem_list("problems", list(self._parts.order.problems))
 
     @property
     def batch(self) -> list[Problem]:
         """The problems that all variants of this seed get in this step."""
-        return self._given("batch", self._parts.order.batch(self.number))
+        return self._watch_problem_list("batch", self._parts.order.batch(self.number))
 
-    def _given(self, name: str, problems: list[Problem]) -> list[Problem]:
+    def _watch_problem_list(self, name: str, problems: list[Problem]) -> list[Problem]:
         if self._audit:
             self._audit.gave_problems(name, problems)
         return problems
 
     @property
     def tokenizer(self) -> PreTrainedTokenizerBase:
+        """The policy's tokenizer."""
         return self._frozen.tokenizer
 
     @property
@@ -122,22 +135,35 @@ class Step:
         n: int | Sequence[int] | None = None,
         temperature: float | None = None,
     ) -> list[list[Response]]:
-        """A group of new responses from the current policy for each problem, checked and scored.
+        """Samples responses from the current policy, grades them, and computes their log-probabilities.
 
-        problems: by default `batch`, with dynamic sampling and old samples if the settings ask for them.
-        n: responses for each problem, as one number or one for each; by default `rollout.n`.
-        temperature: by default `rollout.temperature`; 0 gives the greedy response. `logprobs` stay at the default,
-        and `sampler_logprobs` are at this one.
+        Args:
+            problems: Defaults to `batch`, with dynamic sampling and old samples if the settings ask for them.
+            n: The number of responses, for all problems or for each. Defaults to ``rollout.n``, or to 1 for greedy
+                responses.
+            temperature: Defaults to ``rollout.temperature``. 0 gives the greedy response. `Response.sampler_logprobs`
+                use this temperature, and `Response.logprobs` keep the default.
+
+        Returns:
+            One group of responses per problem.
+
+        Raises:
+            ConfigError: If a problem is invalid, ``n`` does not fit the problems, or the temperature is negative.
+
+        Example:
+            >>> groups = step.sample(step.batch[:2], n=[2, 3])
+            >>> [len(group) for group in groups]
+            [2, 3]
         """
-        sampling = self._sampling(temperature)
-        groups = self._sample(problems, n, sampling)
+        sampling = self._sampling_for_temperature(temperature)
+        groups = self._sample_groups(problems, n, sampling)
         if not self._audit:
             return groups
         if problems is not None or n is not None:
             self._audit.chose()
         return self._audit.sampled(groups, is_greedy=sampling is not None and sampling.is_greedy)
 
-    def _sample(
+    def _sample_groups(
         self, problems: Iterable[Problem] | None, n: int | Sequence[int] | None, sampling: Sampling | None
     ) -> list[list[Response]]:
         if problems is None and n is None and sampling is None and self._tally.ahead is not None:
@@ -147,14 +173,16 @@ class Step:
         if n is None:
             n = 1 if sampling and sampling.is_greedy else self._config.rollout.n
         if problems is None and not isinstance(n, Iterable):
-            return self._collector.batch(_whole(n, "n", least=1), sampling)
-        asked = self.batch if problems is None else _problems(problems)
-        sizes = list(n) if isinstance(n, Iterable) else [n] * len(asked)
-        if len(sizes) != len(asked):
-            raise ConfigError(f"n has {len(sizes)} numbers for {len(asked)} problems: give one number, or one for each")
-        return self._collector.sample(asked, [_whole(size, "n", least=0) for size in sizes], sampling)
+            return self._collector.batch(_whole(n, "n", minimum=1), sampling)
+        requested = self.batch if problems is None else _problems(problems)
+        sizes = list(n) if isinstance(n, Iterable) else [n] * len(requested)
+        if len(sizes) != len(requested):
+            raise ConfigError(
+                f"n has {len(sizes)} numbers for {len(requested)} problems: give one number, or one for each"
+            )
+        return self._collector.sample(requested, [_whole(size, "n", minimum=0) for size in sizes], sampling)
 
-    def _sampling(self, temperature: float | None) -> Sampling | None:
+    def _sampling_for_temperature(self, temperature: float | None) -> Sampling | None:
         if temperature is None or temperature == self._config.rollout.temperature:
             return None
         if (value := finite(temperature, "temperature")) < 0:
@@ -162,102 +190,168 @@ class Step:
         return Sampling(value)
 
     def score(self, responses: Iterable[Response | str], problems: Iterable[Problem] | None = None) -> list[Response]:
-        """New responses with the same tokens, scored by the current policy, and ready to be trained on.
+        """Scores given responses with the current policy, so that you can train on them.
 
-        problems: another prompt for each response, such as the one without its hint. Responses keep their reward and
-        advantage. A text, such as a known solution, needs a problem, and is checked.
+        Args:
+            responses: Responses, which keep their reward and advantage, or strings such as known solutions. A string
+                needs a problem, and is graded.
+            problems: Another problem for each response, such as the one without its hint.
+
+        Returns:
+            New responses with the same tokens and new log-probabilities.
+
+        Raises:
+            ConfigError: If a string has no problem, or the numbers of problems and responses differ.
+
+        Example:
+            >>> [response] = step.score(["12"], step.batch[:1])
+            >>> response.text
+            '12'
         """
-        given: list[Any] = _listed(responses, Response | str, "responses")  # type: ignore[arg-type]
-        rollouts = self._rollouts(given, problems)
-        texts = [[rollout] for each, rollout in zip(given, rollouts, strict=True) if isinstance(each, str)]
-        checked = iter(self._collector.checked(texts) if texts else ())
+        inputs: list[Any] = _listed(responses, Response | str, "responses")  # type: ignore[arg-type]
+        rollouts = self._rollouts_for_scoring(inputs, problems)
+        texts = [[rollout] for response, rollout in zip(inputs, rollouts, strict=True) if isinstance(response, str)]
+        graded = iter(self._collector.checked(texts) if texts else ())
         groups = [
-            next(checked) if isinstance(each, str) else replace(as_group([each]), rollouts=(rollout,))
-            for each, rollout in zip(given, rollouts, strict=True)
+            next(graded) if isinstance(response, str) else replace(as_group([response]), rollouts=(rollout,))
+            for response, rollout in zip(inputs, rollouts, strict=True)
         ]
         scored = [group[0] for group in self._collector.score(groups)[0]] if groups else []
-        copies = [_with_scores(each, new) for each, new in zip(given, scored, strict=True)]
-        return [self._audit.watch(each) for each in copies] if self._audit else copies
+        copies = [_with_scores(response, rescored) for response, rescored in zip(inputs, scored, strict=True)]
+        return [self._audit.watch(response) for response in copies] if self._audit else copies
 
     def logprobs(
         self, responses: Iterable[Response], model: str = "policy", problems: Iterable[Problem] | None = None
     ) -> list[Tensor]:
-        """The log-probability of each token of each response, [T] each. Changes nothing.
+        """Computes each token's log-probability under a model, without changing the responses.
 
-        model: "policy" as it is now, "base", "reference", or a name in `model.others`.
-        problems: another prompt for each response.
+        Args:
+            responses: A flat list of responses.
+            model: "policy" (with its current weights), "base", "reference", or a name in ``model.others``.
+            problems: Another problem for each response, whose prompt is used instead.
+
+        Returns:
+            One tensor of shape [T] per response, where T is its number of tokens.
+
+        Raises:
+            ConfigError: If the model is unknown, or the numbers of problems and responses differ.
+
+        Example:
+            >>> group = step.sample()[0]
+            >>> logprobs = step.logprobs(group, model="base")
+            >>> logprobs[0].shape == group[0].logprobs.shape
+            True
         """
-        rollouts = self._rollouts(_listed(responses, Response, "responses"), problems)
+        rollouts = self._rollouts_for_scoring(_listed(responses, Response, "responses"), problems)
         if model == "base" or (model == "reference" and not self._frozen.has_reference):
             if self._audit:
                 self._audit.scored_with(model)
-            return list(self._by_engine(rollouts).ref_logprobs)
-        return self._by_model(model, rollouts)[0]
+            return list(self._score_with_engine(rollouts).ref_logprobs)
+        return self._score_with_model(model, rollouts)[0]
 
     def entropies(
         self, responses: Iterable[Response], model: str = "policy", problems: Iterable[Problem] | None = None
     ) -> list[Tensor]:
-        """Like `logprobs`, but the entropy in nats of the model's distribution before each token."""
-        return self._by_model(model, self._rollouts(_listed(responses, Response, "responses"), problems))[1]
+        """Computes the entropy of a model's distribution before each token, in nats.
 
-    def _by_engine(self, rollouts: Sequence[Rollout]) -> Scores:
+        Args:
+            responses: A flat list of responses.
+            model: The model's name, as in `logprobs`.
+            problems: Another problem for each response, whose prompt is used instead.
+
+        Returns:
+            One tensor of shape [T] per response, where T is its number of tokens.
+
+        Raises:
+            ConfigError: If the model is unknown, or the numbers of problems and responses differ.
+        """
+        return self._score_with_model(
+            model, self._rollouts_for_scoring(_listed(responses, Response, "responses"), problems)
+        )[1]
+
+    def _score_with_engine(self, rollouts: Sequence[Rollout]) -> Scores:
         with self._collector.clock("score"):
             return self._parts.engine.score(rollouts) if rollouts else Scores([], [], [])
 
-    def _by_model(self, model: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
+    def _score_with_model(self, model: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
         if self._audit:
             self._audit.scored_with(model)
         if model == "policy":
-            scores = self._by_engine(rollouts)
+            scores = self._score_with_engine(rollouts)
             return list(scores.logprobs), list(scores.entropies)
         with self._collector.clock("score"):
             return self._frozen.score(model, rollouts)
 
-    def _rollouts(self, responses: Sequence[Response | str], problems: Iterable[Problem] | None) -> list[Rollout]:
-        """Without the sampler's entropies, so that the engine scores them itself."""
-        given = [each if isinstance(each, str) else replace(each.rollout, entropies=None) for each in responses]
+    def _rollouts_for_scoring(
+        self, responses: Sequence[Response | str], problems: Iterable[Problem] | None
+    ) -> list[Rollout]:
+        """Converts responses to rollouts without the sampler's entropies, so that the engine scores them itself."""
+        inputs = [
+            response if isinstance(response, str) else replace(response.rollout, entropies=None)
+            for response in responses
+        ]
         if problems is None:
-            if any(isinstance(each, str) for each in given):
+            if any(isinstance(item, str) for item in inputs):
                 raise ConfigError("a text needs its problem: write step.score(texts, problems)")
-            return [each for each in given if isinstance(each, Rollout)]
+            return [item for item in inputs if isinstance(item, Rollout)]
         if self._audit:
             self._audit.chose()
-        asked = _problems(problems)
-        if len(asked) != len(given):
-            raise ConfigError(f"there are {len(asked)} problems for {len(given)} responses: give one for each response")
+        new_problems = _problems(problems)
+        if len(new_problems) != len(inputs):
+            raise ConfigError(
+                f"there are {len(new_problems)} problems for {len(inputs)} responses: give one for each response"
+            )
         assert self._parts.rules is not None
-        asked = list(map(self._collector.parents.link_to_parent, asked))
-        return attach_to_problems(self._parts.rules, given, asked, derive(self._config.seed, "given", self.number))
+        new_problems = list(map(self._collector.parents.link_to_parent, new_problems))
+        return attach_to_problems(
+            self._parts.rules, inputs, new_problems, derive(self._config.seed, "given", self.number)
+        )
 
     # --- training -----------------------------------------------------------------------------------------------------
 
     def assign(self, groups: Groups, **settings: Any) -> Groups:
-        """Sets each advantage from the rewards as the configured algorithm does, and returns the groups.
+        """Sets each `Response.advantage` from the rewards, as the configured algorithm does.
 
-        Rejected responses get None. settings: replace those of `algorithm` in this call, as in ``normalize="none"``.
+        Args:
+            groups: The groups, which are changed in place. Rejected responses get the advantage None.
+            **settings: Settings of ``algorithm`` to override in this call.
+
+        Returns:
+            The same groups.
+
+        Raises:
+            ConfigError: If a setting is invalid, a reward is not finite, or a response is in several groups.
+
+        Example:
+            >>> groups = step.assign(step.sample(), normalize="none")
         """
         algorithm = with_settings(self._config, settings, OF_ASSIGN)
-        filled = [group for group in _groups(groups) if group]
-        if len(places := [each for group in filled for each in set(group)]) > len(set(places)):
+        nonempty_groups = [group for group in _groups(groups) if group]
+        members = [response for group in nonempty_groups for response in set(group)]
+        if len(members) > len(set(members)):
             raise ConfigError(
                 "a response is in several groups, and can have only one advantage: use copy.copy(response)"
             )
         with self._collector.clock("score"):
-            scores = self._collector.scores_of([each for group in filled for each in group])
+            scores = self._collector.scores_of([response for group in nonempty_groups for response in group])
             if self._audit:
-                self._audit.before_assign(filled, algorithm, settings)
+                self._audit.before_assign(nonempty_groups, algorithm, settings)
             penalties = kl_penalties(scores, algorithm)
-            lost = [each.sum().item() for each in penalties]
-            drawn = replace(algorithm, random_reward=None)  # the responses have their random rewards already
-            credits = assign(list(map(as_group, filled)), drawn, self._tally.seed("assign"), lost)
-            credits = critique(credits, scores.values or [], algorithm, penalties)
-            credits = weigh_zero_variance(credits, scores.entropies, algorithm)
-            for group, credit in zip(filled, credits, strict=True):
-                set_credit(group, credit)
+            penalty_sums = [penalty.sum().item() for penalty in penalties]
+            without_random_reward = replace(
+                algorithm, random_reward=None
+            )  # the responses have their random rewards already
+            advantages = assign(
+                list(map(as_group, nonempty_groups)), without_random_reward, self._tally.seed("assign"), penalty_sums
+            )
+            advantages = critique(advantages, scores.values or [], algorithm, penalties)
+            advantages = weigh_zero_variance(advantages, scores.entropies, algorithm)
+            for group, group_advantages in zip(nonempty_groups, advantages, strict=True):
+                set_credit(group, group_advantages)
             if self._audit:
-                self._audit.after_assign(filled, algorithm)
+                self._audit.after_assign(nonempty_groups, algorithm)
             self._tally.assigned_with = algorithm
-            self._tally.log(credit_metrics(credits, scores.values))
+            self._tally.log(credit_metrics(advantages, scores.values))
         return groups
 
     def update(
@@ -267,59 +361,84 @@ class Step:
         lr_scale: float = 1.0,
         **settings: Any,
     ) -> dict[str, float]:
-        """Trains once on all responses that have an advantage. Returns the means of the actor/* metrics.
+        """Trains the policy once on all responses that have an advantage.
 
-        updates: the number of mini-batches of consecutive groups; by default `trainer.updates_per_step`.
-        lr_scale: multiplies the step's learning rate.
-        settings: replace those of `algorithm` in this call, as in ``entropy_coeff=0.01``.
+        Args:
+            groups: The groups, or a flat list of responses.
+            updates: The number of mini-batches of consecutive groups. Defaults to ``trainer.updates_per_step``.
+            lr_scale: A factor for the step's learning rate.
+            **settings: Settings of ``algorithm`` to override in this call.
+
+        Returns:
+            The means of the ``actor/*`` metrics.
+
+        Raises:
+            ConfigError: If an argument is invalid, or an advantage is not finite or has the wrong shape.
+
+        Example:
+            >>> groups = step.assign(step.sample())
+            >>> metrics = step.update(groups, entropy_coeff=0.01)
+            >>> "actor/grad_norm" in metrics
+            True
         """
-        config, tally = self._config, self._tally
+        config = self._config
+        tracker = self._tally
         algorithm = with_settings(config, settings, OF_UPDATE)
-        usual = config.trainer.updates_per_step
-        count = usual if updates is None else _whole(updates, "updates", least=1)
+        default_updates = config.trainer.updates_per_step
+        num_updates = default_updates if updates is None else _whole(updates, "updates", minimum=1)
         if (scale := finite(lr_scale, "lr_scale")) < 0:
             raise ConfigError(f"lr_scale={scale} must not be negative")
         if self._audit:
-            self._audit.planned(scale, is_usual=count == usual and scale == 1)
-        shuffle_seed = tally.seed("shuffle") if config.trainer.shuffle_responses else None
-        batches, scores = self._mini_batches(groups, algorithm, count, shuffle_seed)
-        if self._collector.spares:
+            self._audit.planned(scale, is_usual=num_updates == default_updates and scale == 1)
+        shuffle_seed = tracker.seed("shuffle") if config.trainer.shuffle_responses else None
+        batches, scores = self._mini_batches(groups, algorithm, num_updates, shuffle_seed)
+        if self._collector.scores_partially:
             with self._collector.clock("score"):
                 scores = completed(self._parts.engine, batches, scores, algorithm)
-        taken = []
+        update_metrics = []
         with self._collector.clock("update"):
-            for place, mini in enumerate(batches):
-                self._collector.clock.on_phase(f"{DOING['update']} {place + 1} of {count}")
-                if mini.samples:  # without kept samples there is no optimizer step
-                    lr = learning_rate(config, (self.number - 1) * usual + place * usual // count) * scale
-                    metrics = self._parts.engine.update(mini, scores, algorithm, lr)
-                    if self._collector.spares:
-                        metrics = measured_only(metrics, mini, scores, algorithm, count)
-                    taken.append(metrics)
-                    tally.trained(mini, with_gradient(mini.samples, algorithm), metrics)
-        tally.planned_updates += count
-        return over_updates(taken)
+            for index, mini_batch in enumerate(batches):
+                self._collector.clock.on_phase(f"{DOING['update']} {index + 1} of {num_updates}")
+                if mini_batch.samples:  # without kept samples there is no optimizer step
+                    schedule_index = (self.number - 1) * default_updates + index * default_updates // num_updates
+                    lr = learning_rate(config, schedule_index) * scale
+                    metrics = self._parts.engine.update(mini_batch, scores, algorithm, lr)
+                    if self._collector.scores_partially:
+                        metrics = measured_only(metrics, mini_batch, scores, algorithm, num_updates)
+                    update_metrics.append(metrics)
+                    tracker.trained(mini_batch, with_gradient(mini_batch.samples, algorithm), metrics)
+        tracker.planned_updates += num_updates
+        return over_updates(update_metrics)
 
     def gradient(self, groups: Sequence[Sequence[Response]] | Sequence[Response], **settings: Any) -> dict[str, Tensor]:
-        """The gradient of the loss of all groups as one mini-batch, before clipping, by parameter. Changes nothing.
+        """Computes the gradient of the loss, without updating the policy. DeepSpeed does not support this.
 
-        settings: as in `update`. DeepSpeed does not support this.
+        Args:
+            groups: The groups, or a flat list of responses. They form one mini-batch.
+            **settings: Settings of ``algorithm`` to override in this call.
+
+        Returns:
+            The gradients before clipping, by parameter name. Each has the shape of its parameter.
+
+        Raises:
+            ConfigError: As in `update`.
         """
         algorithm = with_settings(self._config, settings, OF_UPDATE)
         with self._collector.clock("update"):
-            [mini], scores = self._mini_batches(groups, algorithm, 1, None)
-            return self._parts.engine.gradient(mini, scores, algorithm)
+            [mini_batch], scores = self._mini_batches(groups, algorithm, 1, None)
+            return self._parts.engine.gradient(mini_batch, scores, algorithm)
 
     def _mini_batches(
-        self, given: Sequence[Any], algorithm: AlgorithmConfig, count: int, shuffle_seed: int | None
+        self, inputs: Sequence[Any], algorithm: AlgorithmConfig, num_updates: int, shuffle_seed: int | None
     ) -> tuple[list[MiniBatch], Scores]:
-        groups = [group for group in _groups([[it] if isinstance(it, Response) else it for it in given]) if group]
-        responses = [each for group in groups for each in group]
+        nested = [[item] if isinstance(item, Response) else item for item in inputs]
+        groups = [group for group in _groups(nested) if group]
+        responses = [response for group in groups for response in group]
         needs_returns = algorithm.baseline is Baseline.critic
-        if needs_returns and any(each.returns is None and each.advantage is not None for each in responses):
+        if needs_returns and any(response.returns is None and response.advantage is not None for response in responses):
             raise ConfigError("the critic needs the returns of all trained responses: call step.assign on them first")
-        batches = cut(list(map(as_group, groups)), list(map(as_credit, groups)), count, shuffle_seed)
-        trained = (sample.rollout for mini in batches for sample in mini.samples)
+        batches = cut(list(map(as_group, groups)), list(map(as_credit, groups)), num_updates, shuffle_seed)
+        trained = (sample.rollout for mini_batch in batches for sample in mini_batch.samples)
         if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
             raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
         scores = self._collector.scores_of(responses)
@@ -328,10 +447,15 @@ class Step:
         return list(map(self._tally.measured_first, batches)), scores
 
     def reset_reference(self, mix: float = 1.0) -> None:
-        """Makes the current policy the reference of the KL terms, for responses that are scored from now on.
+        """Makes the current policy the reference of the KL terms, for responses that are scored later.
 
-        mix: the policy's share in the new weights; the rest is the previous reference. Metrics of the KL divergence
-        stay with the base model. The first call loads another copy of the model.
+        KL metrics still use the base model. The first call loads another copy of the model.
+
+        Args:
+            mix: The policy's share in the new weights. The rest comes from the previous reference.
+
+        Raises:
+            ConfigError: If ``mix`` is not between 0 and 1.
         """
         if not 0 <= (share := finite(mix, "mix")) <= 1:
             raise ConfigError(f"mix={share} must be between 0 and 1")
@@ -341,30 +465,40 @@ class Step:
             self._frozen.reset_reference(self._parts.engine.weights(), share)
 
     def log(self, **numbers: Any) -> None:
-        """Logs each finite number as method/NAME. Several values in one step give their mean."""
+        """Logs custom metrics as ``method/NAME``. Several values in one step are averaged.
+
+        Args:
+            **numbers: The values by name. Those that are not finite are left out.
+
+        Raises:
+            ConfigError: If a value is not a single number.
+
+        Example:
+            >>> step.log(retries=3)
+        """
         self._tally.log({keys.method(name): number(value, f"the metric {name}") for name, value in numbers.items()})
 
 
-def _with_scores(given: Response | str, scored: Response) -> Response:
-    if isinstance(given, str):  # no sampler wrote it, so there is nothing for `algorithm.tis_clip` to correct
+def _with_scores(original: Response | str, scored: Response) -> Response:
+    if isinstance(original, str):  # no sampler wrote it, so there is nothing for `algorithm.tis_clip` to correct
         return replace(scored, rollout=replace(scored.rollout, logprobs=tuple(scored.logprobs.tolist())))
     names = ("rollout", "logprobs", "entropies", "ref_logprobs", "values")
-    return replace(given, **{name: getattr(scored, name) for name in names})
+    return replace(original, **{name: getattr(scored, name) for name in names})
 
 
-def _listed(given: Iterable[Any], kind: type[Item], name: str) -> list[Item]:
-    items = list(given) if isinstance(given, Iterable) and not isinstance(given, str) else None
-    if items is None or not all(isinstance(each, kind) for each in items):
-        wrong = given if items is None else next(each for each in items if not isinstance(each, kind))
+def _listed(value: Iterable[Any], item_type: type[Item], name: str) -> list[Item]:
+    items = list(value) if isinstance(value, Iterable) and not isinstance(value, str) else None
+    if items is None or not all(isinstance(item, item_type) for item in items):
+        wrong = value if items is None else next(item for item in items if not isinstance(item, item_type))
         is_nested = isinstance(wrong, list)
         hint = "join groups with [r for group in groups for r in group]" if is_nested else "see minrl.Step"
-        how = "be" if items is None else "contain"
-        raise ConfigError(f"{name} must be a list of {name}, and not {how} a {type(wrong).__name__}: {hint}")
+        verb = "be" if items is None else "contain"
+        raise ConfigError(f"{name} must be a list of {name}, and not {verb} a {type(wrong).__name__}: {hint}")
     return items
 
 
-def _problems(given: Iterable[Problem]) -> list[Problem]:
-    problems = _listed(given, Problem, "problems")
+def _problems(value: Iterable[Problem]) -> list[Problem]:
+    problems = _listed(value, Problem, "problems")
     for problem in problems:
         if not (isinstance(problem.prompt, str) and problem.prompt):
             raise ConfigError(
@@ -373,13 +507,14 @@ def _problems(given: Iterable[Problem]) -> list[Problem]:
     return problems
 
 
-def _groups(given: Sequence[Sequence[Response]]) -> list[list[Response]]:
-    if not isinstance(given, Sequence) or any(isinstance(each, Response) for each in given):
+def _groups(value: Sequence[Sequence[Response]]) -> list[list[Response]]:
+    if not isinstance(value, Sequence) or any(isinstance(item, Response) for item in value):
         raise ConfigError("groups must be a list of lists of responses, as step.sample returns it")
-    return [_listed(group, Response, "responses") for group in given]
+    return [_listed(group, Response, "responses") for group in value]
 
 
-def _whole(value: Any, name: str, least: int) -> int:
-    if (found := finite(value, name)) != int(found) or found < least:
-        raise ConfigError(f"{name}={found:g} must be a whole number of at least {least}")
-    return int(found)
+def _whole(value: Any, name: str, minimum: int) -> int:
+    parsed = finite(value, name)
+    if parsed != int(parsed) or parsed < minimum:
+        raise ConfigError(f"{name}={parsed:g} must be a whole number of at least {minimum}")
+    return int(parsed)

@@ -1,8 +1,8 @@
-"""With `rollout.score_problems`, a step scores only what its metrics and its loss need
-(`trainer.config.required_passes`).
+"""With `rollout.score_problems`, a step scores only what its metrics and its loss need.
 
 Metrics need both models on a random sample of the problems. The loss needs scores only for responses with a gradient,
-and the first update computes its own old log-probabilities. An empty tensor stands for a score that is left out.
+and the first update computes its own old log-probabilities. An empty tensor stands for a score that is left out. See
+also `trainer.config.required_passes`.
 """
 
 from __future__ import annotations
@@ -31,32 +31,35 @@ def sampled_problems(problems: Sequence[Problem], config: TrialConfig, step: int
     return frozenset(in_random_order[: config.rollout.score_problems])
 
 
-def score_sample(engine: Engine, groups: Sequence[Group], sample: Collection[str]) -> Scores:
-    """A row for each response, with scores for those of the `sample`. Others have what the sampler has computed."""
+def score_sample(engine: Engine, groups: Sequence[Group], problem_ids: Collection[str]) -> Scores:
+    """Scores the responses to `problem_ids`. The rows of other responses have the sampler's values, or are empty."""
     rollouts = [rollout for group in groups for rollout in group.rollouts]
-    rows = [row for row, rollout in enumerate(rollouts) if rollout.problem.id in sample]
+    rows = [row for row, rollout in enumerate(rollouts) if rollout.problem.id in problem_ids]
     logprobs = [_from_sampler(rollout, rollout.logprobs) for rollout in rollouts]
     entropies = [_from_sampler(rollout, rollout.entropies) for rollout in rollouts]
     references = [torch.empty(0) for _ in rollouts]
-    told = set(range(len(rollouts))) - set(rows)
+    from_sampler = set(range(len(rollouts))) - set(rows)
     if rows:
         scored = engine.score([rollouts[row] for row in rows])
-        told |= {rows[place] for place in scored.told}
-        for place, row in enumerate(rows):
-            logprobs[row] = scored.logprobs[place]
-            entropies[row] = scored.entropies[place]
-            references[row] = scored.ref_logprobs[place]
-    return Scores(logprobs, entropies, references, told=frozenset(told))
+        from_sampler |= {rows[index] for index in scored.told}
+        for index, row in enumerate(rows):
+            logprobs[row] = scored.logprobs[index]
+            entropies[row] = scored.entropies[index]
+            references[row] = scored.ref_logprobs[index]
+    return Scores(logprobs, entropies, references, told=frozenset(from_sampler))
 
 
 def _from_sampler(rollout: Rollout, values: tuple[float, ...] | None) -> torch.Tensor:
-    """Only a sampler that computes exactly like the engine returns entropies."""
+    """The sampler's `values` [T] if they equal the engine's, else an empty tensor.
+
+    Only a sampler that computes exactly like the engine returns entropies.
+    """
     return torch.empty(0) if rollout.entropies is None else torch.tensor(values)
 
 
 def completed(engine: Engine, batches: Sequence[MiniBatch], scores: Scores, algorithm: AlgorithmConfig) -> Scores:
     """Adds the scores that the updates on these mini-batches need. Call it before the first of them."""
-    by_update = [_learning(mini, algorithm) for mini in batches if mini.samples]
+    by_update = [_learning(mini_batch, algorithm) for mini_batch in batches if mini_batch.samples]
     logprobs = list(scores.logprobs)
     references = list(scores.ref_logprobs)
     if needs_old_logprobs(algorithm):
@@ -67,22 +70,22 @@ def completed(engine: Engine, batches: Sequence[MiniBatch], scores: Scores, algo
     return replace(scores, logprobs=logprobs, ref_logprobs=references)
 
 
-def _learning(mini: MiniBatch, algorithm: AlgorithmConfig) -> list[Sample]:
-    return [mini.samples[row] for row in with_gradient(mini.samples, algorithm)]
+def _learning(mini_batch: MiniBatch, algorithm: AlgorithmConfig) -> list[Sample]:
+    return [mini_batch.samples[row] for row in with_gradient(mini_batch.samples, algorithm)]
 
 
 def _fill(rows: list[torch.Tensor], samples: Sequence[Sample], engine: Engine, model: Scoring) -> None:
-    lacking = [sample for sample in samples if not is_scored(rows[sample.index])]
-    if not lacking:
+    unscored = [sample for sample in samples if not is_scored(rows[sample.index])]
+    if not unscored:
         return
-    scores = engine.score([sample.rollout for sample in lacking], model)
-    found = scores.logprobs if model is Scoring.policy else scores.ref_logprobs
-    for sample, row in zip(lacking, found, strict=True):
+    scores = engine.score([sample.rollout for sample in unscored], model)
+    logprobs = scores.logprobs if model is Scoring.policy else scores.ref_logprobs
+    for sample, row in zip(unscored, logprobs, strict=True):
         rows[sample.index] = row
 
 
 def measured_only(
-    metrics: Mapping[str, float], mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, updates: int
+    metrics: Mapping[str, float], mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, updates: int
 ) -> dict[str, float]:
     """The metrics of an update, without those that would need scores which were left out."""
     unmeasured: list[str] = []
@@ -90,8 +93,8 @@ def measured_only(
         unmeasured.append(keys.ACTOR_KL_LOSS)
     if updates > 1 and not needs_old_logprobs(algorithm):
         unmeasured += OF_RATIOS
-    learning = set(with_gradient(mini.samples, algorithm))
-    spared = [sample for row, sample in enumerate(mini.samples) if row not in learning]
-    if not all(is_scored(scores.entropies[sample.index]) for sample in spared):
+    gradient_rows = set(with_gradient(mini_batch.samples, algorithm))
+    skipped = [sample for row, sample in enumerate(mini_batch.samples) if row not in gradient_rows]
+    if not all(is_scored(scores.entropies[sample.index]) for sample in skipped):
         unmeasured += OF_ALL_KEPT
     return {key: value for key, value in metrics.items() if key not in unmeasured}

@@ -18,14 +18,34 @@ from minrl.trainer.rollout import Episode, Group, PlayedTurn, Problem, Rollout, 
 
 @dataclass(eq=False, repr=False, slots=True)
 class Response:
-    """One checked and scored response. Tensors are float32 of shape [T], on the CPU, with one value for each token.
+    """One graded response with its log-probabilities, as `Step.sample` returns it.
 
-    - reward: as `algorithm.reward` defines it. `Step.assign` reads it, and its filters read `correct`.
-    - advantage: a number, a tensor [T], or None for a response that is not trained on
-    - logprobs, entropies: under the policy that sampled, at `rollout.temperature`. Ratios divide by `logprobs`.
-    - ref_logprobs: under the reference, for the KL loss
-    - score, parts: of a task that grades. is_graded: False if all reward functions have abstained.
-    - rollout, values, returns, greedy: for minrl's own use
+    T is the number of sampled tokens. Tensors are on the CPU, and are float32 unless stated otherwise.
+
+    Attributes:
+        verdict: The answer checker's result.
+        reward: The reward that ``algorithm.reward`` defines. `Step.assign` reads it.
+        advantage (float | torch.Tensor | None): One number, or one per token with shape [T]. None excludes the response
+            from training.
+        logprobs: Shape [T]. Log-probabilities under the policy that sampled the response, at ``rollout.temperature``.
+            Importance ratios use them as the old log-probabilities.
+        entropies: Shape [T]. The entropies of the same policy, in nats.
+        ref_logprobs: Shape [T]. Log-probabilities under the reference, for the KL loss.
+        score: The score, if the task gives one.
+        parts: The named components of the score.
+        is_graded: False if all reward functions have abstained.
+        rollout: The sampler's record. For minrl's own use.
+        values: Shape [T]. The critic's predictions. For minrl's own use.
+        returns: Shape [T]. The critic's targets. For minrl's own use.
+        greedy: The greedy response to the same problem. For minrl's own use.
+
+    Example:
+        >>> response = step.sample()[0][0]
+        >>> response.problem == step.batch[0]
+        True
+        >>> response.logprobs.shape == (len(response.tokens),)
+        True
+        >>> response.advantage = 1.0 if response.correct else None
     """
 
     rollout: Rollout
@@ -44,45 +64,53 @@ class Response:
 
     @property
     def problem(self) -> Problem:
+        """The problem that this response answers."""
         return self.rollout.problem
 
     @property
     def text(self) -> str:
-        """That of the last turn, including a forced beginning."""
+        """The decoded text of the model's last turn, including a response prefix."""
         return self.rollout.response
 
     @property
     def tokens(self) -> tuple[int, ...]:
-        """The ids of the tokens that the policy has sampled in all turns, including each end of sequence."""
+        """The ids of the T tokens that the policy has sampled in all turns, including EOS tokens."""
         return self.rollout.response_ids
 
     @property
     def turn(self) -> Tensor:
-        """int64 [T]: for each token, the place of its turn in `turns`."""
+        """Each token's index in `turns`, as an int64 tensor of shape [T]."""
         return torch.tensor(self.rollout.token_turns)
 
     @property
     def turns(self) -> tuple[PlayedTurn, ...]:
-        """The model's messages, each with its calls of tools or the task's reply."""
+        """The model's messages, each with its tool calls or the task's reply."""
         return self.episode.turns
 
     @property
     def episode(self) -> Episode:
-        """Its `state` has what the task and its tools have stored."""
+        """The response's episode. `Episode.state` has what the task and its tools have stored."""
         return self.rollout.as_episode()
 
     @property
     def sampler_logprobs(self) -> Tensor | None:
-        """As the sampler reports them, at the temperature of the call. None with ``rollout=transformers``."""
+        """The log-probabilities that the sampler reports, with shape [T].
+
+        They use the temperature of the `Step.sample` call. The value is None with ``rollout=transformers``.
+        """
         return None if self.rollout.logprobs is None else torch.tensor(self.rollout.logprobs)
 
     @property
     def is_cut_off(self) -> bool:
-        """Whether it has reached `rollout.max_response_length` without an end."""
+        """Whether the response was truncated at ``rollout.max_response_length``."""
         return self.rollout.finish_reason == "length"
 
     @property
     def correct(self) -> bool:
+        """Whether the verdict is `Verdict.correct`.
+
+        The filters of `Step.assign` read it. Setting it changes `verdict`, but not `reward`.
+        """
         return self.verdict is Verdict.correct
 
     @correct.setter
@@ -95,118 +123,130 @@ class Response:
 
 
 def responses_of(groups: Sequence[Group], scores: Scores, algorithm: AlgorithmConfig) -> list[list[Response]]:
-    """`scores` has a row for each response. The tensors are copied, so that changes to them reach no metric."""
+    """Builds a `Response` for each rollout of the groups. `scores` has a row for each.
+
+    The tensors are copied, so that changes to them reach no metric.
+    """
     rows = iter(range(len(scores.logprobs)))
 
-    def response(group: Group, place: int, reward: float) -> Response:
+    def build_response(group: Group, index: int, reward: float) -> Response:
         row = next(rows)
-        is_graded = place not in group.unscored
+        is_graded = index not in group.unscored
         return Response(
-            rollout=group.rollouts[place],
-            verdict=group.verdicts[place],
+            rollout=group.rollouts[index],
+            verdict=group.verdicts[index],
             reward=reward if is_graded else 0.0,
             logprobs=scores.logprobs[row].clone(),
             entropies=scores.entropies[row].clone(),
             ref_logprobs=scores.ref_logprobs[row].clone(),
-            score=None if group.scores is None else group.scores[place],
-            parts=group.parts[place] if group.parts else {},
+            score=None if group.scores is None else group.scores[index],
+            parts=group.parts[index] if group.parts else {},
             is_graded=is_graded,
             values=None if scores.values is None else scores.values[row],
             greedy=group.greedy,
         )
 
     return [
-        [response(group, place, reward) for place, reward in enumerate(rewards_of(group, algorithm))]
+        [build_response(group, index, reward) for index, reward in enumerate(rewards_of(group, algorithm))]
         for group in groups
     ]
 
 
 def as_group(responses: Sequence[Response]) -> Group:
-    """Raises `ConfigError` for a reward that is no finite number."""
-    scores = [each.score for each in responses if each.score is not None]
+    """Converts responses to a `Group`. Raises `ConfigError` for a reward that is not a finite number."""
+    scores = [response.score for response in responses if response.score is not None]
     return Group(
         responses[0].problem,
-        tuple(each.rollout for each in responses),
-        tuple(each.verdict for each in responses),
+        tuple(response.rollout for response in responses),
+        tuple(response.verdict for response in responses),
         tuple(scores) if len(scores) == len(responses) else None,
-        greedy=next((each.greedy for each in responses if each.greedy is not None), None),
-        parts=tuple(each.parts for each in responses) if any(each.parts for each in responses) else (),
-        unscored=frozenset(place for place, each in enumerate(responses) if not each.is_graded),
-        rewards=tuple(finite(each.reward, "a reward") for each in responses),
+        greedy=next((response.greedy for response in responses if response.greedy is not None), None),
+        parts=tuple(response.parts for response in responses) if any(response.parts for response in responses) else (),
+        unscored=frozenset(index for index, response in enumerate(responses) if not response.is_graded),
+        rewards=tuple(finite(response.reward, "a reward") for response in responses),
     )
 
 
 def as_scores(responses: Sequence[Response]) -> Scores:
-    """Raises `ConfigError` unless each has one value for each token."""
+    """Collects the responses' scores. Raises `ConfigError` unless each tensor has one value for each token."""
     logprobs, entropies, references = (
-        [_per_token(getattr(each, name), each, name) for each in responses]
+        [_per_token(getattr(response, name), response, name) for response in responses]
         for name in ("logprobs", "entropies", "ref_logprobs")
     )
-    values = [each.values for each in responses if each.values is not None]
+    values = [response.values for response in responses if response.values is not None]
     return Scores(logprobs, entropies, references, values or None)
 
 
 def as_spared_scores(responses: Sequence[Response]) -> Scores:
     """`as_scores` for minrl's own step, which may have left scores out."""
     return Scores(
-        [each.logprobs for each in responses],
-        [each.entropies for each in responses],
-        [each.ref_logprobs for each in responses],
+        [response.logprobs for response in responses],
+        [response.entropies for response in responses],
+        [response.ref_logprobs for response in responses],
     )
 
 
 def as_credit(responses: Sequence[Response]) -> Credit:
-    """Raises `ConfigError` for an advantage that is not finite, or has another length than its response."""
-    given = [_advantage(each) for each in responses]
-    credit = Credit(
-        tuple(each.reward for each in responses),
-        tuple(each if isinstance(each, float) else 0.0 for each in given),
-        tuple(each is not None for each in given),
+    """Collects the rewards and advantages of one group's responses.
+
+    Raises `ConfigError` for an advantage that is not finite, or has another length than its response.
+    """
+    advantages = [_advantage(response) for response in responses]
+    group_advantages = Credit(
+        tuple(response.reward for response in responses),
+        tuple(advantage if isinstance(advantage, float) else 0.0 for advantage in advantages),
+        tuple(advantage is not None for advantage in advantages),
     )
-    if not any(isinstance(each, Tensor) or it.returns is not None for each, it in zip(given, responses, strict=True)):
-        return credit
+    if not any(
+        isinstance(advantage, Tensor) or response.returns is not None
+        for advantage, response in zip(advantages, responses, strict=True)
+    ):
+        return group_advantages
     tokens = (
-        TokenCredit(each if isinstance(each, Tensor) else torch.full((len(it.tokens),), each or 0.0), it.returns)
-        for each, it in zip(given, responses, strict=True)
+        TokenCredit(
+            advantage if isinstance(advantage, Tensor) else torch.full((len(response.tokens),), advantage or 0.0),
+            response.returns,
+        )
+        for advantage, response in zip(advantages, responses, strict=True)
     )
-    return Credit(credit.rewards, credit.advantages, credit.kept, tuple(tokens))
+    return Credit(group_advantages.rewards, group_advantages.advantages, group_advantages.kept, tuple(tokens))
 
 
-def set_credit(responses: Sequence[Response], credit: Credit) -> None:
-    for place, response in enumerate(responses):
-        tokens = credit.tokens[place] if credit.tokens else None
-        advantage = credit.advantages[place] if tokens is None else tokens.advantages
-        response.advantage = advantage if credit.kept[place] else None
+def set_credit(responses: Sequence[Response], group_advantages: Credit) -> None:
+    for index, response in enumerate(responses):
+        tokens = group_advantages.tokens[index] if group_advantages.tokens else None
+        advantage = group_advantages.advantages[index] if tokens is None else tokens.advantages
+        response.advantage = advantage if group_advantages.kept[index] else None
         response.returns = None if tokens is None else tokens.returns
 
 
-def finite(value: Any, what: str) -> float:
-    """A number, also from NumPy or from a tensor with one value. Raises `ConfigError` for anything else."""
-    if not math.isfinite(found := number(value, what)):
-        raise ConfigError(f"{what} is {found}: check for a division by zero")
-    return found
+def finite(value: Any, label: str) -> float:
+    """Converts a finite number, NumPy scalar or one-element tensor to a float. Otherwise raises `ConfigError`."""
+    if not math.isfinite(parsed := number(value, label)):
+        raise ConfigError(f"{label} is {parsed}: check for a division by zero")
+    return parsed
 
 
-def number(value: Any, what: str) -> float:
+def number(value: Any, label: str) -> float:
     try:
         if not isinstance(value, str):
             return float(value.detach() if isinstance(value, Tensor) else value)
     except (TypeError, ValueError, RuntimeError):
         pass
-    shown = f"a tensor of shape {list(value.shape)}" if hasattr(value, "shape") else f"a {type(value).__name__}"
-    raise ConfigError(f"{what} must be one number, not {shown}")
+    description = f"a tensor of shape {list(value.shape)}" if hasattr(value, "shape") else f"a {type(value).__name__}"
+    raise ConfigError(f"{label} must be one number, not {description}")
 
 
 def _advantage(response: Response) -> float | Tensor | None:
-    given = response.advantage
-    if given is None:
+    advantage = response.advantage
+    if advantage is None:
         return None
-    if not isinstance(given, list | tuple) and getattr(given, "ndim", 0) == 0:
-        return finite(given, "an advantage")
-    tokens = _per_token(given, response, "advantage")
-    if response.returns is None and not tokens.isfinite().all():  # a critic that diverges is no mistake
+    if not isinstance(advantage, list | tuple) and getattr(advantage, "ndim", 0) == 0:
+        return finite(advantage, "an advantage")
+    per_token = _per_token(advantage, response, "advantage")
+    if response.returns is None and not per_token.isfinite().all():  # a critic that diverges is no mistake
         raise ConfigError("an advantage is not finite: check for a division by zero")
-    return tokens
+    return per_token
 
 
 def _per_token(values: Any, response: Response, name: str) -> Tensor:

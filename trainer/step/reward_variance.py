@@ -12,17 +12,20 @@ from minrl.trainer.algorithm.advantage import Credit
 from minrl.trainer.rollout import Group
 
 
-def varied_shares(groups: Sequence[Group], credits: Sequence[Credit]) -> dict[str, float]:
+def varied_shares(groups: Sequence[Group], advantages: Sequence[Credit]) -> dict[str, float]:
     """The metrics group/varied/*. A group counts for a metric if at least two of its responses have a value."""
     is_single = all(len(group.rollouts) == 1 for group in groups)
     values: dict[str, dict[int, list[float]]] = defaultdict(lambda: defaultdict(list))
-    for number, (group, credit) in enumerate(zip(groups, credits, strict=True)):
-        place = 0 if is_single else number
+    for index, (group, group_advantages) in enumerate(zip(groups, advantages, strict=True)):
+        group_index = 0 if is_single else index
         scored = [i not in group.unscored for i in range(len(group.rollouts))]
-        values[keys.GROUP_VARIED_REWARD][place] += compress(credit.rewards, scored)
-        values[keys.GROUP_VARIED_SCORE][place] += compress(group.scores or (), scored)
+        values[keys.GROUP_VARIED_REWARD][group_index] += compress(group_advantages.rewards, scored)
+        values[keys.GROUP_VARIED_SCORE][group_index] += compress(group.scores or (), scored)
         for parts in group.parts:
             for name, value in parts.items():
-                values[keys.varied(keys.score_of(name))][place].append(value)
-    varied = {key: [min(each) < max(each) for each in found.values() if len(each) > 1] for key, found in values.items()}
-    return {key: fmean(found) for key, found in varied.items() if found}
+                values[keys.varied(keys.score_of(name))][group_index].append(value)
+    varied = {
+        key: [min(group_values) < max(group_values) for group_values in by_group.values() if len(group_values) > 1]
+        for key, by_group in values.items()
+    }
+    return {key: fmean(varies) for key, varies in varied.items() if varies}

@@ -52,32 +52,34 @@ def divergence(scores: Scores, rows: Sequence[int] | None = None) -> Divergence:
 
 
 def measure(
-    groups: Sequence[Group], credits: Sequence[Credit], scores: Scores, max_response_length: int
+    groups: Sequence[Group], advantages: Sequence[Credit], scores: Scores, max_response_length: int
 ) -> Mapping[str, float]:
     """The metrics of one step's samples. In means, all problems weigh the same, whatever the sizes of their groups."""
-    metrics = _over_responses(groups, credits, scores)
+    metrics = _over_responses(groups, advantages, scores)
     if len({len(group.rollouts) for group in groups}) == 1:
         return metrics
     totals = defaultdict[str, float](float)
     weights = defaultdict[str, float](float)
     start = 0
-    for group, credit in zip(groups, credits, strict=True):
-        own = _over_responses([group], [credit], scores.of_rows(range(start, start + len(group.rollouts))))
-        own.setdefault(keys.VERIFY_UNCLOSED_THINKING, 0.0)
+    for group, group_advantages in zip(groups, advantages, strict=True):
+        group_metrics = _over_responses(
+            [group], [group_advantages], scores.of_rows(range(start, start + len(group.rollouts)))
+        )
+        group_metrics.setdefault(keys.VERIFY_UNCLOSED_THINKING, 0.0)
         start += len(group.rollouts)
-        for key, weight in _weights(own).items():
-            totals[key] += weight * own.get(key, 0.0)
+        for key, weight in _weights(group_metrics).items():
+            totals[key] += weight * group_metrics.get(key, 0.0)
             weights[key] += weight
     return metrics | {key: totals[key] / weights[key] for key in metrics if weights[key]}
 
 
-def _weights(of_group: Mapping[str, float]) -> dict[str, float]:
+def _weights(group_metrics: Mapping[str, float]) -> dict[str, float]:
     """The weight of a group in each mean over responses or tokens, as if it had one response."""
-    length = of_group[keys.RESPONSE_LENGTH_MEAN]
-    accuracy = of_group[keys.REWARD_ACCURACY]
+    length = group_metrics[keys.RESPONSE_LENGTH_MEAN]
+    accuracy = group_metrics[keys.REWARD_ACCURACY]
     return {
-        **{key: 1.0 for key in of_group if key.startswith(("reward/", "verify/", "episode/"))},
-        **{key: length for key in of_group if key.startswith("rollout/")},
+        **{key: 1.0 for key in group_metrics if key.startswith(("reward/", "verify/", "episode/"))},
+        **{key: length for key in group_metrics if key.startswith("rollout/")},
         keys.RESPONSE_LENGTH_MEAN: 1.0,
         keys.RESPONSE_LENGTH_CLIP_RATIO: 1.0,
         f"{keys.RESPONSE_LENGTH_CORRECT}/mean": accuracy,
@@ -85,58 +87,64 @@ def _weights(of_group: Mapping[str, float]) -> dict[str, float]:
     }
 
 
-def _over_responses(groups: Sequence[Group], credits: Sequence[Credit], scores: Scores) -> dict[str, float]:
+def _over_responses(groups: Sequence[Group], advantages: Sequence[Credit], scores: Scores) -> dict[str, float]:
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     verdicts = [verdict for group in groups for verdict in group.verdicts]
     lengths = [len(rollout.response_ids) for rollout in rollouts]
-    lost = [penalty for credit in credits for penalty in credit.penalties]
-    right = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
+    penalties = [penalty for group_advantages in advantages for penalty in group_advantages.penalties]
+    correct_lengths = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
     unclosed = unclosed_thinking(groups)
-    worth = list(_advantages(credits))
-    wrong = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct]
+    kept_advantages = list(_advantages(advantages))
+    wrong_lengths = [
+        length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct
+    ]
     return {
         **{keys.reward(name): score for name, score in mean_scores(groups).items()},
         **_divergence_metrics(scores),
-        keys.REWARD_MEAN: _mean([reward for credit in credits for reward in credit.rewards]),
-        **({keys.REWARD_KL_PENALTY: _mean(lost)} if lost else {}),
+        keys.REWARD_MEAN: _mean([reward for group_advantages in advantages for reward in group_advantages.rewards]),
+        **({keys.REWARD_KL_PENALTY: _mean(penalties)} if penalties else {}),
         keys.REWARD_ACCURACY: _mean([verdict is Verdict.correct for verdict in verdicts]),
         keys.GROUP_ALL_CORRECT: _mean([group.all_correct for group in groups]),
         keys.GROUP_ALL_WRONG: _mean([group.all_wrong for group in groups]),
         keys.GROUP_MIXED: _mean([group.mixed for group in groups]),
-        **varied_shares(groups, credits),
+        **varied_shares(groups, advantages),
         keys.VERIFY_UNPARSABLE: _mean([verdict is Verdict.unparsable for verdict in verdicts]),
         **({} if unclosed is None else {keys.VERIFY_UNCLOSED_THINKING: unclosed}),
         keys.VERIFY_TIMEOUT: _mean([verdict is Verdict.timed_out for verdict in verdicts]),
         keys.RESPONSE_LENGTH_MEAN: _mean(lengths),
         keys.RESPONSE_LENGTH_MAX: float(max(lengths)),
         keys.RESPONSE_LENGTH_CLIP_RATIO: _mean([rollout.finish_reason == "length" for rollout in rollouts]),
-        **_spread(keys.RESPONSE_LENGTH_CORRECT, right),
-        **_spread(keys.RESPONSE_LENGTH_WRONG, wrong),
+        **_spread(keys.RESPONSE_LENGTH_CORRECT, correct_lengths),
+        **_spread(keys.RESPONSE_LENGTH_WRONG, wrong_lengths),
         **episode_metrics(groups),
-        keys.BATCH_KEPT: _mean([kept for credit in credits for kept in credit.kept]),
-        **({keys.BATCH_ADVANTAGE_MAX: max(worth), keys.BATCH_ADVANTAGE_MIN: min(worth)} if worth else {}),
+        keys.BATCH_KEPT: _mean([kept for group_advantages in advantages for kept in group_advantages.kept]),
+        **(
+            {keys.BATCH_ADVANTAGE_MAX: max(kept_advantages), keys.BATCH_ADVANTAGE_MIN: min(kept_advantages)}
+            if kept_advantages
+            else {}
+        ),
     }
 
 
 def _divergence_metrics(scores: Scores) -> dict[str, float]:
     if not any(map(is_scored, scores.ref_logprobs)):
         return {}
-    diverged = divergence(scores)
+    stats = divergence(scores)
     return {
-        keys.ROLLOUT_ENTROPY: diverged.entropy,
-        keys.ROLLOUT_KL_K1: diverged.kl_k1,
-        keys.ROLLOUT_KL_K3: diverged.kl_k3,
+        keys.ROLLOUT_ENTROPY: stats.entropy,
+        keys.ROLLOUT_KL_K1: stats.kl_k1,
+        keys.ROLLOUT_KL_K3: stats.kl_k3,
     }
 
 
-def only_of(sample: Collection[str], groups: Sequence[Group], scores: Scores) -> Scores:
+def only_of(problem_ids: Collection[str], groups: Sequence[Group], scores: Scores) -> Scores:
     """Leaves out the scores of problems that are not in the sample, so that all variants measure the same ones."""
-    in_sample = [group.problem.id in sample for group in groups for _ in group.rollouts]
+    in_sample = [group.problem.id in problem_ids for group in groups for _ in group.rollouts]
 
-    def chosen(rows: Sequence[torch.Tensor]) -> list[torch.Tensor]:
+    def keep_selected(rows: Sequence[torch.Tensor]) -> list[torch.Tensor]:
         return [row if is_in else torch.empty(0) for row, is_in in zip(rows, in_sample, strict=True)]
 
-    return Scores(chosen(scores.logprobs), chosen(scores.entropies), chosen(scores.ref_logprobs))
+    return Scores(keep_selected(scores.logprobs), keep_selected(scores.entropies), keep_selected(scores.ref_logprobs))
 
 
 def sampling_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]:
@@ -150,49 +158,52 @@ def sampling_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]
         rows = range(start, start + len(group.rollouts))
         start = rows.stop
         if is_scored(scores.ref_logprobs[rows[0]]):
-            diverged = divergence(scores, rows)
+            stats = divergence(scores, rows)
             tokens.append(sum(len(rollout.response_ids) for rollout in group.rollouts) / len(rows))
-            entropies.append(diverged.entropy)
-            kls.append(diverged.kl_k3)
+            entropies.append(stats.entropy)
+            kls.append(stats.kl_k3)
     if len(tokens) < 2:
         return {}
     weights = torch.tensor(tokens, dtype=torch.float64) / _mean(tokens)
-    left_out = 1 - len(tokens) / len(groups)
+    unscored_share = 1 - len(tokens) / len(groups)
 
-    def error(means: list[float]) -> float:
+    def standard_error(means: list[float]) -> float:
         values = torch.tensor(means, dtype=torch.float64)
         residuals = weights * (values - (weights * values).mean())
-        return math.sqrt(left_out * residuals.var().item() / len(tokens))
+        return math.sqrt(unscored_share * residuals.var().item() / len(tokens))
 
-    return {keys.ROLLOUT_ENTROPY_ERROR: error(entropies), keys.ROLLOUT_KL_K3_ERROR: error(kls)}
+    return {keys.ROLLOUT_ENTROPY_ERROR: standard_error(entropies), keys.ROLLOUT_KL_K3_ERROR: standard_error(kls)}
 
 
-def credit_metrics(credits: Sequence[Credit], values: Sequence[torch.Tensor] | None) -> dict[str, float]:
+def credit_metrics(advantages: Sequence[Credit], values: Sequence[torch.Tensor] | None) -> dict[str, float]:
     """A critic's explained variance, and the mean of a custom advantage's metrics over the groups that have them."""
-    variance = explained_variance(credits, values) if values else None
-    names = dict.fromkeys(name for credit in credits for name in credit.metrics)
-    custom = {keys.batch(name): _mean([c.metrics[name] for c in credits if name in c.metrics]) for name in names}
+    variance = explained_variance(advantages, values) if values else None
+    names = dict.fromkeys(name for group in advantages for name in group.metrics)
+    custom = {
+        keys.batch(name): _mean([group.metrics[name] for group in advantages if name in group.metrics])
+        for name in names
+    }
     return custom if variance is None else {keys.CRITIC_EXPLAINED_VARIANCE: variance, **custom}
 
 
-def _advantages(credits: Sequence[Credit]) -> Iterator[float]:
+def _advantages(advantages: Sequence[Credit]) -> Iterator[float]:
     """The advantages in the update. For a response with one per token, these are the largest and the smallest."""
-    for credit in credits:
-        for place, kept in enumerate(credit.kept):
+    for group in advantages:
+        for index, kept in enumerate(group.kept):
             if kept:
-                own = credit.tokens[place].advantages.aminmax() if credit.tokens else [credit.advantages[place]]
-                yield from map(float, own)
+                values = group.tokens[index].advantages.aminmax() if group.tokens else [group.advantages[index]]
+                yield from map(float, values)
 
 
 def sample_rows(
-    step: int, groups: Sequence[Group], credits: Sequence[Credit], scores: Scores, pieces: Pieces
+    step: int, groups: Sequence[Group], advantages: Sequence[Credit], scores: Scores, decode_tokens: Pieces
 ) -> list[SampleRow]:
-    """One row per response of `groups`.
+    """Builds one record for each response of `groups`.
 
-    `scores` begin with theirs, group by group. `pieces` turns token ids into texts.
+    The first rows of `scores` belong to these responses, group by group.
     """
     rows: list[SampleRow] = []
-    for group, credit in zip(groups, credits, strict=True):
+    for group, group_advantages in zip(groups, advantages, strict=True):
         for i, rollout in enumerate(group.rollouts):
             rows.append(
                 SampleRow(
@@ -206,15 +217,15 @@ def sample_rows(
                     answer=group.problem.answer,
                     verdict=group.verdicts[i],
                     score=None if group.scores is None else group.scores[i],
-                    reward=credit.rewards[i],
-                    advantage=credit.advantages[i] if credit.kept[i] else None,
-                    kept=credit.kept[i],
+                    reward=group_advantages.rewards[i],
+                    advantage=group_advantages.advantages[i] if group_advantages.kept[i] else None,
+                    kept=group_advantages.kept[i],
                     token_ids=rollout.response_ids,
                     logprobs=tuple(scores.logprobs[len(rows)].tolist()),
                     entropies=tuple(scores.entropies[len(rows)].tolist()),
                     ref_logprobs=tuple(scores.ref_logprobs[len(rows)].tolist()),
                     finish_reason=rollout.finish_reason,
-                    pieces=pieces(rollout.response_ids),
+                    pieces=decode_tokens(rollout.response_ids),
                     parts=group.parts[i] if group.parts else {},
                 )
             )

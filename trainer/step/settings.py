@@ -46,7 +46,10 @@ OF_UPDATE = (
 
 
 def with_settings(config: TrialConfig, settings: Mapping[str, Any], allowed: Sequence[str]) -> AlgorithmConfig:
-    """The algorithm with these settings. Raises `ConfigError` for others, and for a combination without a meaning."""
+    """Returns `config.algorithm` with `settings` applied.
+
+    Raises `ConfigError` for a setting that is not `allowed`, and for an invalid combination.
+    """
     if not settings:
         return config.algorithm
     for name in settings:
@@ -86,7 +89,7 @@ def learning_rate(config: TrialConfig, update: int) -> float:
         return optim.lr * optim.lr_scale * min(1.0, (update + 1) / optim.warmup_updates)
     if optim.schedule is Schedule.constant:
         return optim.lr * optim.lr_scale
-    updates = config.trainer.steps * config.trainer.updates_per_step
-    done = min(1.0, (update - optim.warmup_updates) / max(1, updates - optim.warmup_updates))
-    left = 1 - done if optim.schedule is Schedule.linear else (1 + math.cos(math.pi * done)) / 2
-    return optim.lr * optim.lr_scale * (optim.min_lr_ratio + (1 - optim.min_lr_ratio) * left)
+    total_updates = config.trainer.steps * config.trainer.updates_per_step
+    progress = min(1.0, (update - optim.warmup_updates) / max(1, total_updates - optim.warmup_updates))
+    decay = 1 - progress if optim.schedule is Schedule.linear else (1 + math.cos(math.pi * progress)) / 2
+    return optim.lr * optim.lr_scale * (optim.min_lr_ratio + (1 - optim.min_lr_ratio) * decay)

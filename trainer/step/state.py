@@ -1,4 +1,4 @@
-"""Puts what a step function remembers into a checkpoint, and takes it out again.
+"""Saves `Step.state` in a checkpoint, and restores it.
 
 `Step.state` is pickled, so that it comes back with the same types and with the same objects shared. A checkpoint may
 be from someone else, so reading it can create only the classes below and those of the trial's custom code.
@@ -34,48 +34,49 @@ _CLASSES_OF = ("minrl.trainer.rollout", "minrl.trainer.step.response", "torch.nn
 _ADVICE = "keep numbers, texts, containers, tensors, arrays, responses, problems, torch modules or your own classes"
 
 
-def method_state(parts: Parts) -> dict[str, Any]:
+def method_state(components: Parts) -> dict[str, Any]:
     """The entries to add to the engine's state. They are copies. Raises `ConfigError` for what cannot be saved."""
-    if parts.config.algorithm.step is None:
+    if components.config.algorithm.step is None:
         return {}
-    assert parts.frozen is not None
+    assert components.frozen is not None
     try:
-        saved = _pickled(parts.state, "step.state", parts)
+        saved = _pickled(components.state, "step.state", components)
     except ConfigError:
-        for key, value in parts.state.items():
-            _pickled(value, f"step.state[{key!r}]", parts)
+        for key, value in components.state.items():
+            _pickled(value, f"step.state[{key!r}]", components)
         raise
-    return {METHOD: saved | {"of": parts.config.algorithm.step, "reference": parts.frozen.state()}}
+    return {METHOD: saved | {"of": components.config.algorithm.step, "reference": components.frozen.state()}}
 
 
-def _pickled(value: object, name: str, parts: Parts) -> dict[str, Any]:
-    written, tensors = io.BytesIO(), list[Tensor]()
+def _pickled(value: object, name: str, components: Parts) -> dict[str, Any]:
+    buffer = io.BytesIO()
+    tensors: list[Tensor] = []
     try:
-        _Pickler(written, tensors).dump(value)
-        saved = {"state": torch.frombuffer(bytearray(written.getvalue()), dtype=torch.uint8), "tensors": tensors}
-        _unpickled(saved, parts)  # fails now, and not when the trial resumes
+        _Pickler(buffer, tensors).dump(value)
+        saved = {"state": torch.frombuffer(bytearray(buffer.getvalue()), dtype=torch.uint8), "tensors": tensors}
+        _unpickled(saved, components)  # fails now, and not when the trial resumes
     except (pickle.PickleError, TypeError, AttributeError, RecursionError) as error:
         raise ConfigError(f"{name} cannot be saved in a checkpoint ({error}): {_ADVICE}") from error
     return saved
 
 
-def load_method_state(parts: Parts, state: Mapping[str, Any]) -> None:
+def load_method_state(components: Parts, state: Mapping[str, Any]) -> None:
     """Restores what `method_state` returned. The state of another function, as in a trunk, is not taken over."""
     saved = state.get(METHOD)
-    is_own = saved is not None and saved["of"] == parts.config.algorithm.step
-    parts.state.clear()
-    if saved is not None and is_own:
+    is_same_function = saved is not None and saved["of"] == components.config.algorithm.step
+    components.state.clear()
+    if saved is not None and is_same_function:
         try:
-            parts.state.update(_unpickled(saved, parts))
+            components.state.update(_unpickled(saved, components))
         except pickle.UnpicklingError as error:
             raise ConfigError(f"step.state cannot be read from the checkpoint ({error})") from error
-    if parts.frozen is not None:
-        parts.frozen.load_state(saved["reference"] if saved is not None and is_own else {})
+    if components.frozen is not None:
+        components.frozen.load_state(saved["reference"] if saved is not None and is_same_function else {})
 
 
-def _unpickled(saved: Mapping[str, Any], parts: Parts) -> Any:
-    own = {*local_modules(parts.config), *imported_modules(parts.config)}
-    return _Unpickler(io.BytesIO(saved["state"].numpy().tobytes()), saved["tensors"], own).load()
+def _unpickled(saved: Mapping[str, Any], components: Parts) -> Any:
+    custom_modules = {*local_modules(components.config), *imported_modules(components.config)}
+    return _Unpickler(io.BytesIO(saved["state"].numpy().tobytes()), saved["tensors"], custom_modules).load()
 
 
 class _Pickler(pickle.Pickler):
@@ -84,39 +85,39 @@ class _Pickler(pickle.Pickler):
     def __init__(self, file: io.BytesIO, tensors: list[Tensor]) -> None:
         super().__init__(file, protocol=4)
         self._tensors = tensors
-        self._places = dict[int, tuple[int, Tensor]]()
+        self._by_id = dict[int, tuple[int, Tensor]]()
 
     def persistent_id(self, value: Any) -> tuple[int, str, bool, bool] | None:
         if not isinstance(value, Tensor):
             return None
-        if id(value) not in self._places:
-            self._places[id(value)] = len(self._tensors), value  # the tensor stays alive, so its id stays its own
+        if id(value) not in self._by_id:
+            self._by_id[id(value)] = len(self._tensors), value  # the tensor stays alive, so its id stays its own
             self._tensors.append(value.detach().to("cpu", copy=True))
         is_parameter = isinstance(value, torch.nn.Parameter)
-        return self._places[id(value)][0], str(value.device), is_parameter, value.requires_grad and value.is_leaf
+        return self._by_id[id(value)][0], str(value.device), is_parameter, value.requires_grad and value.is_leaf
 
 
 class _Unpickler(pickle.Unpickler):
-    def __init__(self, file: io.BytesIO, tensors: list[Tensor], own_modules: Collection[str]) -> None:
+    def __init__(self, file: io.BytesIO, tensors: list[Tensor], custom_modules: Collection[str]) -> None:
         super().__init__(file)
         self._tensors = tensors
-        self._own = own_modules
+        self._custom_modules = custom_modules
         self._loaded = dict[int, Tensor]()
 
     def persistent_load(self, saved: tuple[int, str, bool, bool]) -> Tensor:
-        place, device, is_parameter, requires_grad = saved
-        if place not in self._loaded:
-            tensor = copy.deepcopy(self._tensors[place]).to(device)
-            self._loaded[place] = (torch.nn.Parameter(tensor, False) if is_parameter else tensor).requires_grad_(
-                requires_grad
-            )
-        return self._loaded[place]
+        index, device, is_parameter, requires_grad = saved
+        if index not in self._loaded:
+            tensor = copy.deepcopy(self._tensors[index]).to(device)
+            if is_parameter:
+                tensor = torch.nn.Parameter(tensor, requires_grad=False)
+            self._loaded[index] = tensor.requires_grad_(requires_grad)
+        return self._loaded[index]
 
     def find_class(self, module: str, name: str) -> Any:
         if name in _NAMES.get(module, ()):
             return super().find_class(module, name)
-        if (module in self._own or module.startswith(_CLASSES_OF)) and "." not in name:
-            found = super().find_class(module, name)
-            if isinstance(found, type) and found.__module__ == module:
-                return found
+        if (module in self._custom_modules or module.startswith(_CLASSES_OF)) and "." not in name:
+            loaded = super().find_class(module, name)
+            if isinstance(loaded, type) and loaded.__module__ == module:
+                return loaded
         raise pickle.UnpicklingError(f"it contains {module}.{name}")

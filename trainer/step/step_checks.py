@@ -1,6 +1,6 @@
 """Records what the calls of a custom step read, and checks the values that it sets as settings are checked.
 
-The results go to the trial's `Effects`. The built-in step has no audit.
+The results go to the trial's `Effects`. The built-in step is not checked.
 """
 
 from __future__ import annotations
@@ -34,35 +34,38 @@ _ASSIGN = Action("", "assign")
 
 
 class Audit:
-    """Follows one step. Values that the function has read count as used once it makes a choice for training."""
+    """Checks one call of a custom step function for lines without an effect, and for invalid values.
+
+    Values that the function has read count as used once it makes a choice for training.
+    """
 
     def __init__(self, parts: Parts, number: int) -> None:
         self._parts = parts
         self._effects = parts.effects
         self._number = number
         self._sampled: list[list[Response]] = []
-        self._lists: dict[Action, tuple[list[Problem], list[Problem]]] = {}
+        self._problem_lists: dict[Action, tuple[list[Problem], list[Problem]]] = {}
         self._configs: list[TrialConfig] = []
         self._has_trained = self._has_chosen = False
 
     # --- what the function gets ---------------------------------------------------------------------------------------
 
     def watch(self, response: Response) -> Response:
-        watched = WatchedResponse.of(response, self._effects)
-        if "parts" not in watched.writes:
-            watched.parts = dict(response.parts)  # metrics read the original
-        return watched
+        tracked = WatchedResponse.of(response, self._effects)
+        if "parts" not in tracked.writes:
+            tracked.parts = dict(response.parts)  # metrics read the original
+        return tracked
 
     def sampled(self, groups: Groups, is_greedy: bool) -> list[list[Response]]:
         if self._sampled:
             self.chose()
         if is_greedy and any(len(group) > 1 for group in groups):
             self._effects.warn(f"{calling_line()}: temperature=0 gives the same response each time. Use n=1")
-        self._sampled = [[self.watch(each) for each in group] for group in groups]
+        self._sampled = [[self.watch(response) for response in group] for group in groups]
         return [list(group) for group in self._sampled]
 
     def gave_problems(self, name: str, problems: list[Problem]) -> None:
-        self._lists[Action(calling_line(), name)] = problems, list(problems)
+        self._problem_lists[Action(calling_line(), name)] = problems, list(problems)
 
     def gave_config(self, config: TrialConfig) -> None:
         self._configs.append(config)
@@ -70,7 +73,7 @@ class Audit:
     # --- what it calls ------------------------------------------------------------------------------------------------
 
     def chose(self) -> None:
-        """A call has got arguments that may depend on anything that the function has read."""
+        """Marks all values that the function has read as used, because a call's arguments may depend on them."""
         self._has_chosen = True
         self._effects.use(self._effects.seen)
 
@@ -84,7 +87,7 @@ class Audit:
         )
 
     def before_assign(self, groups: Groups, algorithm: AlgorithmConfig, settings: Mapping[str, Any]) -> None:
-        self._called(groups, bool(settings))
+        self._record_call(groups, bool(settings))
         call = Action(calling_line(), "assign")
         names = _read_by_assign(algorithm)
         self._effects.use([_ASSIGN])
@@ -100,20 +103,21 @@ class Audit:
                 self._effects.miss(action, is_certain=action not in self._effects.seen)
         if algorithm.baseline is Baseline.critic:  # it learns from the returns, whatever becomes of the advantages
             self._effects.use([call])
-        self._check_sizes(groups, algorithm, call.place)
+        self._check_group_sizes(groups, algorithm, call.place)
 
     def after_assign(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
         call = Action(calling_line(), "assign")
         for response in _flat(groups):
             writes_of(response)["advantage"] = call
         for group in groups:
-            for text in _reward_faults([each for each in group if each.advantage is not None], algorithm):
+            for text in _reward_faults([response for response in group if response.advantage is not None], algorithm):
                 self._effects.warn(text)
 
     def updating(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
-        """For `update` and `gradient`."""
-        self._called(groups, has_arguments=algorithm is not self._parts.config.algorithm)
-        effects, names = self._effects, _read_by_update(algorithm)
+        """Records which fields `Step.update` or `Step.gradient` reads, and which it ignores."""
+        self._record_call(groups, has_arguments=algorithm is not self._parts.config.algorithm)
+        effects = self._effects
+        names = _read_by_update(algorithm)
         if "ref_logprobs" in names:
             effects.use([REFERENCE])
         for response in _flat(groups):
@@ -134,30 +138,30 @@ class Audit:
     def planned(self, lr_scale: float, is_usual: bool) -> None:
         if not is_usual:
             self.chose()
-        self._expect(
+        self._expect_effect(
             Action("", "lr_scale"), lr_scale > 0, f"{calling_line()} has trained only with lr_scale=0. Raise it"
         )
 
-    def _called(self, groups: Groups, has_arguments: bool) -> None:
+    def _record_call(self, groups: Groups, has_arguments: bool) -> None:
         self._effects.catch_up()
         self._effects.has_state |= bool(self._parts.state)
         if has_arguments or groups != self._sampled:
             self.chose()
 
-    def _expect(self, action: Action, has_effect: bool, text: str) -> None:
+    def _expect_effect(self, action: Action, has_effect: bool, text: str) -> None:
         self._effects.expect(action, text)
         if has_effect:
             self._effects.use([action])
 
-    def _check_sizes(self, groups: Groups, algorithm: AlgorithmConfig, place: str) -> None:
+    def _check_group_sizes(self, groups: Groups, algorithm: AlgorithmConfig, location: str) -> None:
         is_dpo = algorithm.objective is Objective.dpo
         if not groups or algorithm.zero_variance_weight or not (is_dpo or algorithm.baseline in GROUP_BASELINES):
             return
-        action = Action(place, "groups")
-        self._expect(
+        action = Action(location, "groups")
+        self._expect_effect(
             action,
             any(len(group) > 1 for group in groups),
-            f"{place} gives step.assign only groups of one response, which have nothing to compare with. Use larger "
+            f"{location} gives step.assign only groups of one response, which have nothing to compare with. Use larger "
             "groups, or algorithm=reinforce",
         )
         self._effects.miss(action, is_certain=groups == self._sampled)
@@ -167,11 +171,11 @@ class Audit:
     def end(self) -> None:
         config, effects = self._parts.config, self._effects
         effects.catch_up()
-        for action, (given, original) in self._lists.items():
-            if given != original:
+        for action, (current, original) in self._problem_lists.items():
+            if current != original:
                 text = f"{action.place} gets a copy of step.{action.what}. Pass the changed list to step.sample"
-                self._expect(action, self._has_chosen or bool(self._parts.state), text)
-        if any(each != config for each in self._configs):
+                self._expect_effect(action, self._has_chosen or bool(self._parts.state), text)
+        if any(config_copy != config for config_copy in self._configs):
             effects.warn(
                 f"{config.algorithm.step} changes step.config, which has no effect. Give the setting to a call, as in "
                 "step.update(groups, lr_scale=0.5)"
@@ -233,14 +237,14 @@ def _needing_assign(config: TrialConfig) -> Iterable[str]:
 
 
 def _check_finite(response: Response, names: Collection[str]) -> None:
-    for place, name in written(response, _SCORES):
+    for location, name in written(response, _SCORES):
         if name in names and not torch.as_tensor(getattr(response, name)).isfinite().all():
-            raise ConfigError(f"{place} sets response.{name} to NaN or infinity: check for a logarithm of zero")
+            raise ConfigError(f"{location} sets response.{name} to NaN or infinity: check for a logarithm of zero")
 
 
 def _reward_faults(kept: Sequence[Response], algorithm: AlgorithmConfig) -> Iterator[str]:
-    """Changed grades of one group that break what `algorithm_errors` ensures for the built-in rewards."""
-    changed = [each for each in kept if written(each, ["reward", "verdict"])]
+    """Warns of changed grades in a group that break the rules which are validated for built-in rewards."""
+    changed = [response for response in kept if written(response, ["reward", "verdict"])]
     if not changed or algorithm.advantage is not None:
         return
     direction = {Sign.positive: 1, Sign.negative: -1, Sign.both: 0}[algorithm.sign]
@@ -251,11 +255,11 @@ def _reward_faults(kept: Sequence[Response], algorithm: AlgorithmConfig) -> Iter
                 f"{first.place} reverses the gradient of a response that algorithm.sign={algorithm.sign} selects. "
                 "Set response.correct and response.reward together"
             )
-    place = written(changed[0], ["reward", "verdict"])[0].place
-    rewards = [float(each.reward) for each in kept]
-    divides_by_spread = algorithm.normalize is Normalize.group_std and algorithm.baseline not in GROUP_BASELINES
-    if divides_by_spread and algorithm.sign is Sign.both and min(rewards) == max(rewards) and kept[0].advantage:
+    location = written(changed[0], ["reward", "verdict"])[0].place
+    rewards = [float(response.reward) for response in kept]
+    divides_by_std = algorithm.normalize is Normalize.group_std and algorithm.baseline not in GROUP_BASELINES
+    if divides_by_std and algorithm.sign is Sign.both and min(rewards) == max(rewards) and kept[0].advantage:
         yield (
-            f"{place} gives a group equal rewards, so algorithm.normalize=group_std divides by zero. "
+            f"{location} gives a group equal rewards, so algorithm.normalize=group_std divides by zero. "
             "Set algorithm.baseline=group_mean"
         )

@@ -1,7 +1,7 @@
-"""Checks that the generator and the engine have the same policy.
+"""Checks that the sampler and the engine have the same policy.
 
 Both calculate the log-probability of each sampled token. The engine scores samples anyway, so the comparison costs
-nothing. (If the generator's values replace the engine's, the engine scores a few samples only for this check.) For
+nothing. (If the sampler's values replace the engine's, the engine scores a few samples only for this check.) For
 vLLM, `trainer.sampling.vllm_weights` also compares the weights themselves.
 """
 
@@ -31,7 +31,7 @@ def check_sync(
 ) -> dict[str, float]:
     """Compares both log-probabilities on samples drawn since the last weight transfer and scored before any update.
 
-    Returns the sync/* metrics, or nothing for a generator without log-probabilities. The mean difference on the first
+    Returns the sync/* metrics, or nothing for a sampler without log-probabilities. The mean difference on the first
     samples, from the untrained base model, is stored as the floor. Later means must not exceed max(1e-4, 5 floors),
     or max(0.008, 5 floors, 0.2 times the mean of 1 - p) if the policy computes in the `dtype` bfloat16.
     Raises `SyncError` if they do, and `DivergedError` if the policy's log-probabilities are not finite, which also
@@ -46,20 +46,24 @@ def check_sync(
     ]
     if not pairs:
         return {}
-    sampled, scored = (torch.cat(each) for each in zip(*pairs, strict=True))
-    tokens = (sampled - scored).abs().double()
-    mean, largest = tokens.mean().item(), tokens.max().item()
-    first = progress.sync_floor is None
+    sampled, scored = (torch.cat(rows) for rows in zip(*pairs, strict=True))
+    differences = (sampled - scored).abs().double()
+    mean, largest = differences.mean().item(), differences.max().item()
+    is_first = progress.sync_floor is None
     if progress.sync_floor is None:
         progress.sync_floor = mean
     tolerance = BFLOAT16_TOLERANCE if dtype is torch.bfloat16 else TOLERANCE
-    bound = FLOOR_LIMIT if first else max(tolerance, FLOOR_FACTOR * progress.sync_floor)
+    bound = FLOOR_LIMIT if is_first else max(tolerance, FLOOR_FACTOR * progress.sync_floor)
     if dtype is torch.bfloat16:
-        # The generator's p: tokens that it sampled from stale weights are unlikely for the engine.
+        # The sampler's p: tokens that it sampled from stale weights are unlikely for the engine.
         bound = max(bound, PER_UNCERTAINTY * (1 - sampled.exp().mean().item()))
     if not mean <= bound:  # also true for NaN
         raise SyncError(
-            f"the generator's log-probabilities differ from the engine's by {mean:.2g} a token (bound {bound:.2g}): "
-            + ("it computes another model than the engine" if first else "it does not sample from the trained weights")
+            f"the sampler's log-probabilities differ from the engine's by {mean:.2g} a token (bound {bound:.2g}): "
+            + (
+                "it computes another model than the engine"
+                if is_first
+                else "it does not sample from the trained weights"
+            )
         )
     return {keys.SYNC_LOGPROB_DIFF_MEAN: mean, keys.SYNC_LOGPROB_DIFF_MAX: largest}

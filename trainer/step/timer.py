@@ -22,13 +22,13 @@ class Clock:
     def __init__(self, on_phase: OnPhase) -> None:
         self.seconds: dict[str, float] = {}
         self.on_phase = on_phase
-        self._doing = ""
+        self._current_phase = ""
 
     @contextmanager
     def __call__(self, phase: str) -> Iterator[None]:
-        if phase != self._doing:
+        if phase != self._current_phase:
             self.on_phase(DOING[phase])
-        self._doing = phase
+        self._current_phase = phase
         start = time.perf_counter()
         yield
         self.seconds[phase] = self.seconds.get(phase, 0.0) + time.perf_counter() - start

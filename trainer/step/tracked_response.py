@@ -31,34 +31,38 @@ _SLOTS = {field.name: vars(Response)[field.name] for field in fields(Response)}
 
 
 class WatchedResponse(Response):
-    """writes: the action that has set each field last. Copies keep it, and a checkpoint has a plain `Response`."""
+    """A response that records the reads and writes of its fields. A checkpoint stores it as a plain `Response`.
+
+    Attributes:
+        writes: The action that has set each field last. Copies keep it.
+    """
 
     __slots__ = ("_effects", "writes")
     _effects: Effects
     writes: dict[str, Action]
     _original: ClassVar[WatchedResponse | None] = None  # `dataclasses.replace` reads it, and then calls the constructor
 
-    def __init__(self, *values: Any, **named: Any) -> None:
+    def __init__(self, *values: Any, **keywords: Any) -> None:
         original, WatchedResponse._original = WatchedResponse._original, None
-        given = Response(*values, **named)
+        plain = Response(*values, **keywords)
         if original is None:
-            self._fill(given, Effects())
+            self._copy_fields_from(plain, Effects())
             return
-        self._fill(original, original._effects)
+        self._copy_fields_from(original, original._effects)
         caller = sys._getframe(1)
         while caller.f_back is not None and is_copying(caller):
             caller = caller.f_back
-        for name, value in _values(given).items():
+        for name, value in _values(plain).items():
             if value is not getattr(original, name):
-                self._set(name, value, is_own(caller))
+                self._set_field(name, value, is_own(caller))
 
     @classmethod
     def of(cls, response: Response, effects: Effects) -> Self:
-        watched = cls.__new__(cls)
-        watched._fill(response, effects)
-        return watched
+        tracked = cls.__new__(cls)
+        tracked._copy_fields_from(response, effects)
+        return tracked
 
-    def _fill(self, response: Response, effects: Effects) -> None:
+    def _copy_fields_from(self, response: Response, effects: Effects) -> None:
         effects.catch_up()
         self._effects, self.writes = effects, dict(writes_of(response))
         for name, value in _values(response).items():
@@ -81,31 +85,33 @@ class WatchedResponse(Response):
     @property
     def correct(self) -> bool:
         if not is_own(sys._getframe(1)):
-            self._note_read("verdict")
+            self._record_read("verdict")
         return self.verdict is Verdict.correct
 
     @correct.setter
     def correct(self, value: bool) -> None:
-        self._set("verdict", Verdict.correct if value else Verdict.wrong, by_minrl=False)
+        self._set_field("verdict", Verdict.correct if value else Verdict.wrong, by_minrl=False)
 
-    def _set(self, name: str, value: Any, by_minrl: bool) -> None:
+    def _set_field(self, name: str, value: Any, by_minrl: bool) -> None:
         self._effects.catch_up()
         if name == "verdict" and isinstance(value, str):
             value = Verdict.__members__.get(value, value)
         if by_minrl:
             self.writes.pop(name, None)
         elif name in ADVICE:
-            self._note_write(name, calling_line(), _differs(getattr(self, name), value))
+            self._record_write(name, calling_line(), _differs(getattr(self, name), value))
         _SLOTS[name].__set__(self, value)
 
-    def _note_write(self, name: str, place: str, is_change: bool) -> None:
-        action = self.writes[name] = Action(place, name)
+    def _record_write(self, name: str, location: str, is_change: bool) -> None:
+        action = self.writes[name] = Action(location, name)
         self._effects.feed(self._effects.seen, action)
         if is_change:
-            shown = "correct" if name == "verdict" else name
-            self._effects.expect(action, f"{place} sets response.{shown}, but no update has used it. {ADVICE[name]}")
+            public_name = "correct" if name == "verdict" else name
+            self._effects.expect(
+                action, f"{location} sets response.{public_name}, but no update has used it. {ADVICE[name]}"
+            )
 
-    def _note_read(self, name: str) -> None:
+    def _record_read(self, name: str) -> None:
         self._effects.catch_up()
         self._effects.seen.update(written(self, [name]))
         if name == "ref_logprobs":
@@ -113,11 +119,11 @@ class WatchedResponse(Response):
         value = getattr(self, name)
         if (before := _version(value)) is None:
             return
-        place = calling_line()
+        location = calling_line()
 
         def note_change_in_place() -> None:
             if _version(value) != before:
-                self._note_write(name, place, is_change=True)
+                self._record_write(name, location, is_change=True)
 
         self._effects.defer(note_change_in_place)
 
@@ -128,11 +134,11 @@ def _watched_field(name: str) -> property:
         if is_copying(caller):
             WatchedResponse._original = response
         elif not is_own(caller):
-            response._note_read(name)
+            response._record_read(name)
         return _SLOTS[name].__get__(response)
 
     def write(response: WatchedResponse, value: Any) -> None:
-        response._set(name, value, is_own(sys._getframe(1)))
+        response._set_field(name, value, is_own(sys._getframe(1)))
 
     return property(read, write)
 
@@ -162,9 +168,9 @@ def _differs(old: Any, new: Any) -> bool:
 
 
 def _version(value: Any) -> object:
-    """What differs after a change in place; None if the value cannot change."""
+    """A stamp that changes if `value` is modified in place; None if it cannot be modified."""
     if isinstance(value, Tensor) and not value.is_inference():
         return value._version
     if isinstance(value, dict):
-        return {key: id(each) for key, each in value.items()}
+        return {key: id(item) for key, item in value.items()}
     return None

@@ -44,10 +44,14 @@ class Level:
     within_reach: bool = True
 
     def __post_init__(self) -> None:
-        for name, least, most in (("operands", 1, MOST_OPERANDS), ("low", 0, LARGEST), ("high", self.low, LARGEST)):
+        for name, minimum, maximum in (
+            ("operands", 1, MOST_OPERANDS),
+            ("low", 0, LARGEST),
+            ("high", self.low, LARGEST),
+        ):
             value = getattr(self, name)
-            if type(value) is not int or not least <= value <= most:
-                raise ValueError(f"a level's {name}={value} must be a whole number from {least} to {most:,}")
+            if type(value) is not int or not minimum <= value <= maximum:
+                raise ValueError(f"a level's {name}={value} must be a whole number from {minimum} to {maximum:,}")
         if isinstance(self.share, bool) or not isinstance(self.share, int | float) or not 0 <= self.share <= LARGEST:
             raise ValueError(f"a level's share={self.share} is not a valid share: write 1, or more than others have")
         if not isinstance(self.within_reach, bool):
@@ -110,8 +114,8 @@ class ArithmeticTask:
         total = sum(level.share for level in self._levels.values())
         for name, level in self._levels.items():
             if split == "train" and self.out_of_reach is not None and level.share:
-                side = 1 - self.out_of_reach if level.within_reach else self.out_of_reach
-                yield name, level, round(count * side * level.share / self._parts(level.within_reach))
+                reach_share = 1 - self.out_of_reach if level.within_reach else self.out_of_reach
+                yield name, level, round(count * reach_share * level.share / self._parts(level.within_reach))
             else:
                 yield name, level, round(count * level.share / total)
 
@@ -165,16 +169,16 @@ class ArithmeticTask:
         problems: list[Problem] = []
         for name, level, wanted in self._shares(split, count):
             rng = random.Random(derive(self.seed, "arithmetic", split, name))
-            found: dict[str, Problem] = {}
+            by_prompt: dict[str, Problem] = {}
             for _ in range(200 * wanted):
-                if len(found) == wanted:
+                if len(by_prompt) == wanted:
                     break
                 numbers = _numbers(rng, level)
                 if is_held_out(prompt_of(numbers)) == held_out:
-                    found[prompt_of(numbers)] = _problem(name, level, numbers)
-            if len(found) < wanted:
+                    by_prompt[prompt_of(numbers)] = _problem(name, level, numbers)
+            if len(by_prompt) < wanted:
                 raise ValueError(_too_few(name, wanted, split))
-            problems += found.values()
+            problems += by_prompt.values()
         random.Random(derive(self.seed, "arithmetic", split)).shuffle(problems)
         return problems
 

@@ -85,25 +85,30 @@ class DataTask:
 
     def train(self) -> Sequence[Problem]:
         """The training rows in order. Raises `ConfigError` if a held-out question is among them."""
-        held = {problem.asked: problem for problem in self.heldout()}
+        heldout = {problem.asked: problem for problem in self.heldout()}
         problems = self._problems(None)
-        shared = [problem for problem in problems if problem.asked in held]
-        if self._eval and shared:
+        leaked = [problem for problem in problems if problem.asked in heldout]
+        if self._eval and leaked:
             raise ConfigError(
-                f"{len(shared)} rows of {self._train} have a held-out question, e.g. {shared[0].id} that of "
-                f"{held[shared[0].asked].id}: remove them from one of the files"
+                f"{len(leaked)} rows of {self._train} have a held-out question, e.g. {leaked[0].id} that of "
+                f"{heldout[leaked[0].asked].id}: remove them from one of the files"
             )
-        if len(shared) == len(problems):
+        if len(leaked) == len(problems):
             raise ConfigError(f"all rows of {self._train} have the same question: at least two are needed")
-        return [problem for problem in problems if problem.asked not in held]
+        return [problem for problem in problems if problem.asked not in heldout]
 
     def heldout(self) -> Sequence[Problem]:
         """The rows of `eval`, or else all rows with one of the questions that are held back."""
         if self._eval:
             return [problem for name in self._eval for problem in self._problems(name)]
         problems = self._problems(None)
-        held = {each.asked for each in held_back(list({each.asked: each for each in problems}.values()))}
-        return [replace(each, split_set=HELD_BACK, difficulty=HELD_BACK) for each in problems if each.asked in held]
+        distinct = list({problem.asked: problem for problem in problems}.values())
+        heldout_prompts = {problem.asked for problem in held_back(distinct)}
+        return [
+            replace(problem, split_set=HELD_BACK, difficulty=HELD_BACK)
+            for problem in problems
+            if problem.asked in heldout_prompts
+        ]
 
     def verify(self, problem: Problem, response: str) -> Verdict:
         raise ConfigError(NO_REWARD)
@@ -140,17 +145,17 @@ class DataTask:
             rows: list[tuple[int, Mapping[str, Any]]] = list(enumerate(map(_cells, read_prepared(path)), 1))
         else:
             table = open_table(path, has_header=self._settings[name or TRAIN].has_header)
-            rows = [(number, {each: row.get(each) for each in table.columns}) for number, row in table.rows()]
+            rows = [(number, {column: row.get(column) for column in table.columns}) for number, row in table.rows()]
         if not rows:
             raise ConfigError(f"{path} has no rows")
-        plain = list(rows[0][1])
-        columns = with_nested(plain, [row for _, row in rows[:TOP]])
+        top_level_columns = list(rows[0][1])
+        columns = with_nested(top_level_columns, [row for _, row in rows[:TOP]])
         settings, answers = _choose_columns(
             self._settings[name or TRAIN], columns, [row for _, row in rows[:TOP]], path
         )
         reader = RowReader(str(path), columns, lambda: ((f"row {number}", row) for number, row in rows), settings)
         self._readers[name] = reader
-        system_column, solved = column_detection.system_column(plain), has_solutions(str(settings.question))
+        system_column, solved = column_detection.system_column(top_level_columns), has_solutions(str(settings.question))
         problems = []
         for number, cells in rows:
             content = reader.read(f"row {number}", cells)
@@ -171,11 +176,11 @@ class DataTask:
                 difficulty=name or "data",
             )
             prompt = prompt_of(problem)
-            given = column_detection.messages_in(content.question)
-            if given or self._chat:  # also for a finished prompt, which the model gets as plain text
+            messages = column_detection.messages_in(content.question)
+            if messages or self._chat:  # also for a finished prompt, which the model gets as plain text
                 prompt = problem.messages
-            if given and len(given) == len(prompt) and "role" in given[0] and not self._instruction:
-                prompt = list(map(dict, given))  # as they are, with all their keys
+            if messages and len(messages) == len(prompt) and "role" in messages[0] and not self._instruction:
+                prompt = list(map(dict, messages))  # as they are, with all their keys
             is_derived = settings.answer is not None and (settings.choices or settings.answer not in columns)
             derived = {"answer": answer, "ground_truth": answer} if is_derived else {}
             self._rows[problem.id] = Row(
@@ -234,9 +239,9 @@ def _choose_columns(
     if len(questions) != 1:
         if message := describe_missing_header(settings, str(path), columns, rows):
             raise ConfigError(message)
-        why = f"both {' and '.join(questions[:2])} may hold" if questions else "no column has a usual name for"
+        reason = f"both {' and '.join(questions[:2])} may hold" if questions else "no column has a usual name for"
         raise ConfigError(
-            f"{path}: {why} the question: add {settings.name('question')}=COLUMN, one of {', '.join(columns)}, "
+            f"{path}: {reason} the question: add {settings.name('question')}=COLUMN, one of {', '.join(columns)}, "
             "or a template over them"
         )
     if settings.answer is not None:
@@ -251,7 +256,7 @@ def _choose_columns(
 def _path(key: str, path: object) -> Path:
     if not isinstance(path, str) or not path:
         raise ConfigError(f"{key}={path!r} must be the path of a data file or of a prepared set")
-    found = local_path(path, f"task.params.{key}")
-    if not found.exists():
+    data_path = local_path(path, f"task.params.{key}")
+    if not data_path.exists():
         raise MissingError(f"task.params.{key}={path} not found")
-    return found
+    return data_path

@@ -1,4 +1,4 @@
-r"""Competition mathematics from data sets, graded by `trainer.rewards.answers`.
+r"""Competition mathematics from datasets, graded by `trainer.rewards.answers`.
 
     prompt    What is $1+1$?
               Let's think step by step and output the final answer within \boxed{}.
@@ -6,7 +6,7 @@ r"""Competition mathematics from data sets, graded by `trainer.rewards.answers`.
 
 Only the last ``\boxed{}`` of a response counts. The prompt asks for it, and a response must not be rewarded for one of
 several numbers in its reasoning. (For prompts that do not ask for a box, `take` can choose the last number.) `minrl
-data prepare` creates the data sets, and records whether their questions ask for a bare number.
+data prepare` creates the datasets, and records whether their questions ask for a bare number.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ class MathTask:
         question_file: str | None = None,
         columns: Mapping[str, Mapping[str, Any]] | None = None,
     ) -> None:
-        """`train` is one data set: a folder of `minrl data prepare`, or a data file, which is cleaned like one.
+        """`train` is one dataset: a folder of `minrl data prepare`, or a data file, which is cleaned like one.
 
         - `eval`: held-out sets by name, or a list of folders, whose names are then used. Without it, a part of `train`
           is held out.
@@ -95,7 +95,7 @@ class MathTask:
         - `chat`: whether prompts are messages for the model's chat template, or plain text to continue
         - `system`: the system message. It replaces those of the data, with a warning.
         - `take`: a `trainer.rewards.answers.Take`
-        - `expects`: a `trainer.rewards.answers.Expects`; None for what each data set records
+        - `expects`: a `trainer.rewards.answers.Expects`; None for what each dataset records
         - `tolerance`: for problems without their own ("0.1", "2%")
         - `time_limit_s`: processor time for each check, in one of `processes` processes
         - `checker`: a `trainer.rewards.answers.Checker`
@@ -142,11 +142,11 @@ class MathTask:
         self._instruction = instruction
         self._system = system
         self._chat = chat
-        alone = checker == Checker.math_verify
-        self._pool = CheckerPool(processes, time_limit_s, worker=MATH_VERIFY if alone else WORKER)
+        uses_math_verify = checker == Checker.math_verify
+        self._pool = CheckerPool(processes, time_limit_s, worker=MATH_VERIFY if uses_math_verify else WORKER)
 
     def train(self) -> Sequence[Problem]:
-        """The training problems, in the data set's order. Raises `ConfigError` if a held-out question is among them."""
+        """The training problems, in the dataset's order. Raises `ConfigError` if a held-out question is among them."""
         if self._training is None:
             self._training = self._without_held_out()
         if not self._training and self._notes:
@@ -191,10 +191,10 @@ class MathTask:
         """For each data file, the ids of the problems that are used only with cleaning, or only without it."""
         changed = []
         for path, file in self._raw.items():
-            kept = {row.id for row in self._rows(path)}
+            kept_ids = {row.id for row in self._rows(path)}
             if path == self._train and self._eval and self.cleans_files:
-                kept = {problem.id for problem in self._without_held_out()}
-            changed.append(sorted(kept ^ {row.id for row in first_copies(file.problems)}))
+                kept_ids = {problem.id for problem in self._without_held_out()}
+            changed.append(sorted(kept_ids ^ {row.id for row in first_copies(file.problems)}))
         return changed
 
     def heldout(self) -> Sequence[Problem]:
@@ -238,8 +238,10 @@ class MathTask:
             reduce_to_letter(answer, problem.prompt) if answer and problem.id in self._lettered else answer
             for (problem, _), answer in zip(pairs, answers, strict=True)
         ]
-        asked = [(_reference(problem), answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer]
-        verdicts = iter(_compare_texts(asked) if self._is_exact else self._pool.check(asked))
+        to_check = [
+            (_reference(problem), answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer
+        ]
+        verdicts = iter(_compare_texts(to_check) if self._is_exact else self._pool.check(to_check))
         return [next(verdicts) if answer else Verdict.unparsable for answer in answers]
 
     def answer(self, response: str) -> str | None:
@@ -263,11 +265,11 @@ class MathTask:
         warnings = []
         if path not in self._raw:
             warnings.append(f"{path} was prepared for the maths checker: give checker=exact the original file")
-        if lost := [row for row in self._rows(path) if self._find(given(row.answer, self._take)) != row.answer]:
+        if unmatchable := [row for row in self._rows(path) if self._find(given(row.answer, self._take)) != row.answer]:
             warnings.append(
-                f"{path}: take={self._take} cannot read the answer of {plural(len(lost), 'row')}, such as "
-                f"{lost[0].answer[:40]!r} in {lost[0].id}. Set task.params.take=last_tag, and ask for <answer> tags in "
-                "task.params.instruction"
+                f"{path}: take={self._take} cannot read the answer of {plural(len(unmatchable), 'row')}, such as "
+                f"{unmatchable[0].answer[:40]!r} in {unmatchable[0].id}. Set task.params.take=last_tag, and ask "
+                "for <answer> tags in task.params.instruction"
             )
         return warnings
 
@@ -275,7 +277,11 @@ class MathTask:
         return "choices" in (self._settings[path].given if path in self._raw else _read_settings(path))
 
     def _find_instruction(self, row: PreparedProblem) -> str:
-        """After a finished prompt, it would begin the response. Only a custom one for plain text may mean that."""
+        """The instruction to append to a row's prompt.
+
+        After a finished chat prompt, it would become a response prefix. So only a custom instruction for plain text is
+        appended there.
+        """
         return "" if (self._chat or self._instruction == INSTRUCTION) and _is_finished(row) else self._instruction
 
     def _form(self, answer: str) -> str:
@@ -285,7 +291,7 @@ class MathTask:
         return taken(response, self._take)
 
     def _problems(self, path: Path, split_set: str | None) -> list[Problem]:
-        if (path, split_set) not in self._known:  # a data set is needed several times, but read and hashed only once
+        if (path, split_set) not in self._known:  # a dataset is needed several times, but read and hashed only once
             self._known[path, split_set] = self._read(path, split_set)
         return self._known[path, split_set]
 
@@ -293,12 +299,12 @@ class MathTask:
         """A tenth of the training set, at most 500 problems, for evaluation if there is no held-out set."""
         if self._held is None:
             problems = self._problems(self._train, None)
-            asked = {problem.asked for problem in held_back(problems)}
-            self._held = [problem for problem in problems if problem.asked in asked]
+            heldout_prompts = {problem.asked for problem in held_back(problems)}
+            self._held = [problem for problem in problems if problem.asked in heldout_prompts]
         return self._held
 
     def _rows(self, path: Path) -> list[PreparedProblem]:
-        """The rows of a data set, with the system message that the model gets."""
+        """The rows of a dataset, with the system message that the model gets."""
         if path not in self._prepared:
             rows = self._file_rows(path) if path in self._raw else read_prepared(path)
             if self._system is not None:
@@ -318,36 +324,36 @@ class MathTask:
         return cleaned.problems
 
     def _without_held_out(self) -> list[Problem]:
-        """The training problems. A file that is cleaned loses held-out questions. In other sets, these are named."""
+        """The training problems. Cleaning drops held-out questions from a file; other leaks are reported."""
         rows = self._rows(self._train)
         problems = self._problems(self._train, None)
         if not self._eval:
-            held = {problem.id for problem in self._held_back()}
-            trained = [row for row in rows if row.id not in held]
-            self._note_lookalikes(trained, {HELD_BACK: [row for row in rows if row.id in held]})
-            return [problem for problem in problems if problem.id not in held]
+            heldout_ids = {problem.id for problem in self._held_back()}
+            trained = [row for row in rows if row.id not in heldout_ids]
+            self._note_lookalikes(trained, {HELD_BACK: [row for row in rows if row.id in heldout_ids]})
+            return [problem for problem in problems if problem.id not in heldout_ids]
         if self._train not in self._raw or not self.cleans_files:
             self._check_leaks(rows)
             return problems
         sets = {name: self._rows(path) for name, path in self._eval.items()}
-        ledger = Ledger()
-        trained = list(without_overlap(rows, sets, ledger, self.clean_version or EXACT_CLEANING))
-        for name, count in ledger.counts.overlap.items():
+        cleaning_log = Ledger()
+        trained = list(without_overlap(rows, sets, cleaning_log, self.clean_version or EXACT_CLEANING))
+        for name, count in cleaning_log.counts.overlap.items():
             if count:
                 self._notes.append(f"{self._train}: left out, question of {name}: {plural(count, 'row')}")
         self._note_lookalikes(trained, sets)
-        kept = {row.id for row in trained}
-        return [problem for problem in problems if problem.id in kept]
+        kept_ids = {row.id for row in trained}
+        return [problem for problem in problems if problem.id in kept_ids]
 
     def _check_leaks(self, rows: Sequence[PreparedProblem]) -> None:
         """Raises `ConfigError` for held-out questions among the rows. Those with other spacing only get a note."""
         # Comparing a million questions again with an excluded set would take a minute.
         sets = {name: self._rows(path) for name, path in self._eval.items() if not was_excluded(path, self._train)}
-        for name, held in sets.items():
-            index = QuestionIndex({name: held}, EXACT_CLEANING)
-            if shared := sum(index.find_copy(row) is not None for row in rows):
+        for name, heldout_rows in sets.items():
+            index = QuestionIndex({name: heldout_rows}, EXACT_CLEANING)
+            if num_leaked := sum(index.find_copy(row) is not None for row in rows):
                 raise ConfigError(
-                    f"{shared} questions of {name} are in the training set {self._train}: "
+                    f"{num_leaked} questions of {name} are in the training set {self._train}: "
                     f"prepare it again with --exclude {self._eval[name]}"
                 )
         self._note_lookalikes(rows, sets)
@@ -420,24 +426,24 @@ def _reference(problem: Problem) -> Reference:
     return Reference(problem.answer, Expects(problem.expects or Expects.expression), problem.tolerance)
 
 
-def _word(what: str, word: str, words: type[W]) -> W:
-    if word not in list(words):
-        raise ConfigError(f"{what}={word!r} is unknown: write {' or '.join(words)}")
-    return words(word)
+def _word(setting: str, value: str, enum_class: type[W]) -> W:
+    if value not in list(enum_class):
+        raise ConfigError(f"{setting}={value!r} is unknown: write {' or '.join(enum_class)}")
+    return enum_class(value)
 
 
 def named_sets(sets: Mapping[str, str] | Sequence[str]) -> dict[str, str]:
     if isinstance(sets, str):
         raise ConfigError(f"eval={sets!r} is one text: write eval={{<name>: {sets}}}")
-    named = dict(sets) if isinstance(sets, Mapping) else {Path(path).name: path for path in sets}
-    if len(named) < len(sets):
+    paths = dict(sets) if isinstance(sets, Mapping) else {Path(path).name: path for path in sets}
+    if len(paths) < len(sets):
         raise ConfigError("two folders of eval have the same name: write eval={<name>: <folder>, ...}")
-    return named
+    return paths
 
 
-def _path(what: str, path: object) -> Path:
+def _path(setting: str, path: object) -> Path:
     if not isinstance(path, str) or not path:
         raise ConfigError(
-            f"{what}={path!r} is not a prepared data set: give task.params.{what.replace(' ', '.')}=<folder>"
+            f"{setting}={path!r} is not a prepared dataset: give task.params.{setting.replace(' ', '.')}=<folder>"
         )
-    return local_path(path, f"task.params.{what.replace(' ', '.')}")
+    return local_path(path, f"task.params.{setting.replace(' ', '.')}")

@@ -88,15 +88,15 @@ class WordProblemsTask:
     NOT_IN_THE_BASE: ClassVar[tuple[str, ...]] = ("out_of_reach", "heldout_out_of_reach")
 
     def __post_init__(self) -> None:
-        for name, least, most in (
+        for name, minimum, maximum in (
             ("train_problems", 1, MOST_PROBLEMS),
             ("heldout_problems", 1, MOST_PROBLEMS // HELD_OUT_ONE_IN),
             ("largest", 10, LARGEST_RESULT),
             ("most_steps", 1, 2),
         ):
             value = getattr(self, name)
-            if type(value) is not int or not least <= value <= most:
-                raise ValueError(f"{name}={value} must be a whole number from {least} to {most:,}")
+            if type(value) is not int or not minimum <= value <= maximum:
+                raise ValueError(f"{name}={value} must be a whole number from {minimum} to {maximum:,}")
         if type(self.final_sentence) is not bool:
             raise ValueError(f"final_sentence={self.final_sentence} must be true or false")
         for name in ("out_of_reach", "heldout_out_of_reach"):
@@ -126,24 +126,27 @@ class WordProblemsTask:
 
     def answer(self, response: str) -> str | None:
         """The last number, in one spelling."""
-        found = last_number(after_thinking(response) or "")
-        return canonical(found) if found else None
+        number = last_number(after_thinking(response) or "")
+        return canonical(number) if number else None
 
     def _mixed(self, split: str, count: int, share: float) -> Sequence[Problem]:
         """`count` problems, with `share` out of reach. These are spread evenly, so that the first ones have it, too."""
-        held_out, hard = split == "heldout", round(count * share)
-        usual = iter(self._first(split, count - hard, held_out))
-        harder = iter(self._first(f"{split} out of reach", hard, held_out, operations=(2,)))
-        return [next(harder if (at + 1) * hard // count > at * hard // count else usual) for at in range(count)]
+        held_out, num_hard = split == "heldout", round(count * share)
+        usual = iter(self._first(split, count - num_hard, held_out))
+        harder = iter(self._first(f"{split} out of reach", num_hard, held_out, operations=(2,)))
+        return [
+            next(harder if (index + 1) * num_hard // count > index * num_hard // count else usual)
+            for index in range(count)
+        ]
 
     def _first(self, split: str, count: int, held_out: bool, operations: Sequence[int] = ()) -> Sequence[Problem]:
         """The first `count` different problems."""
-        found: dict[str, Problem] = {}
+        by_id: dict[str, Problem] = {}
         for problem, _ in self._problems(derive(self.seed, "word problems", split), held_out, operations):
-            if len(found) == count:
+            if len(by_id) == count:
                 break
-            found.setdefault(problem.id, problem)
-        return list(found.values())
+            by_id.setdefault(problem.id, problem)
+        return list(by_id.values())
 
     def _problems(self, seed: int, held_out: bool, operations: Sequence[int] = ()) -> Iterator[tuple[Problem, str]]:
         """An endless stream of problems with their solutions. `operations` replaces the range up to `most_steps`."""
@@ -176,7 +179,7 @@ def _numbers(rng: random.Random, formula: str, largest: int) -> tuple[dict[str, 
 
 
 def solution(formula: str, numbers: dict[str, int]) -> list[str] | None:
-    """``["12 + 7 = 19", "19 - 4 = 15"]``, or None if a step has no suitable result."""
+    """The steps of a formula, as in ``["12 + 7 = 19", "19 - 4 = 15"]``; None if one has no suitable result."""
     first, *rest = formula.split()
     total, steps = numbers[first], []
     for sign, letter in zip(rest[::2], rest[1::2], strict=True):

@@ -1,4 +1,4 @@
-"""Builds the parts of a trial from its configuration: engine, generator, task, and the order of its problems."""
+"""Builds the components of a trial from its configuration: engine, sampler, task, and the order of problems."""
 
 from __future__ import annotations
 
@@ -85,10 +85,10 @@ def _frozen_models(parts: Parts, base: Path, others: Mapping[str, Path]) -> Froz
 
 def close_parts(parts: Parts) -> None:
     """Closes all parts, including processes of the answer checker, so that this process can run another trial."""
-    with ExitStack() as last_first:  # closes each of them, even if another fails
-        last_first.callback(close_task, parts.task)
-        last_first.callback(parts.generator.close)
-        last_first.callback(parts.engine.close)
+    with ExitStack() as stack:  # closes each of them, even if another fails
+        stack.callback(close_task, parts.task)
+        stack.callback(parts.generator.close)
+        stack.callback(parts.engine.close)
 
 
 def _of_policy(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
@@ -117,22 +117,22 @@ def _with_models(
     task: Task,
     order: ProblemOrder,
     device: torch.device,
-    longest: int,
+    max_prompt_tokens: int,
 ) -> Parts:
-    """longest: the tokens of the longest prompt."""
+    """Loads the models, and returns the trial's components with their engine and sampler."""
     dtype = compute_dtype(config.engine, device)
     if config.engine.backend is EngineBackend.deepspeed:
-        return _with_deepspeed(config, base, launcher, task, order, device, longest)
+        return _with_deepspeed(config, base, launcher, task, order, device, max_prompt_tokens)
     if config.rollout.backend is GeneratorBackend.vllm:  # first, because it measures the free memory of the GPU
-        generator = build_generator(config, base, None, device, longest)
+        sampler = build_generator(config, base, None, device, max_prompt_tokens)
         try:
-            return Parts(config, task, order, generator, _torch_engine(config, base, device), dtype=dtype)
+            return Parts(config, task, order, sampler, _torch_engine(config, base, device), dtype=dtype)
         except BaseException:
-            generator.close()
+            sampler.close()
             raise
     engine = _torch_engine(config, base, device)
-    generator = build_generator(config, base, engine.policy, device, longest)
-    return Parts(config, task, order, generator, engine, dtype=dtype)
+    sampler = build_generator(config, base, engine.policy, device, max_prompt_tokens)
+    return Parts(config, task, order, sampler, engine, dtype=dtype)
 
 
 def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> TorchEngine:
@@ -141,12 +141,12 @@ def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> Torc
     policy, reference = load_models(base, dtype, config, device)
     critic = None
     if config.algorithm.baseline is Baseline.critic:
-        values = load_policy(base, dtype)
+        value_model = load_policy(base, dtype)
         if config.engine.gradient_checkpointing:
-            enable_recompute(values)
+            enable_recompute(value_model)
         if config.model.lora_rank:
-            add_adapters(values, config.model, derive(config.seed, "lora of the critic"))
-        critic = Critic(values)
+            add_adapters(value_model, config.model, derive(config.seed, "lora of the critic"))
+        critic = Critic(value_model)
     limit = config.rollout.max_response_length
     temperature = config.rollout.temperature
     return TorchEngine(policy, reference, config.engine, config.optim, limit, device, critic, temperature)
@@ -167,9 +167,9 @@ def _with_deepspeed(
     from minrl.trainer.sampling.distributed import RankedGenerator
     from minrl.trainer.trial.rank_worker import build_member
 
-    alone = None if every_rank_samples(config) else build_generator(config, base, None, device, prompt_tokens)
-    seat = Seat(config, base, 0, config.engine.ranks, prompt_tokens)
-    controller = Controller(seat, launcher, lambda world: build_member(seat, world))
-    generator = alone or RankedGenerator(controller, controller.served.sampler)
+    local_sampler = None if every_rank_samples(config) else build_generator(config, base, None, device, prompt_tokens)
+    rank_config = Seat(config, base, 0, config.engine.ranks, prompt_tokens)
+    controller = Controller(rank_config, launcher, lambda world: build_member(rank_config, world))
+    sampler = local_sampler or RankedGenerator(controller, controller.served.sampler)
     dtype = compute_dtype(config.engine, device)
-    return Parts(config, task, order, generator, DeepSpeedEngine(config, controller), dtype=dtype)
+    return Parts(config, task, order, sampler, DeepSpeedEngine(config, controller), dtype=dtype)

@@ -34,12 +34,12 @@ class Saver:
         self._average = average
         self._path, self._folder = record.path, record.path / "checkpoints"
         self._thread = ThreadPoolExecutor(1, "checkpoint")  # it ends with this object
-        self._writing: Future[None] | None = None
+        self._pending_write: Future[None] | None = None
 
     def after_step(self, progress: TrialProgress) -> None:
         """Saves what is due after a step that is not the last."""
         step, trainer = progress.step, self._config.trainer
-        if self._is_due(step, trainer.checkpoint_every):
+        if self._is_checkpoint_due(step, trainer.checkpoint_every):
             self.checkpoint(progress)
         if trainer.keep_policy_every and step and step % trainer.keep_policy_every == 0:
             self.policy(self._path / POLICIES / f"step_{step}")
@@ -52,16 +52,16 @@ class Saver:
         method = method_state(self._parts)  # first, because it may fail, and other ranks would wait
         state, write_parts = self._parts.engine.snapshot(self._path)
         state |= self._average.state(self._parts.engine, in_parts=write_parts is not None) | method
-        self._writing = self._thread.submit(save_checkpoint, self._folder, replace(progress), state, write_parts)
+        self._pending_write = self._thread.submit(save_checkpoint, self._folder, replace(progress), state, write_parts)
 
     def wait(self) -> None:
         """Returns when the last checkpoint is written. Raises the error of writing it, but only once."""
-        writing, self._writing = self._writing, None
-        if writing is not None:
-            writing.result()
+        pending, self._pending_write = self._pending_write, None
+        if pending is not None:
+            pending.result()
 
     def give_up(self) -> None:
-        """`wait` for a trial that ends with another error, which matters more."""
+        """Waits for the last checkpoint, and only logs a failure, so that it does not hide the trial's own error."""
         try:
             self.wait()
         except (OSError, RuntimeError) as error:  # torch raises the second if it cannot close the file
@@ -69,15 +69,15 @@ class Saver:
 
     def policy(self, folder: Path) -> None:
         """Saves the policy in Hugging Face format, with the tokenizer and the generation settings of its base."""
-        for left in folder.parent.glob(f".{folder.name}*.tmp"):  # left by a process that was killed
-            shutil.rmtree(left)
+        for leftover in folder.parent.glob(f".{folder.name}*.tmp"):  # left by a process that was killed
+            shutil.rmtree(leftover)
         with atomic_folder(folder) as temporary:
             self._parts.engine.save_policy(temporary, self._config.model.lora_merge)
             copy_settings(self._base, temporary)
             as_made_here(temporary)
             shutil.rmtree(folder, ignore_errors=True)
 
-    def _is_due(self, step: int, every: int) -> bool:
+    def _is_checkpoint_due(self, step: int, every: int) -> bool:
         """Whether a checkpoint is due after `step`. Samples that were drawn ahead must all have been used."""
-        apart = refresh_interval(self._config)
-        return step > 0 and step % apart == 0 and step // every > (step - apart) // every
+        interval = refresh_interval(self._config)
+        return step > 0 and step % interval == 0 and step // every > (step - interval) // every

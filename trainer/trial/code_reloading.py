@@ -33,7 +33,7 @@ def reload_edited(config: TrialConfig) -> None:
     files = _files(config)
     for name in _in_order(files, list(files), set()):
         file = files[name].resolve()
-        texts = {each.resolve(): each.read_bytes() for each in modules_from(name, file).values()}
+        texts = {source.resolve(): source.read_bytes() for source in modules_from(name, file).values()}
         if _is_outdated(file, texts):
             _ran_with[file] = {}  # if it fails now, it runs again even after the edit is undone
             for module in modules_in([file]).values():
@@ -43,15 +43,15 @@ def reload_edited(config: TrialConfig) -> None:
 
 
 def _files(config: TrialConfig) -> dict[str, Path]:
-    found: dict[str, Path] = {}
+    files: dict[str, Path] = {}
     for _, name in custom_settings(config):
         try:
             module, file = custom_file(name)
         except (ConfigError, ValueError):  # it has no file, like a notebook's __main__, or loading reports it
             continue
         if not is_installed(import_root(import_name(module, file), file)):
-            found |= modules_from(module, file)
-    return found
+            files |= modules_from(module, file)
+    return files
 
 
 def _in_order(files: Mapping[str, Path], names: list[str], visited: set[str]) -> list[str]:
@@ -69,14 +69,14 @@ def _is_outdated(file: Path, texts: Texts) -> bool:
     if file in _ran_with:
         return _ran_with[file] != texts
     started = psutil.Process().create_time()  # the caller may have imported it at any time since
-    return any(each.stat().st_mtime > started for each in texts)
+    return any(source.stat().st_mtime > started for source in texts)
 
 
 def _run_again(module: ModuleType, file: Path) -> None:
-    """Compiles the source, because Python's cached code misses an edit of equal length within a second."""
-    names = vars(module)
-    for name, value in names.copy().items():
+    """Runs a module again from its source. Python's bytecode cache misses an edit of equal length within a second."""
+    namespace = vars(module)
+    for name, value in namespace.copy().items():
         if not name.startswith("__") and not isinstance(value, ModuleType):
-            del names[name]
+            del namespace[name]
     with reported_at_line(f"module {module.__name__}"):
-        exec(compile(file.read_bytes(), module.__file__ or file, "exec", dont_inherit=True), names)
+        exec(compile(file.read_bytes(), module.__file__ or file, "exec", dont_inherit=True), namespace)

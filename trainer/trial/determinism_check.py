@@ -50,12 +50,12 @@ def check_determinism(parts: Parts, step: int = 1, times: int = 2) -> Determinis
     start = time.perf_counter()
     rollout = replace(parts.config.rollout, refresh_every=1)  # one step's samples are enough
     parts = replace(parts, config=replace(parts.config, rollout=rollout), ahead={})
-    before = parts.engine.state() | method_state(parts)
-    taken = []
+    saved_state = parts.engine.state() | method_state(parts)
+    results = []
     for _ in range(times):
-        taken.append(_take(parts, step))
-        _put_back(parts, before)
-    first, second = taken[0], taken[-1]
+        results.append(_take(parts, step))
+        _put_back(parts, saved_state)
+    first, second = results[0], results[-1]
     differs = [name for name in first if not _same(first[name], second.get(name))]
     differs += [name for name in second if name not in first]
     return DeterminismCheck(tuple(differs), time.perf_counter() - start)
@@ -69,25 +69,27 @@ def _take(parts: Parts, step: int) -> dict[str, float | str]:
     except DivergedError as error:  # the trial will report it
         return {"error": str(error)}
     method_state(parts)  # raises an error now if no checkpoint could hold it
-    told: dict[str, float | str] = {key: value for key, value in metrics.items() if not keys.is_machine_metric(key)}
-    return {**told, "the weights": weights_digest(parts)}
+    comparable: dict[str, float | str] = {
+        key: value for key, value in metrics.items() if not keys.is_machine_metric(key)
+    }
+    return {**comparable, "the weights": weights_digest(parts)}
 
 
-def _put_back(parts: Parts, before: dict[str, Any]) -> None:
-    parts.engine.load_state(copy.deepcopy(before))
-    load_method_state(parts, before)
+def _put_back(parts: Parts, saved_state: dict[str, Any]) -> None:
+    parts.engine.load_state(copy.deepcopy(saved_state))
+    load_method_state(parts, saved_state)
     parts.generator.load_weights(parts.engine.weights())
 
 
 def weights_digest(parts: Parts) -> str:
     """A hash of the policy's weights."""
-    found = hashlib.sha256()
+    digest = hashlib.sha256()
     for name, weight in parts.engine.weights():
-        found.update(name.encode())
-        found.update(weight.detach().cpu().contiguous().view(-1).view(torch.uint8).numpy().tobytes())
-    return found.hexdigest()
+        digest.update(name.encode())
+        digest.update(weight.detach().cpu().contiguous().view(-1).view(torch.uint8).numpy().tobytes())
+    return digest.hexdigest()
 
 
-def _same(one: float | str, other: float | str | None) -> bool:
-    both_nan = isinstance(one, float) and isinstance(other, float) and math.isnan(one) and math.isnan(other)
-    return one == other or both_nan
+def _same(value: float | str, other: float | str | None) -> bool:
+    both_nan = isinstance(value, float) and isinstance(other, float) and math.isnan(value) and math.isnan(other)
+    return value == other or both_nan

@@ -68,14 +68,15 @@ def finish_policies(
     else:
         _set_weights(parts, parts.engine.average())
         saver.policy(record.path / AVERAGED_POLICY)
-        others, more = _evaluate(parts, size, tokenizer, seed)
-        averaged, seconds = Averaged(others, power), seconds + more
+        averaged_groups, averaged_seconds = _evaluate(parts, size, tokenizer, seed)
+        averaged = Averaged(averaged_groups, power)
+        seconds += averaged_seconds
     if size is None:
         return
-    before = base_evaluation.measure_once(
+    base_metrics = base_evaluation.measure_once(
         _select_problems(parts, size), partial(_evaluate_base, parts, base, size, tokenizer)
     )
-    line = keep_final(record, step, groups, size, seconds, averaged, before)
+    line = keep_final(record, step, groups, size, seconds, averaged, base_metrics)
     if mirror is not None:
         mirror.log(line)
         mirror.log_artifacts(record.final_files())
@@ -113,18 +114,18 @@ def _select_problems(parts: Parts, size: Size) -> Sequence[Problem]:
 def _evaluate(
     parts: Parts, size: Size | None, tokenizer: PreTrainedTokenizerBase, seed: int
 ) -> tuple[list[Group], float]:
-    """The verified groups of the sampler's present weights, and their seconds. Empty without a `size`."""
+    """Evaluates the sampler's current weights. Returns the graded groups (none without a `size`) and the seconds."""
     if size is None:
         return [], 0.0
     give_back()
-    begun = time.perf_counter()
+    started_at = time.perf_counter()
     problems = _select_problems(parts, size)
     seed = derive(seed, "evaluate", 0)
     sampler = evaluating(parts.generator, parts.config, tokenizer)
     groups: list[Group] = []
-    at_once = problems_in_a_call(parts.config, size.k)
-    for start in range(0, len(problems), at_once):
-        sampled = sampler.sample(problems[start : start + at_once], size.k, seed)
-        verified = verify(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))
-        groups += (replace(group, rollouts=()) for group in verified)  # texts and tokens can take gigabytes
-    return groups, time.perf_counter() - begun
+    batch_size = problems_in_a_call(parts.config, size.k)
+    for start in range(0, len(problems), batch_size):
+        sampled = sampler.sample(problems[start : start + batch_size], size.k, seed)
+        graded = verify(parts.task, sampled, parts.config.task, TrainerState.at_end(parts.config))
+        groups += (replace(group, rollouts=()) for group in graded)  # texts and tokens can take gigabytes
+    return groups, time.perf_counter() - started_at

@@ -78,11 +78,11 @@ def check_trial_machine(config: TrialConfig, runs_dir: Path) -> None:
 
 def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
     """Checks GPUs, driver and compilers. A custom trainer has its own software, so only its GPUs are counted."""
-    own = [config for config in configs if config.program.command is None]
+    built_in = [config for config in configs if config.program.command is None]
     for topic, check, checked, suggest in (
         ("gpus", check_gpus, configs, _suggest_cpu),
-        ("driver", check_cuda, own, None),
-        ("bfloat16", check_bfloat16, own, _suggest_float32),
+        ("driver", check_cuda, built_in, None),
+        ("bfloat16", check_bfloat16, built_in, _suggest_float32),
     ):
         try:
             for config in sorted(checked, key=lambda config: -config.resources.gpus * config.engine.ranks):
@@ -94,7 +94,7 @@ def find_setup_problems(configs: Sequence[TrialConfig]) -> Iterator[Finding]:
             yield Finding(topic, f"{error}, or {advice}" if advice else str(error))
             if topic == "driver":  # no other dtype would help
                 break
-    yield from find_missing_compilers(own)
+    yield from find_missing_compilers(built_in)
 
 
 def _suggest_cpu(configs: Sequence[TrialConfig]) -> str | None:
@@ -139,7 +139,10 @@ def find_space_problems(workload: Workload, on_cluster: bool = False) -> Iterato
 def find_small_disk(
     workload: Workload, measured_bytes: float | None = None, download_bytes: float = 0.0
 ) -> Iterator[Finding]:
-    """measured_bytes: the peak according to a rehearsal. It replaces the estimate."""
+    """Yields a finding if the trials do not fit on the disk.
+
+    `measured_bytes` is the peak that a rehearsal has measured. It replaces the estimate.
+    """
     free = read_free_bytes(workload.runs_dir)
     peak = _peak_bytes(workload) if measured_bytes is None else measured_bytes
     if peak + download_bytes <= free:
@@ -171,7 +174,7 @@ def _suggest_savings(workload: Workload, free: float, other_bytes: float) -> str
 
 
 def peak_disk(disks: Sequence[Disk], together: int) -> float:
-    """The most bytes that these trials take if so many run `together`."""
+    """The peak disk usage of these trials in bytes, if so many run `together`."""
     return sum(disk.after for disk in disks) + together * max(disk.peak - disk.after for disk in disks)
 
 
@@ -241,12 +244,12 @@ def _find_small_memory(workload: Workload) -> Iterator[Finding]:
 
 def _host_bytes(config: TrialConfig) -> float:
     """A rough peak of all ranks. On GPUs, each loads the model on the host, and later stages checkpoints there."""
-    need = estimate(drop_unused_accelerator(config))
-    memory, ranks = need.memory, config.engine.ranks
+    forecast = estimate(drop_unused_accelerator(config))
+    memory, ranks = forecast.memory, config.engine.ranks
     if not config.resources.gpus:
         return ranks * memory.peak + memory.host
     training = ranks * memory.checkpoint + memory.average + memory.host
-    return ranks * GPU_PROCESS_BYTES + max(ranks * 4.0 * need.parameters, training)
+    return ranks * GPU_PROCESS_BYTES + max(ranks * 4.0 * forecast.parameters, training)
 
 
 def drop_unused_accelerator(config: TrialConfig) -> TrialConfig:

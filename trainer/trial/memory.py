@@ -46,11 +46,11 @@ def spare_if_tight(config: TrialConfig) -> None:
 
 
 def shortage(error: Exception, config: TrialConfig) -> MachineError | None:
-    """Says what to do if memory has run out, which every device reports with another `error`. Otherwise None."""
+    """An error with advice if `error` means that memory has run out, on any device. Otherwise None."""
     if "out of memory" in str(error) and "cumem_allocator" in str(error):  # vLLM could not wake up
-        less = max(round(config.rollout.gpu_memory_utilization * 0.75, 2), 0.01)
+        share = max(round(config.rollout.gpu_memory_utilization * 0.75, 2), 0.01)
         return MachineError(
-            f"out of memory, as vLLM took back its share of the GPU: add rollout.gpu_memory_utilization={less} and "
+            f"out of memory, as vLLM took back its share of the GPU: add rollout.gpu_memory_utilization={share} and "
             "run the same command again to resume"
         )
     if not isinstance(error, MemoryError | torch.OutOfMemoryError) and "can't allocate memory" not in str(error):
@@ -83,14 +83,14 @@ def _resident() -> int:
 
 
 def _peak_of_process() -> int:
-    """In bytes. Without Linux's /proc, as on a Mac, it is the peak of the process's whole life."""
+    """The peak resident memory in bytes. Without Linux's /proc, as on a Mac, it cannot be reset."""
     try:
         status = Path("/proc/self/status").read_text()
     except OSError:
         status = ""
-    found = re.search(r"^VmHWM:\s+(\d+) kB$", status, re.MULTILINE)
-    if found:
-        return int(found[1]) * 1024
+    match = re.search(r"^VmHWM:\s+(\d+) kB$", status, re.MULTILINE)
+    if match:
+        return int(match[1]) * 1024
     # On Linux, this would include the memory of the process that started this one, and it never resets.
-    largest = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
-    return largest if sys.platform == "darwin" else largest * 1024
+    max_rss = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    return max_rss if sys.platform == "darwin" else max_rss * 1024

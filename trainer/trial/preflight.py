@@ -61,8 +61,8 @@ def check_weights(config: TrialConfig, passed: set[str]) -> None:
 
     passed: remembers what has passed, so that the variants of a sweep share one check.
     """
-    checked = repr((config.model.path, config.model.lora_rank, config.model.others, config.engine))
-    if checked in passed:
+    cache_key = repr((config.model.path, config.model.lora_rank, config.model.others, config.engine))
+    if cache_key in passed:
         return
     if (folder := _find_config_folder(config.model.path)) is not None:
         from minrl.trainer.models.model_check import check_pretrained_model  # only here, because it brings torch
@@ -74,7 +74,7 @@ def check_weights(config: TrialConfig, passed: set[str]) -> None:
             from minrl.trainer.models.model_check import inspect_available_files
 
             inspect_available_files(folder, is_download=model_folder(path) is None)
-    passed.add(checked)
+    passed.add(cache_key)
 
 
 def _find_config_folder(path: str | None) -> Path | None:
@@ -110,8 +110,8 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
 
     passed: remembers what has passed, because creating or reading the problems takes longer than all other checks.
     """
-    read = repr((config.task, config.model, config.algorithm.reward))
-    if passed is not None and read in passed:
+    cache_key = repr((config.task, config.model, config.algorithm.reward))
+    if passed is not None and cache_key in passed:
         return
     if data_parameters(config.task.name):
         from minrl.trainer.data.prepare.required_datasets import refuse_missing  # only here, because it brings pyarrow
@@ -134,7 +134,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
     elif not is_given(config.model):
         check_template_kwargs(None, config.model.chat_template_kwargs, "the toy model")
     if passed is not None:
-        passed.add(read)
+        passed.add(cache_key)
 
 
 def _needs_language_model(task: Task) -> bool:
@@ -143,7 +143,7 @@ def _needs_language_model(task: Task) -> bool:
     Other errors of a task are left to the trial, which logs them.
     """
     try:
-        return any(each.chat or len(each.messages) > 1 for each in task.heldout())
+        return any(problem.chat or len(problem.messages) > 1 for problem in task.heldout())
     except ConfigError:
         raise
     except Exception:
@@ -166,9 +166,9 @@ def check_custom(config: TrialConfig) -> None:
     for name, load in ((algorithm.advantage, advantage_function), (algorithm.loss, loss_function)):
         if name is not None:
             load(algorithm)  # before the watch begins
-    watch = Watch(config)
+    monitor = Watch(config)
     check_functions(algorithm, (config.rollout.n, config.evaluation.k), config.resources.gpus > 0)
-    for line in watch.warnings():
+    for line in monitor.warnings():
         warn_once(line)
 
 

@@ -1,4 +1,4 @@
-"""The part of a DeepSpeed trial on each rank: a shard of the engine and, with vLLM, a generator.
+"""The part of a DeepSpeed trial on each rank: a shard of the engine and, with vLLM, a sampler.
 
 Rank 0's part is in the trial's process. The others run as `python -m minrl.trainer.trial.rank_worker`.
 """
@@ -32,17 +32,19 @@ class Member:
     frozen: FrozenShare
 
 
-def build_member(seat: Seat, world: World) -> Member:
-    """Builds the part of the rank in `seat`. Policy, reference and generator start from the model in seat.base."""
-    config = seat.config
+def build_member(rank_config: Seat, world: World) -> Member:
+    """Builds one rank's engine shard and sampler. Policy, reference and sampler start from the base model."""
+    config = rank_config.config
     torch.set_num_threads(config.engine.threads)
     device = pick_device(config)
     # The generator comes first: vLLM takes a share of the GPU's memory, and measures how much is free.
-    every = every_rank_samples(config)
-    generator = build_generator(config, seat.base, None, device, seat.prompt_tokens) if every else None
+    has_sampler = every_rank_samples(config)
+    generator = (
+        build_generator(config, rank_config.base, None, device, rank_config.prompt_tokens) if has_sampler else None
+    )
     try:
         dtype = compute_dtype(config.engine, device)
-        policy, reference = load_models(seat.base, dtype, config, device)
+        policy, reference = load_models(rank_config.base, dtype, config, device)
         shard = Shard(policy, reference, config, device, world)
     except BaseException:
         if generator is not None:
@@ -52,14 +54,14 @@ def build_member(seat: Seat, world: World) -> Member:
     return Member(shard, sampler, FrozenShare(config, shard, device, world))
 
 
-def follow(seat: Seat) -> None:
+def follow(rank_config: Seat) -> None:
     """Runs a rank other than 0. Returns when rank 0 ends the trial, and raises an error if rank 0 is gone."""
-    with World(seat) as world:
-        member = build_member(seat, world)
-        follow_commands(member, world)
-        member.shard.close()
-        if member.sampler is not None:
-            member.sampler.close()
+    with World(rank_config) as world:
+        worker = build_member(rank_config, world)
+        follow_commands(worker, world)
+        worker.shard.close()
+        if worker.sampler is not None:
+            worker.sampler.close()
 
 
 if __name__ == "__main__":

@@ -32,7 +32,7 @@ def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequen
     seed = final_seed(record.identity().seed)
     if status is None:
         raise ConfigError(f"{path} has not begun")
-    given = EvaluationRequest(
+    request = EvaluationRequest(
         model=str(path),
         overrides=size.overrides,
         data=(),
@@ -43,22 +43,22 @@ def evaluate_policy(path: Path, size: Size, runs_dir: Path, allowed_code: Sequen
         runs_dir=runs_dir,
         allowed_code=allowed_code,
     )
-    planned = plan(given)
+    planned = plan(request)
     power = final_metrics(record).get(keys.AVERAGE_POWER)
     if power is not None:
-        both = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
+        policies = [*planned.subjects, saved_policy(str(path), record, AVERAGED_POLICY)]
         planned = replace(
-            planned, subjects=both, prompts=[*planned.prompts, *planned.prompts], rules=list(planned.rules) * 2
+            planned, subjects=policies, prompts=[*planned.prompts, *planned.prompts], rules=list(planned.rules) * 2
         )
-    begun = time.perf_counter()
-    result = run_evaluation(planned, lambda subject: lambda standing: None)
+    started_at = time.perf_counter()
+    result = run_evaluation(planned, lambda subject: lambda progress: None)
     averaged = None if power is None else Averaged(result.groups[1], power)
-    seconds = time.perf_counter() - begun
+    seconds = time.perf_counter() - started_at
     warnings = [*planned.trained_on, *planned.rules[0].warnings]
-    before = _measure_base(record, planned, runs_dir / ".bases")
-    if before is None:
+    base_metrics = _measure_base(record, planned, runs_dir / ".bases")
+    if base_metrics is None:
         warnings.append("a base model is missing or has changed since training, so it was not evaluated")
-    keep_final(record, status.step, result.groups[0], size, seconds, averaged, before)
+    keep_final(record, status.step, result.groups[0], size, seconds, averaged, base_metrics)
     return warnings
 
 
@@ -67,19 +67,19 @@ def _measure_base(record: TrialRecord, planned: EvaluationPlan, bases_dir: Path)
     base = _find_base(record, bases_dir)
     if base is None:
         return None
-    base_id, place = base
+    base_id, base_path = base
 
     def evaluate() -> Sequence[Group]:
         task = load_task(planned.config.task)  # the policies' evaluation has closed its own
         base_plan = replace(
             planned,
             asked=replace(planned.asked, seed=SEED),
-            subjects=[replace(planned.subjects[0], place=str(place), trial=None)],
+            subjects=[replace(planned.subjects[0], place=str(base_path), trial=None)],
             prompts=planned.prompts[:1],
             task=task,
             rules=[replace(planned.rules[0], task=task)],
         )
-        return run_evaluation(base_plan, lambda subject: lambda standing: None).groups[0]
+        return run_evaluation(base_plan, lambda subject: lambda progress: None).groups[0]
 
     settings = replace(
         planned.config.evaluation,
@@ -95,13 +95,13 @@ def _find_base(record: TrialRecord, bases_dir: Path) -> tuple[str, Path] | None:
     """The id and the folder or Hub name of the model that the trial began with; None if it is missing or changed."""
     config, recorded = record.config(), record.environment()
     if is_trained_first(config.model):
-        kept = kept_base(record, config, bases_dir)
-        if kept is None or recorded.get(BASE_WEIGHTS) not in (None, weights_hash(bases_dir / kept)):
+        trained_id = kept_base(record, config, bases_dir)
+        if trained_id is None or recorded.get(BASE_WEIGHTS) not in (None, weights_hash(bases_dir / trained_id)):
             return None
-        return kept, bases_dir / kept
+        return trained_id, bases_dir / trained_id
     try:
         check_model(config)
-        base_id, place = base_hash(config), ensure_base(config, bases_dir)
+        base_id, base_path = base_hash(config), ensure_base(config, bases_dir)
     except ConfigError:
         return None
-    return (base_id, place) if recorded.get(MODEL_CONTENTS) in (None, base_id) else None
+    return (base_id, base_path) if recorded.get(MODEL_CONTENTS) in (None, base_id) else None

@@ -121,7 +121,7 @@ def run_owned(
     until: int | None = None,
     on_parts: Callable[[Parts], Parts] | None = None,
 ) -> Generator[Status, None, None]:
-    """`run_trial` for a caller that has `owned` the directory. `given` are the settings as the user wrote them.
+    """`run_trial` for a caller that has locked the directory. `given` are the overrides as the user wrote them.
 
     until: for a trunk, the step after which it saves its state and policy, and stops.
     on_parts: for a rehearsal. It gets the parts once they are built, and returns those that the trial uses.
@@ -134,18 +134,22 @@ def run_owned(
         yield status
         return
     if not record.exists:
-        written = {} if given is None else {GIVEN: list(given)}
-        here = environment() | {"code_hash": code_hash(to_dict(config))}
-        here |= {MODEL_CONTENTS: given_hash(config.model), **noted_inputs(config), **noted_folder(config.task, path)}
-        record.create(config, identity, here | written)
+        overrides_entry = {} if given is None else {GIVEN: list(given)}
+        metadata = environment() | {"code_hash": code_hash(to_dict(config))}
+        metadata |= {
+            MODEL_CONTENTS: given_hash(config.model),
+            **noted_inputs(config),
+            **noted_folder(config.task, path),
+        }
+        record.create(config, identity, metadata | overrides_entry)
     if status is not None and status.state is State.running:  # its last process died silently
-        before = record.environment()
-        record.write_environment({**before, DIED: before.get(DIED, 0) + 1})
+        recorded = record.environment()
+        record.write_environment({**recorded, DIED: recorded.get(DIED, 0) + 1})
     base = base or base_hash(config)
     trial = _Trial(config, record, bases_dir, tracking, launcher or LocalLauncher(), status, on_phase, base, on_parts)
     try:
-        with heartbeat(path) as note, custom_errors(SystemExit):  # an exit of custom code is no interruption
-            yield from trial.run(note, forks, until)
+        with heartbeat(path) as set_phase, custom_errors(SystemExit):  # an exit of custom code is no interruption
+            yield from trial.run(set_phase, forks, until)
     except GeneratorExit:
         trial.interrupt()
         raise
@@ -157,8 +161,8 @@ def run_owned(
         raise
     except Exception as error:
         cause = memory.shortage(error, config) or error
-        said = str(cause) if isinstance(cause, ConfigError | MachineError) else f"{type(error).__name__}: {error}"
-        trial.end(State.failed, said.splitlines()[0])
+        message = str(cause) if isinstance(cause, ConfigError | MachineError) else f"{type(error).__name__}: {error}"
+        trial.end(State.failed, message.splitlines()[0])
         if cause is not error:
             raise cause from error
         raise
@@ -176,7 +180,7 @@ class _Trial:
         bases_dir: Path,
         tracking: Tracking | None,
         launcher: Launcher,
-        before: Status | None,
+        previous: Status | None,
         on_phase: Callable[[int, str], None] | None,
         base: str,
         on_parts: Callable[[Parts], Parts] | None,
@@ -186,76 +190,81 @@ class _Trial:
         self._launcher = launcher
         self._on_phase = on_phase
         self._on_parts = on_parts
-        self._lines = {line.step: line for line in record.repair_metrics()}
+        self._metric_lines = {line.step: line for line in record.repair_metrics()}
         self._mirror = background_mirror(tracking, record)
         self._progress = TrialProgress()
         self._average = WeightAverage(average_power(config.evaluation))
-        self._started_at = before.started_at if before else time.time()
-        self._reached = before.step if before else 0  # shown until a resumed trial has come as far again
-        self._shown = dict(before.metrics) if before else {}
+        self._started_at = previous.started_at if previous else time.time()
+        self._furthest_step = previous.step if previous else 0  # shown until a resumed trial has come as far again
+        self._latest_metrics = dict(previous.metrics) if previous else {}
         self._parts: Parts | None = None
-        self._watch: Watch | None = None
-        self._without_effect: list[str] = []
+        self._monitor: Watch | None = None
+        self._no_effect_warnings: list[str] = []
         self._base: Path
         self._base_evaluation: BaseEvaluation
         self._saver: Saver
-        self._final = False
+        self._has_ended = False
 
     # --- stepping -----------------------------------------------------------------------------------------------------
 
-    def run(self, note: Callable[[str], None], forks: Forks, until: int | None) -> Generator[Status, None, None]:
-        """Takes all steps from the newest checkpoint on. `note` is called with each phase."""
-        self._note = note
-        self._status(State.running)
+    def run(self, set_phase: Callable[[str], None], forks: Forks, until: int | None) -> Generator[Status, None, None]:
+        """Takes all steps from the newest checkpoint on. `set_phase` is called with each phase."""
+        self._set_phase = set_phase
+        self._update_status(State.running)
         try:
-            policies = yield from self._from_trunks(forks)
+            policies = yield from self._prepare_trunks(forks)
         except DivergedError as error:
             yield self.end(State.diverged, str(error))
             return
         memory.start_afresh(self._config)
-        parts = self._build(policies)
+        parts = self._build_and_restore(policies)
         memory.spare_if_tight(self._config)
         evaluation = parts.config.evaluation
         heldout = evaluated_in_training(parts.task, evaluation.problems, evaluation.tuning)
         self._record.note_heldout(len(heldout))
         if self._mirror is not None:
             self._mirror.log_names()
-        begun = self._progress.step
-        end = self._end_of(self._lines[begun].metrics) if begun else None  # it may have been killed while it ended
-        last = (until or self._config.trainer.steps) if end is None else begun
-        for step in range(begun + 1 if begun else 0, last + 1):
+        resumed_step = self._progress.step
+        early_stop = (
+            self._find_early_stop(self._metric_lines[resumed_step].metrics) if resumed_step else None
+        )  # it may have been killed while it ended
+        last_step = (until or self._config.trainer.steps) if early_stop is None else resumed_step
+        first_step = resumed_step + 1 if resumed_step else 0
+        for step in range(first_step, last_step + 1):
             try:
-                metrics, end = self._take(step, parts, heldout)
+                metrics, early_stop = self._run_step(step, parts, heldout)
             except DivergedError as error:
                 yield self.end(State.diverged, f"step {step}: {error}")
                 return
             status = self._record_step(step, metrics)
-            if end is not None or step == last:
+            if early_stop is not None or step == last_step:
                 break
             self._saver.after_step(self._progress)
             yield status
-        self._check_code()
-        self._check_effects(is_over=until is None)
-        yield self._finish(parts, end) if until is None else self._finish_trunk()
+        self._record_code_warnings()
+        self._record_effect_warnings(is_over=until is None)
+        yield self._finish_trial(parts, early_stop) if until is None else self._finish_trunk()
 
-    def _from_trunks(self, forks: Forks) -> Generator[Status, None, dict[str, Path]]:
-        """Takes over the steps of the trial's trunk. Returns the policies of other trunks, for `model.others`."""
+    def _prepare_trunks(self, forks: Forks) -> Generator[Status, None, dict[str, Path]]:
+        """Copies the steps of the trial's trunk. Returns the policies of other trunks, for `model.others`."""
 
-        def train(config: TrialConfig, it: TrialIdentity, path: Path, base: str, step: int) -> Statuses:
-            return run_owned(config, it, path, self._bases_dir, None, self._launcher, base=base, until=step)
+        def train(config: TrialConfig, identity: TrialIdentity, path: Path, base: str, step: int) -> Statuses:
+            return run_owned(config, identity, path, self._bases_dir, None, self._launcher, base=base, until=step)
 
         trunks = Trunks(self._config, self._record, self._bases_dir, self._base_id, train)
-        with closing(trunks.prepare(forks)) as activities:
-            for doing in activities:
-                self._tell(0, doing)
-                yield self._status(State.running)
+        with closing(trunks.prepare(forks)) as phases:
+            for phase in phases:
+                self._report_phase(0, phase)
+                yield self._update_status(State.running)
         if trunks.has_taken_over:
-            self._lines = {line.step: line for line in self._record.metric_lines()}
+            self._metric_lines = {line.step: line for line in self._record.metric_lines()}
             if self._mirror is not None:
-                for line in self._lines.values():
+                for line in self._metric_lines.values():
                     self._mirror.log(line)
                 self._mirror.log_artifacts(self._record.artifacts())
-            self._shown |= {key: it for line in self._lines.values() for key, it in line.metrics.items()}
+            self._latest_metrics |= {
+                key: value for line in self._metric_lines.values() for key, value in line.metrics.items()
+            }
         return trunks.policies
 
     def _finish_trunk(self) -> Status:
@@ -264,14 +273,14 @@ class _Trial:
         drop_checkpoints(self._record.path / "checkpoints", keep=1)
         self._saver.policy(self._record.path / "policy")
         status = self.end(State.interrupted, None)
-        self._final = True
+        self._has_ended = True
         return status
 
-    def _finish(self, parts: Parts, end: End | None) -> Status:
+    def _finish_trial(self, parts: Parts, early_stop: End | None) -> Status:
         """Writes what remains of the trial: its policies, and the state from which it can take more steps."""
         if self._config.trainer.keep_state:
             self._saver.checkpoint(self._progress)
-        self._tell(self._progress.step, "saving and evaluating the final policy")
+        self._report_phase(self._progress.step, "saving and evaluating the final policy")
         seed_generators(self._config, "final")
         finish_policies(
             parts,
@@ -286,29 +295,29 @@ class _Trial:
         )
         self._saver.wait()
         write_sums(self._record.path, self._record.kept_files())
-        return self.end(State.done, None) if end is None else self.end(end.state, end.reason)
+        return self.end(State.done, None) if early_stop is None else self.end(early_stop.state, early_stop.reason)
 
-    def _take(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> tuple[dict[str, float], End | None]:
-        """A step's metrics, and the trial's end if it ends here. Step 0 only evaluates the base model."""
+    def _run_step(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> tuple[dict[str, float], End | None]:
+        """Runs a step, and returns its metrics and the early stop, if any. Step 0 only evaluates the base model."""
         if step == 0:
             metrics = self._evaluate(0, parts, heldout)
             check_rules(0, metrics, self._config.trainer)
             return metrics, None
         seed_generators(self._config, "step", step)
-        average = partial(self._average.add, step, parts.engine)
-        metrics = train_step(step, parts, self._progress, partial(self._tell, step), average)
+        update_average = partial(self._average.add, step, parts.engine)
+        metrics = train_step(step, parts, self._progress, partial(self._report_phase, step), update_average)
         check_rules(step, metrics, self._config.trainer)
-        due = step == self._config.trainer.steps or step % self._config.evaluation.every == 0
-        if due:
+        is_eval_step = step == self._config.trainer.steps or step % self._config.evaluation.every == 0
+        if is_eval_step:
             metrics |= self._evaluate(step, parts, heldout)
-        end = self._end_of(metrics)
-        if end is not None and not due:
+        early_stop = self._find_early_stop(metrics)
+        if early_stop is not None and not is_eval_step:
             metrics |= self._evaluate(step, parts, heldout)
-        return metrics, end
+        return metrics, early_stop
 
-    def _build(self, policies: Mapping[str, Path]) -> Parts:
+    def _build_and_restore(self, policies: Mapping[str, Path]) -> Parts:
         """Loads or trains the base model, and restores the newest checkpoint."""
-        self._tell(0, "loading the model")
+        self._report_phase(0, "loading the model")
         self._base = ensure_base(self._config, self._bases_dir, base=self._base_id)
         fresh_code(self._config)  # a trunk, or the training of the base model, may have used it
         parts = self._parts = build_parts(self._config, self._base, self._launcher, policies)
@@ -319,15 +328,15 @@ class _Trial:
         assert parts.frozen is not None
         self._tokenizer = parts.frozen.tokenizer
         frame = recorded_frame(self._tokenizer, parts.order.batch(1)[0])
-        found = with_commit(self._record.environment(), self._config) | describe_base(self._record, self._base)
-        if found.get("code_hash") == code_hash() and not self._record.metric_lines():
-            found["code_hash"] = code_hash(to_dict(self._config))  # a model of the hub may not have been here before
+        metadata = with_commit(self._record.environment(), self._config) | describe_base(self._record, self._base)
+        if metadata.get("code_hash") == code_hash() and not self._record.metric_lines():
+            metadata["code_hash"] = code_hash(to_dict(self._config))  # a model of the hub may not have been here before
         checkpoint = load_checkpoint(self._record.path / "checkpoints")
         if checkpoint is not None and not self._record.has_steps(checkpoint[0].step):
             log.warning("%s lacks steps before its checkpoint: it starts again", self._record.path / "metrics.jsonl")
             checkpoint = None  # closes its files, which NFS could not remove otherwise
             shutil.rmtree(self._record.path / "checkpoints")
-            self._reached = 0
+            self._furthest_step = 0
         elif checkpoint is not None:
             self._progress, state = checkpoint
             parts.engine.load_state(state)
@@ -336,60 +345,70 @@ class _Trial:
         if checkpoint is None and self._config.trainer.start_from is not None:
             raise MachineError(f"the checkpoint of {self._record.path} was damaged: run the same command again")
         parts.generator.load_weights(parts.engine.weights())
-        self._record.write_environment({**found, **frame})
+        self._record.write_environment({**metadata, **frame})
         self._base_evaluation = BaseEvaluation(parts.config, self._record, self._bases_dir, self._base_id)
-        self._watch = Watch(self._config, parts.task) if has_custom_code(self._config) else None
-        self._take_twice(parts)
+        self._monitor = Watch(self._config, parts.task) if has_custom_code(self._config) else None
+        self._run_determinism_check(parts)
         return parts
 
-    def _take_twice(self, parts: Parts) -> None:
+    def _run_determinism_check(self, parts: Parts) -> None:
         """Takes a step twice and undoes it: for `trainer.deterministic`, and once to test a step function."""
         config = self._config
         environment = self._record.environment()
         step = self._progress.step + 1
-        is_new = config.algorithm.step is not None and _REHEARSAL not in environment and step <= config.trainer.steps
+        is_untested = (
+            config.algorithm.step is not None and _REHEARSAL not in environment and step <= config.trainer.steps
+        )
         environment["deterministic"] = NOT_CHECKED
-        if not (config.trainer.deterministic or is_new):
+        if not (config.trainer.deterministic or is_untested):
             self._record.write_environment(environment)
             return
-        self._tell(0, "taking a step twice")
+        self._report_phase(0, "taking a step twice")
         is_exact = config.trainer.deterministic or not config.resources.gpus
-        rehearsal = check_determinism(parts, min(step, config.trainer.steps), times=2 if is_exact else 1)
+        check = check_determinism(parts, min(step, config.trainer.steps), times=2 if is_exact else 1)
         if config.trainer.deterministic:
-            environment["deterministic"] = str(rehearsal)
-            if rehearsal.differs:
-                log.warning("trainer.deterministic: a step taken twice %s", rehearsal)
-        self._record.write_environment(environment | {_REHEARSAL: round(rehearsal.seconds, 3)})
-        if self._watch is not None:
-            self._check_code(differs=rehearsal.differs)
-            fresh_code(config, force=bool(rehearsal.differs))
-            self._watch = Watch(config, parts.task)
+            environment["deterministic"] = str(check)
+            if check.differs:
+                log.warning("trainer.deterministic: a step taken twice %s", check)
+        self._record.write_environment(environment | {_REHEARSAL: round(check.seconds, 3)})
+        if self._monitor is not None:
+            self._record_code_warnings(differs=check.differs)
+            fresh_code(config, force=bool(check.differs))
+            self._monitor = Watch(config, parts.task)
 
-    def _check_code(self, differs: Sequence[str] = ()) -> None:
-        """Records state of custom code that no checkpoint has. differs: what two equal steps have not agreed in."""
-        if self._watch is None:
+    def _record_code_warnings(self, differs: Sequence[str] = ()) -> None:
+        """Records warnings about state of custom code that no checkpoint has.
+
+        `differs` names what differed when a step was repeated.
+        """
+        if self._monitor is None:
             return
         environment = self._record.environment()
-        written = self._watch.written_files()
+        written = self._monitor.written_files()
         assert self._parts is not None
         undeclared = describe_undeclared_files(self._config, self._parts.task)
-        others = set(environment.get(CODE_WARNINGS, ())) - {*self._without_effect, *undeclared}
-        if lines := undeclared + (self._watch.warnings(differs) if written or not others else []):
+        other_warnings = set(environment.get(CODE_WARNINGS, ())) - {*self._no_effect_warnings, *undeclared}
+        lines = list(undeclared)
+        if written or not other_warnings:
+            lines += self._monitor.warnings(differs)
+        if lines:
             environment[CODE_WARNINGS] = list(dict.fromkeys([*environment.get(CODE_WARNINGS, ()), *lines]))
             environment[WRITTEN] = sorted({*environment.get(WRITTEN, ()), *written})
             self._record.write_environment(environment)
 
-    def _check_effects(self, is_over: bool = False) -> None:
+    def _record_effect_warnings(self, is_over: bool = False) -> None:
         """Records the lines of a step function that have no effect. A later effect withdraws the warning."""
         assert self._parts is not None
         lines = self._parts.effects.warnings(is_over)
-        if lines != self._without_effect:
+        if lines != self._no_effect_warnings:
             environment = self._record.environment()
-            others = [line for line in environment.get(CODE_WARNINGS, ()) if line not in self._without_effect]
-            self._record.write_environment({**environment, CODE_WARNINGS: list(dict.fromkeys(others + lines))})
-            self._without_effect = lines
+            other_warnings = [
+                line for line in environment.get(CODE_WARNINGS, ()) if line not in self._no_effect_warnings
+            ]
+            self._record.write_environment({**environment, CODE_WARNINGS: list(dict.fromkeys(other_warnings + lines))})
+            self._no_effect_warnings = lines
 
-    def _end_of(self, metrics: Mapping[str, float]) -> End | None:
+    def _find_early_stop(self, metrics: Mapping[str, float]) -> End | None:
         return end_of(metrics, self._config.trainer, self._record.path)
 
     # --- recording ----------------------------------------------------------------------------------------------------
@@ -398,20 +417,22 @@ class _Trial:
         """Records a step. The line of an earlier attempt at it stays, because MLflow has its timestamp."""
         if not self._record.exists:
             raise MachineError(f"{self._record.path} was removed during training: run the same command to start again")
-        if step not in self._lines:
-            line = self._lines[step] = self._record.append_metrics(step, {**metrics, **memory.peak(self._config)})
+        if step not in self._metric_lines:
+            line = self._metric_lines[step] = self._record.append_metrics(
+                step, {**metrics, **memory.peak(self._config)}
+            )
             if self._mirror is not None:
                 self._mirror.log(line)
-        self._shown |= self._lines[step].metrics
+        self._latest_metrics |= self._metric_lines[step].metrics
         if step <= 1 or step % self._config.trainer.checkpoint_every == 0:
-            self._check_code()
-        self._check_effects()
-        return self._status(State.running)
+            self._record_code_warnings()
+        self._record_effect_warnings()
+        return self._update_status(State.running)
 
     def _evaluate(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> dict[str, float]:
-        clock = Clock(partial(self._tell, step))
+        timer = Clock(partial(self._report_phase, step))
         give_back()  # updates leave free memory in pieces, too small for an evaluation's larger tensors
-        with clock("evaluate"):
+        with timer("evaluate"):
             seed = derive(self._config.seed, "evaluate", step)
             seed_generators(self._config, "evaluate", step)
             sampler = evaluating(parts.generator, self._config, self._tokenizer, to_score(heldout, parts.config))
@@ -427,15 +448,15 @@ class _Trial:
         write_json(self._record.path / "eval" / f"step_{step}.json", result.metrics)
         write_solved(self._record.path / "eval" / f"step_{step}.parquet", result.groups)
         if self._mirror is not None:
-            self._mirror.log_artifacts(p for p in self._record.artifacts() if p.stem == f"step_{step}")
-        return {**result.metrics, keys.timing("evaluate"): clock.total}
+            self._mirror.log_artifacts(file for file in self._record.artifacts() if file.stem == f"step_{step}")
+        return {**result.metrics, keys.timing("evaluate"): timer.total}
 
-    def _tell(self, step: int, doing: str) -> None:
-        self._note(f"step {step}: {doing}" if step else doing)
+    def _report_phase(self, step: int, phase: str) -> None:
+        self._set_phase(f"step {step}: {phase}" if step else phase)
         if self._on_phase is not None:
-            self._on_phase(step, doing)
+            self._on_phase(step, phase)
 
-    def _status(self, state: State, reason: str | None = None, kept: bool = True) -> Status:
+    def _update_status(self, state: State, reason: str | None = None, save: bool = True) -> Status:
         status = Status(
             state=state,
             step=self._progress.step,
@@ -445,10 +466,10 @@ class _Trial:
             pid=os.getpid(),
             host=socket.gethostname(),
             reason=reason,
-            metrics={key: value for key, value in self._shown.items() if math.isfinite(value)},
+            metrics={key: value for key, value in self._latest_metrics.items() if math.isfinite(value)},
         )
-        if kept:
-            reached = self._reached if state is State.running else 0
+        if save:
+            reached = self._furthest_step if state is State.running else 0
             self._record.write_status(replace(status, step=max(status.step, reached)))
         return status
 
@@ -456,7 +477,7 @@ class _Trial:
 
     def interrupt(self) -> None:
         """Ends the trial between two steps, and keeps everything up to the last one."""
-        if self._final:
+        if self._has_ended:
             return
         if self._parts is not None and self._progress.step > 0:
             self._saver.checkpoint(self._progress)
@@ -468,12 +489,12 @@ class _Trial:
         if self._parts is not None:
             self._saver.give_up()
         if not self._record.exists:  # its directory is gone, and must not be created again
-            return self._status(state, reason, kept=False)
+            return self._update_status(state, reason, save=False)
         if self._mirror is not None:
             self._mirror.finish(state, reason)
-        status = self._status(state, reason)
-        self._final = state.final
-        if self._final:
+        status = self._update_status(state, reason)
+        self._has_ended = state.final
+        if self._has_ended:
             keep = state is not State.diverged and self._config.trainer.keep_state
             drop_checkpoints(self._record.path / "checkpoints", keep=int(keep))
         return status

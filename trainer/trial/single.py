@@ -68,24 +68,26 @@ def train_single(
 
 
 def _with_trunks(config: TrialConfig, runs_dir: Path) -> TrialConfig:
-    """Here, ``NAME@STEP`` names a trial of `minrl train` with the same seed, or the folder of any trial."""
+    """Adds the settings of the trunks that `config` names.
 
-    def config_of(name: str) -> TrialConfig:
-        named = (runs_dir / SINGLE).glob(f"{glob.escape(name)}-seed{config.seed}-*") if "/" not in name else ()
-        records = list(
-            filter(lambda each: each.exists, map(TrialRecord, (local_path(name, START_FROM), *sorted(named))))
-        )
+    ``NAME@STEP`` names a trial of `minrl train` with the same seed, or the folder of any trial.
+    """
+
+    def load_config(name: str) -> TrialConfig:
+        matches = (runs_dir / SINGLE).glob(f"{glob.escape(name)}-seed{config.seed}-*") if "/" not in name else ()
+        folders = (local_path(name, START_FROM), *sorted(matches))
+        records = [record for record in map(TrialRecord, folders) if record.exists]
         if not records:
             raise ConfigError(f"no trial {name!r} with seed {config.seed} in {runs_dir / SINGLE}: train it first")
         if len(records) > 1:
             raise ConfigError(f"several trials are called {name}: write the folder, as in {records[0].path}@STEP")
         other = records[0].config()
-        for each in (other, *(trunk.config for trunk in all_trunks(other))):
-            check_code(each.task, (), Path.cwd())
-            check_algorithm_code(each, (), Path.cwd())
+        for trial in (other, *(trunk.config for trunk in all_trunks(other))):
+            check_code(trial.task, (), Path.cwd())
+            check_algorithm_code(trial, (), Path.cwd())
         return other
 
-    return with_trunks(config, config_of)
+    return with_trunks(config, load_config)
 
 
 def _train_rest(
@@ -95,16 +97,18 @@ def _train_rest(
     runs_dir: Path,
     offline: bool,
     tracking_uri: str | None,
-    given: list[str],
+    overrides: list[str],
     base: str,
 ) -> int:
     """Trains the remaining steps of a trial that this process owns."""
 
     repair(record, config, identity)
     status = record.status()
-    otherwise = why_outdated(record) if record.exists else None
-    if otherwise is not None:
-        print(f"this trial was started by an earlier version of minrl: {otherwise}. To train it again, add --name")
+    outdated_reason = why_outdated(record) if record.exists else None
+    if outdated_reason is not None:
+        print(
+            f"this trial was started by an earlier version of minrl: {outdated_reason}. To train it again, add --name"
+        )
     if status is not None:
         _warn(describe_earlier_episodes(record.environment(), status.metrics), set())
     if status is not None and status.state.final and not has_more_steps(status, config.trainer.steps):
@@ -116,9 +120,8 @@ def _train_rest(
     with warn_on_error("the search for warnings"):
         space = find_space_problems(Workload([config], runs_dir, folders=[record.path]))
         _warn([*cautions(config), *(finding.text for finding in space)], set())
-    return _train(
-        config, identity, record, runs_dir, None if offline else _tracking(tracking_uri, runs_dir), given, base
-    )
+    tracking = None if offline else _tracking(tracking_uri, runs_dir)
+    return _train(config, identity, record, runs_dir, tracking, overrides, base)
 
 
 def _train(
@@ -139,9 +142,9 @@ def _train(
 
     with warn_on_error("the description of the trial"):
         print(f"{identity.run_name}: {record.path}\n{names_before(config)}", flush=True)
-        left = _what_was_left(record)
-        if left:
-            print(left, flush=True)
+        resume_note = _what_was_left(record)
+        if resume_note:
+            print(resume_note, flush=True)
     with shown_base_training(open_console()) as on_step:
         ensure_base(config, runs_dir / ".bases", on_step, base)
     stop = StopSignals()
@@ -196,8 +199,8 @@ def _conclude(status: Status, record: TrialRecord, runs_dir: Path) -> None:
     """Prints how the trial ended, where it is, its results, and what to do next."""
 
     done = status.state in ("done", "stopped")  # both leave a model
-    place = record.path / "policy" if done else record.path
-    print(f"{status.state}{f' ({status.reason})' if status.reason else ''}: {place}")
+    path = record.path / "policy" if done else record.path
+    print(f"{status.state}{f' ({status.reason})' if status.reason else ''}: {path}")
     with warn_on_error("the summary"):
         for line in reached(all_lines(record)):
             print(line)
@@ -226,5 +229,5 @@ def _tracking(uri: str | None, runs_dir: Path) -> Tracking:
 
 def _algorithm_name(overrides: list[str]) -> str:
     """The preset in the last ``algorithm=``, as part of a folder name."""
-    chosen = [value for key, _, value in (item.partition("=") for item in overrides) if key == "algorithm"]
-    return (chosen or ["reinforce"])[-1].replace("/", ".")
+    presets = [value for key, _, value in (item.partition("=") for item in overrides) if key == "algorithm"]
+    return (presets or ["reinforce"])[-1].replace("/", ".")

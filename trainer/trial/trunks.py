@@ -54,28 +54,31 @@ class Trunks:
         self._forks = NO_FORKS
 
     def prepare(self, forks: Forks) -> Generator[str, None, None]:
-        """Yields what it is doing after each step. Raises `DivergedError` if the trunk of a fork diverges."""
+        """Trains or waits for the trial's trunks, and yields a progress message after each step.
+
+        Raises `DivergedError` if the trunk of a fork diverges.
+        """
         config = self._config
         self._forks = forks
-        stops = dict(forks.by_label)
-        named = trunks_of(self._config)
-        start = named.pop(START_FROM, None)
-        for setting, trunk in named.items():
+        fork_steps = dict(forks.by_label)
+        trunks = trunks_of(self._config)
+        start = trunks.pop(START_FROM, None)
+        for setting, trunk in trunks.items():
             base = self._base if base_hash(trunk.config) == base_hash(config) else base_hash(trunk.config)
             try:
-                yield from self._grow(trunk, base, stops.get(trunk.label, ()))
+                yield from self._ensure_trained(trunk, base, fork_steps.get(trunk.label, ()))
             except DivergedError as error:
                 raise ConfigError(f"{setting}: {error}") from error
             self.policies[setting.removeprefix("model.others.")] = self.folder(trunk, base) / "policy"
         if self._record.checkpoint_step() is None and forks.own and _plain(config).trainer == config.trainer:
-            own = Trunk(self._record.identity().variant, max(forks.own), config)
+            shared_trunk = Trunk(self._record.identity().variant, max(forks.own), config)
             with suppress(DivergedError):  # the trial then diverges by itself, and records its steps
-                yield from self._continue(own, forks.own)
+                yield from self._start_from_trunk(shared_trunk, forks.own)
         if self._record.checkpoint_step() is None and start is not None:
-            yield from self._continue(start, stops.get(start.label, ()))
+            yield from self._start_from_trunk(start, fork_steps.get(start.label, ()))
 
-    def _continue(self, trunk: Trunk, stops: Iterable[int]) -> Iterator[str]:
-        yield from self._grow(trunk, self._base, stops)
+    def _start_from_trunk(self, trunk: Trunk, fork_steps: Iterable[int]) -> Iterator[str]:
+        yield from self._ensure_trained(trunk, self._base, fork_steps)
         take_over(TrialRecord(self.folder(trunk, self._base)), self._record)
         self.has_taken_over = True
 
@@ -83,20 +86,20 @@ class Trunks:
         name = digest([trial_id(trunk.config), code_hash(to_dict(trunk.config)), base])
         return self._bases_dir / TRUNKS / f"{name}-step{trunk.step}"
 
-    def _grow(self, trunk: Trunk, base: str, stops: Iterable[int] = ()) -> Iterator[str]:
+    def _ensure_trained(self, trunk: Trunk, base: str, fork_steps: Iterable[int] = ()) -> Iterator[str]:
         """Trains the trunk, or waits for the trial that does. Yields what it is doing after each step.
 
-        stops: other steps at which trials need this variant. The earlier ones are trained first.
+        fork_steps: other steps at which trials need this variant. The earlier ones are trained first.
         Raises `DivergedError` if the trunk diverges.
         """
         folder = self.folder(trunk, base)
         name = f"{trunk.label}@{trunk.step}"
-        earlier = [step for step in stops if step < trunk.step and can_stop_at(trunk.config, step)]
-        before = trunk._replace(step=max(earlier)) if earlier else None
-        source = None if _is_ready(folder, trunk.step) else self._finished(trunk, base)
-        if before is not None and source is None and not _is_ready(folder, trunk.step):
-            yield from self._grow(before, base, earlier)
-            source = TrialRecord(self.folder(before, base))
+        earlier = [step for step in fork_steps if step < trunk.step and can_stop_at(trunk.config, step)]
+        earlier_trunk = trunk._replace(step=max(earlier)) if earlier else None
+        source = None if _is_ready(folder, trunk.step) else self._find_finished_trial(trunk, base)
+        if earlier_trunk is not None and source is None and not _is_ready(folder, trunk.step):
+            yield from self._ensure_trained(earlier_trunk, base, earlier)
+            source = TrialRecord(self.folder(earlier_trunk, base))
         while not _is_ready(folder, trunk.step):
             with ExitStack() as stack:
                 try:
@@ -108,7 +111,7 @@ class Trunks:
                     yield f"waiting for {name}, which another trial trains"
                     continue
                 has_trained = False
-                for status in stack.enter_context(closing(self._steps(trunk, base, source))):
+                for status in stack.enter_context(closing(self._train_trunk(trunk, base, source))):
                     if status.state is State.diverged:
                         raise DivergedError(f"{name} has diverged ({status.reason})")
                     has_trained = True
@@ -116,7 +119,7 @@ class Trunks:
             if has_trained and self._forks.leaves_after_trunk:
                 raise NewProcessError(f"it has trained {name}, and continues in a new process")
 
-    def _steps(self, trunk: Trunk, base: str, source: TrialRecord | None) -> Statuses:
+    def _train_trunk(self, trunk: Trunk, base: str, source: TrialRecord | None) -> Statuses:
         record = TrialRecord(self.folder(trunk, base))
         if _is_ready(record.path, trunk.step):
             return
@@ -125,15 +128,15 @@ class Trunks:
         identity = TrialIdentity(TRUNKS, trunk.label, trunk.config.seed, trial_id(trunk.config))
         yield from self._train(_plain(trunk.config), identity, record.path, base, trunk.step)
 
-    def _finished(self, trunk: Trunk, base: str) -> TrialRecord | None:
+    def _find_finished_trial(self, trunk: Trunk, base: str) -> TrialRecord | None:
         """A trial of the trunk's variant that has ended at the trunk's step, and has kept its state."""
         for path in sorted(self._record.path.parent.glob(f"*-{trial_id(trunk.config)[:ID_DIGITS]}")):
             record = TrialRecord(path)
             with suppress(DamagedError, FileNotFoundError):
                 status = record.status()
                 has_base = kept_base(record, trunk.config, self._bases_dir) in (None, base)
-                is_there = status is not None and status.state.final and record.checkpoint_step() == trunk.step
-                if is_there and has_base and why_outdated(record) is None:
+                ended_at_step = status is not None and status.state.final and record.checkpoint_step() == trunk.step
+                if ended_at_step and has_base and why_outdated(record) is None:
                     return record
         return None
 
@@ -148,10 +151,10 @@ def take_over(source: TrialRecord, target: TrialRecord) -> None:
         copy.unlink(missing_ok=True)
         link_or_copy(file, copy)
     lines = {line.step: line for line in (*source.metric_lines(), *target.metric_lines())}
-    target.replace_metrics(lines[each] for each in sorted(lines))
-    with atomic_folder(target.path / "checkpoints" / f"step_{step}") as half:
+    target.replace_metrics(lines[logged_step] for logged_step in sorted(lines))
+    with atomic_folder(target.path / "checkpoints" / f"step_{step}") as temporary:
         shutil.copytree(
-            source.path / "checkpoints" / f"step_{step}", half, copy_function=link_or_copy, dirs_exist_ok=True
+            source.path / "checkpoints" / f"step_{step}", temporary, copy_function=link_or_copy, dirs_exist_ok=True
         )
 
 
@@ -160,6 +163,6 @@ def _is_ready(folder: Path, step: int) -> bool:
 
 
 def _plain(config: TrialConfig) -> TrialConfig:
-    """Without stop rules and copies to other tools, and with a policy that any trial can load."""
+    """The settings for training a trunk: no stop rules, no trackers, and a policy that any trial can load."""
     trainer = replace(config.trainer, stop_at={}, stop_below={}, keep_policy_every=0)
     return replace(config, trainer=trainer, tracking=TrackingConfig(), model=replace(config.model, lora_merge=True))

@@ -11,7 +11,7 @@ from minrl.trainer.engines.optimizers import optimizer_function
 
 
 def unread_settings(config: TrialConfig) -> Iterator[str]:
-    """One warning for each."""
+    """Yields a warning for each setting that a custom function never reads."""
     algorithm = config.algorithm
     optim = config.optim
     expected = []

@@ -47,7 +47,7 @@ def test_code_that_a_trial_here_has_run_may_run_again_until_it_changes(here: Pat
 
 def test_a_terminal_asks_once_a_module_and_not_for_one_beside_the_file(here: Path, monkeypatch) -> None:
     asked = []
-    monkeypatch.setattr(consent, "_agreed", lambda file: asked.append(file.name) or file.name == "good.py")
+    monkeypatch.setattr(consent, "_ask_user_consent", lambda file: asked.append(file.name) or file.name == "good.py")
     for name in ("good", "bad", "beside"):
         (here / f"{name}.py").write_text(TASK)
     (here / "sweeps").mkdir()

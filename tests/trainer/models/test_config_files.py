@@ -52,7 +52,7 @@ def without_ends(folder: Path) -> None:
 def test_a_model_without_any_end_of_sequence_is_refused(model: Path) -> None:
     check_ends(model)
     without_ends(model)
-    with pytest.raises(ConfigError, match=r"names no end of sequence.*add eos_token_id") as error:
+    with pytest.raises(ConfigError, match=r"names no EOS token.*add eos_token_id") as error:
         check_ends(model)
     assert "\n" not in str(error.value)
 
@@ -76,7 +76,7 @@ def test_one_place_that_names_an_end_is_enough(model: Path, name: str, values: d
 def test_a_negative_end_is_none(model: Path) -> None:
     without_ends(model)
     change(model, "generation_config.json", eos_token_id=-1)
-    with pytest.raises(ConfigError, match="names no end of sequence"):
+    with pytest.raises(ConfigError, match="names no EOS token"):
         check_ends(model)
 
 

@@ -45,7 +45,7 @@ def test_a_tokenizer_without_an_end_leaves_those_of_the_model(endless: PreTraine
 
 
 def test_a_model_without_an_end_is_refused(endless: PreTrainedTokenizerBase) -> None:
-    with pytest.raises(ConfigError, match="names no end of sequence"):
+    with pytest.raises(ConfigError, match="names no EOS token"):
         ends_of(GenerationConfig(), LlamaConfig(eos_token_id=None), endless)
 
 

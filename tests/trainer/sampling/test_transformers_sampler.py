@@ -119,5 +119,5 @@ def test_a_model_without_an_end_is_refused(tmp_path: Path) -> None:
     model.save_pretrained(folder)
     tokenizer.eos_token = None
     tokenizer.save_pretrained(folder)
-    with pytest.raises(ConfigError, match="names no end of sequence"):
+    with pytest.raises(ConfigError, match="names no EOS token"):
         sampled(folder)

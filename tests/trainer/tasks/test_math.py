@@ -163,7 +163,7 @@ def test_a_held_out_question_in_the_training_set_is_refused(paths: dict[str, str
 @pytest.mark.parametrize(
     ("params", "says"),
     [
-        ({"train": None}, "train=None is not a prepared data set: give task.params.train=<folder>"),
+        ({"train": None}, "train=None is not a prepared dataset: give task.params.train=<folder>"),
         ({"train": "nowhere"}, "there is no nowhere: make it with `minrl data prepare`"),
         ({"eval": "math500"}, "write eval={<name>: math500}"),
         ({"eval": {"math500": "nowhere"}}, "there is no nowhere"),

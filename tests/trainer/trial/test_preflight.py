@@ -100,7 +100,7 @@ def test_a_model_at_which_no_response_could_end_is_foreseen(
     check_response(compose([*task, f"model.path={model}"]))
     without_ends(model)
     line = told(minrl("train", *task, f"model.path={model}", "--offline"))
-    assert "names no end of sequence" in line
+    assert "names no EOS token" in line
     assert not (tmp_path / "runs").exists()
 
 

@@ -1,1 +1,1 @@
-"""Decides which rows of a data set are used. `minrl data prepare` and files that are given directly share this code."""
+"""Decides which rows of a dataset are used. `minrl data prepare` and files that are given directly share this code."""

@@ -35,7 +35,7 @@ class Counts:
 
     `read` is the sum of `kept` and the rows left out; `overlap` counts per held-out set. `doubtful` rows are part of
     `kept`: only a response with exactly the text of their reference can be correct. The references of `untested` rows
-    were not tested in other notations (`Judge.readable`).
+    were not tested in other notations (`ReferenceChecker.check_readable`).
     """
 
     read: int = 0
@@ -58,43 +58,43 @@ class Ledger:
     def __init__(self) -> None:
         self.counts = Counts()
         self.has_decimal_commas = False  # among references that are not readable numbers
-        self._named: dict[str, list[dict[str, str]]] = {}
+        self._example_rows: dict[str, list[dict[str, str]]] = {}
 
-    def name(self, why: str, id: str, answer: str, place: str = "") -> None:
-        """Counts a row under `why`, a field of `Counts`, and keeps the row with its place in the source."""
-        setattr(self.counts, why, getattr(self.counts, why) + 1)
-        self.has_decimal_commas |= why == "unparsable_gold" and DECIMAL_COMMA in damage(answer)
-        named = self._named.setdefault(why, [])
-        if len(named) < MOST_NAMED:
-            named.append({"id": id, "answer": answer[:1000], **({"place": place} if place else {})})
+    def record_row(self, reason: str, id: str, answer: str, row_label: str = "") -> None:
+        """Counts a row under `reason`, a field of `Counts`, and keeps the row with its place in the source."""
+        setattr(self.counts, reason, getattr(self.counts, reason) + 1)
+        self.has_decimal_commas |= reason == "unparsable_gold" and DECIMAL_COMMA in damage(answer)
+        examples = self._example_rows.setdefault(reason, [])
+        if len(examples) < MOST_NAMED:
+            examples.append({"id": id, "answer": answer[:1000], **({"place": row_label} if row_label else {})})
 
     def told(self) -> dict[str, Any]:
         """The counts and rows for the manifest."""
-        return {"counts": asdict(self.counts), "rows": self._named}
+        return {"counts": asdict(self.counts), "rows": self._example_rows}
 
     def has_many_unreadable(self, rows: int) -> bool:
         """Whether the answer checker is the wrong way to grade a dataset with this number of rows."""
         return self.counts.unparsable_gold + self.counts.doubtful > MOST_LOST * rows
 
-    def refuse_if_lost(self, most: float, where: str) -> None:
-        """Raises `ConfigError` if no row is kept, or if more than the share `most` of the rows is lost."""
+    def refuse_if_lost(self, max_share: float, source: str) -> None:
+        """Raises `ConfigError` if no row is kept, or if more than the share `max_share` of the rows is lost."""
         counts = self.counts
-        lost = {why: getattr(counts, why) for why in LOSSES}
-        largest = max(lost, key=lambda why: lost[why])
+        lost = {reason: getattr(counts, reason) for reason in LOSSES}
+        main_reason = max(lost, key=lambda reason: lost[reason])
         if not counts.kept:
             why = ", ".join(f"{reason}: {number}" for reason, number in reasons(counts).items() if number)
-            told = f"{counts.read} read ({why or 'it is empty'}){self._example(largest)}"
-            raise ConfigError(f"{where} has no problem to keep, of {told}")
-        if (share := sum(lost.values()) / counts.read) > most:
+            summary = f"{counts.read} read ({why or 'it is empty'}){self._describe_example(main_reason)}"
+            raise ConfigError(f"{source} has no problem to keep, of {summary}")
+        if (share := sum(lost.values()) / counts.read) > max_share:
             raise ConfigError(
-                f"{where} would lose {sum(lost.values()):,} of {counts.read:,} rows, more than {most:.0%}, first "
-                f"of all {lost[largest]:,} {LOSSES[largest]}{self._example(largest)}. "
+                f"{source} would lose {sum(lost.values()):,} of {counts.read:,} rows, more than {max_share:.0%}, first "
+                f"of all {lost[main_reason]:,} {LOSSES[main_reason]}{self._describe_example(main_reason)}. "
                 f"Is it another set? To leave them out anyway: --allow-loss {min(1.0, share + 0.01):.2f}"
             )
 
-    def _example(self, why: str) -> str:
+    def _describe_example(self, reason: str) -> str:
         """A phrase with the first row whose answer column is not empty."""
-        row = next((row for row in self._named.get(why, []) if row["answer"].strip()), None)
+        row = next((row for row in self._example_rows.get(reason, []) if row["answer"].strip()), None)
         return "" if row is None else f", such as the answer {shown(row)}"
 
 
@@ -102,14 +102,14 @@ def shown(row: Mapping[str, str]) -> str:
     """A row for a message: the end of its answer column, its place, and what may have damaged it."""
     answer = " ".join(row["answer"].split())
     text = repr(answer if len(answer) <= MOST_SHOWN else "..." + answer[-MOST_SHOWN:])
-    place, cause = row.get("place"), damage(answer)
-    return f"{text}{f' in {place}' if place else ''}{f' ({cause})' if cause else ''}"
+    row_label, cause = row.get("place"), damage(answer)
+    return f"{text}{f' in {row_label}' if row_label else ''}{f' ({cause})' if cause else ''}"
 
 
 def reasons(counts: Counts) -> dict[str, int]:
     """The number of rows left out, by reason."""
     return {
-        **{text: getattr(counts, why) for why, text in LOSSES.items()},
+        **{text: getattr(counts, reason) for reason, text in LOSSES.items()},
         "repeated question": counts.duplicates,
         **{f"question of {name}": number for name, number in counts.overlap.items()},
         "too long": counts.too_long,

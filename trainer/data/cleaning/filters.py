@@ -15,7 +15,7 @@ from minrl.trainer.data.cleaning.matching import whole_text as whole_text
 from minrl.trainer.data.cleaning.reference_checker import Judge
 from minrl.trainer.data.prepared import PreparedProblem
 
-# What data sets write if a row has no final answer, in lower case and without spaces or punctuation.
+# What datasets write if a row has no final answer, in lower case and without spaces or punctuation.
 _PLACEHOLDERS = """proof prove proved proven qed blacksquare notfound n/a noanswer notavailable notprovided missing tbd
 todo seesolution seeabove answersvary answersmayvary answerswillvary 略 证明"""
 PLACEHOLDERS = frozenset(_PLACEHOLDERS.split())
@@ -28,22 +28,26 @@ _GROUPED = re.compile(r"[-+]?\d{1,3}(?:[.,]\d{3})+")
 
 
 def cleaned(
-    problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger, is_benchmark: bool, version: int = EXACT_CLEANING
+    problems: Iterable[PreparedProblem],
+    checker: Judge,
+    cleaning_log: Ledger,
+    is_benchmark: bool,
+    version: int = EXACT_CLEANING,
 ) -> list[PreparedProblem]:
     """The problems without repeats and without answers that cannot be checked. A benchmark keeps both."""
-    kept = list(problems) if is_benchmark else with_readable_answer(problems, judge, ledger)
+    kept = list(problems) if is_benchmark else with_readable_answer(problems, checker, cleaning_log)
     if not is_benchmark or version == LOOSE_CLEANING:
-        kept = without_unclear_separators(without_repeats(kept, judge, ledger, version), ledger)
+        kept = without_unclear_separators(without_repeats(kept, checker, cleaning_log, version), cleaning_log)
     if is_benchmark:
-        name_doubtful(kept, judge, ledger)
-    ledger.counts.kept = len(kept)
+        name_doubtful(kept, checker, cleaning_log)
+    cleaning_log.counts.kept = len(kept)
     return kept
 
 
 def without_overlap(
     problems: Iterable[PreparedProblem],
-    evaluation: Mapping[str, Sequence[PreparedProblem]],
-    ledger: Ledger,
+    heldout_sets: Mapping[str, Sequence[PreparedProblem]],
+    cleaning_log: Ledger,
     version: int = EXACT_CLEANING,
     is_published: bool = False,
 ) -> Iterator[PreparedProblem]:
@@ -51,8 +55,8 @@ def without_overlap(
 
     The published sets take questions from each other, and typeset them again. So they also lose lookalikes.
     """
-    overlap = ledger.counts.overlap = dict.fromkeys(evaluation, 0)
-    held_out = QuestionIndex(evaluation, version)
+    overlap = cleaning_log.counts.overlap = dict.fromkeys(heldout_sets, 0)
+    held_out = QuestionIndex(heldout_sets, version)
     for problem in problems:
         name = held_out.find_copy(problem)
         if name is None and is_published and version != LOOSE_CLEANING:
@@ -64,13 +68,16 @@ def without_overlap(
 
 
 def not_too_long(
-    problems: Iterable[PreparedProblem], tokens: Callable[[PreparedProblem], int], most: int, ledger: Ledger
+    problems: Iterable[PreparedProblem],
+    count_tokens: Callable[[PreparedProblem], int],
+    max_tokens: int,
+    cleaning_log: Ledger,
 ) -> Iterator[PreparedProblem]:
     for problem in problems:
-        if tokens(problem) <= most:
+        if count_tokens(problem) <= max_tokens:
             yield problem
         else:
-            ledger.counts.too_long += 1
+            cleaning_log.counts.too_long += 1
 
 
 def is_placeholder(answer: str) -> bool:
@@ -81,80 +88,82 @@ def is_placeholder(answer: str) -> bool:
 def frequent_words(problems: Sequence[PreparedProblem]) -> str | None:
     """A note if many references are the same words, in a set whose answers are mostly not words."""
     words = Counter(problem.answer for problem in problems if _WORDS.fullmatch(problem.answer))
-    least = max(FREQUENT_ROWS, FREQUENT_SHARE * len(problems))
+    min_rows = max(FREQUENT_ROWS, FREQUENT_SHARE * len(problems))
     frequent = [
         f"{text!r} ({rows:,} rows)"
         for text, rows in words.most_common()
-        if rows >= least and text.casefold() not in DECISIONS
+        if rows >= min_rows and text.casefold() not in DECISIONS
     ]
     if not frequent or words.total() > len(problems) / 2:
         return None
     return f"many answers are {', '.join(frequent)}: remove these rows if that stands for a missing answer"
 
 
-def with_readable_answer(problems: Iterable[PreparedProblem], judge: Judge, ledger: Ledger) -> list[PreparedProblem]:
+def with_readable_answer(
+    problems: Iterable[PreparedProblem], checker: Judge, cleaning_log: Ledger
+) -> list[PreparedProblem]:
     """Leaves out problems whose reference the answer checker cannot read, because no response could be graded."""
     answered = []
     for problem in problems:
         if is_placeholder(problem.answer):
-            ledger.name("no_answer", problem.id, problem.answer)
+            cleaning_log.record_row("no_answer", problem.id, problem.answer)
         else:
             answered.append(problem)
     kept = []
-    for problem, readable in zip(answered, judge.readable(answered), strict=True):
+    for problem, readable in zip(answered, checker.readable(answered), strict=True):
         if readable is None:
-            ledger.name("untested", problem.id, problem.answer)
+            cleaning_log.record_row("untested", problem.id, problem.answer)
         if readable is False:
-            ledger.name("unparsable_gold", problem.id, problem.answer)
+            cleaning_log.record_row("unparsable_gold", problem.id, problem.answer)
         else:
             kept.append(problem)
     return kept
 
 
-def without_unclear_separators(problems: Sequence[PreparedProblem], ledger: Ledger) -> list[PreparedProblem]:
+def without_unclear_separators(problems: Sequence[PreparedProblem], cleaning_log: Ledger) -> list[PreparedProblem]:
     """Leaves out ambiguous references. If another one has a decimal comma (0,5), then 1.250 may be 1250 or 1.25."""
-    if not ledger.has_decimal_commas:
+    if not cleaning_log.has_decimal_commas:
         return list(problems)
     kept = []
     for problem in problems:
         if _GROUPED.fullmatch(problem.answer):
-            ledger.name("unparsable_gold", problem.id, problem.answer)
+            cleaning_log.record_row("unparsable_gold", problem.id, problem.answer)
         else:
             kept.append(problem)
     return kept
 
 
-def name_doubtful(problems: Sequence[PreparedProblem], judge: Judge, ledger: Ledger) -> None:
+def name_doubtful(problems: Sequence[PreparedProblem], checker: Judge, cleaning_log: Ledger) -> None:
     """Counts the unreadable references of a benchmark, which is kept complete nevertheless.
 
     Without these problems, accuracy would not be comparable with published results.
     """
-    for problem, readable in zip(problems, judge.readable(problems), strict=True):
+    for problem, readable in zip(problems, checker.readable(problems), strict=True):
         if readable is False or is_placeholder(problem.answer):
-            ledger.name("doubtful", problem.id, problem.answer)
+            cleaning_log.record_row("doubtful", problem.id, problem.answer)
         elif readable is None:
-            ledger.name("untested", problem.id, problem.answer)
+            cleaning_log.record_row("untested", problem.id, problem.answer)
 
 
 def without_repeats(
-    problems: Iterable[PreparedProblem], judge: Judge | None, ledger: Ledger, version: int = EXACT_CLEANING
+    problems: Iterable[PreparedProblem], checker: Judge | None, cleaning_log: Ledger, version: int = EXACT_CLEANING
 ) -> list[PreparedProblem]:
     """Keeps the first copy of each question. If the copies have different answers, all are left out: one must be wrong.
 
-    Two answers are the same if the answer checker accepts the second for the first. Without `judge`, only equal texts
+    Two answers are the same if the answer checker accepts the second for the first. Without `checker`, only equal texts
     are.
     """
     groups = group_repeats(problems, version)
     pairs = [(first, other) for first, *others in groups for other in others if other.answer != first.answer]
-    verdicts = [False] * len(pairs) if judge is None else judge.same(pairs)
-    doubted = {id(first) for (first, _), same in zip(pairs, verdicts, strict=True) if not same}
+    verdicts = [False] * len(pairs) if checker is None else checker.same(pairs)
+    contradicted = {id(first) for (first, _), is_same in zip(pairs, verdicts, strict=True) if not is_same}
     kept = []
     for first, *others in groups:
-        if id(first) in doubted:
+        if id(first) in contradicted:
             for problem in (first, *others):
-                ledger.name("contradictory", problem.id, problem.answer)
+                cleaning_log.record_row("contradictory", problem.id, problem.answer)
         else:
-            ledger.counts.duplicates += len(others)
+            cleaning_log.counts.duplicates += len(others)
             kept.append(first)
     return kept
 

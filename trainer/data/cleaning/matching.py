@@ -44,13 +44,13 @@ def group_repeats(problems: Iterable[PreparedProblem], version: int) -> list[lis
 
 
 class QuestionIndex:
-    """The problems of some sets, by the sets' names, to look up other problems. `version` is `task.clean_version`."""
+    """An index that finds which named dataset contains a problem. `version` is `task.clean_version`."""
 
     def __init__(self, sets: Mapping[str, Sequence[PreparedProblem]], version: int) -> None:
         self._is_loose = version == LOOSE_CLEANING
         self._problems = [(name, problem) for name, problems in sets.items() for problem in problems]
-        spelling = normalized if self._is_loose else str
-        self._copies = {key: name for name, problem in self._problems for key in leak_keys(problem, spelling)}
+        normalize = normalized if self._is_loose else str
+        self._copies = {key: name for name, problem in self._problems for key in leak_keys(problem, normalize)}
         self._without_system = {
             leak_keys(problem)[1]: name for name, problem in self._problems if problem.system is None
         }
@@ -67,10 +67,13 @@ class QuestionIndex:
         return self._copies.get(with_system, by_answer.get(with_answer))
 
     def find_lookalike(self, problem: PreparedProblem) -> str | None:
-        """The name of a set that has it with the same numbers and answer, in any spacing, case or system message."""
+        """The name of a dataset that has this problem except for spacing, case or system message.
+
+        The numbers and the answer must be the same.
+        """
         if not self._problems or tuple(_DIGITS.findall(problem.prompt)) not in self._numbers:  # quick, for most rows
             return None
-        answers = self._answers_by_outline.get(_outline(problem), {})
+        answers = self._answers_by_key.get(_outline(problem), {})
         if problem.answer in answers:
             return answers[problem.answer]
         return next((name for answer, name in answers.items() if _spell(answer) == _spell(problem.answer)), None)
@@ -80,7 +83,7 @@ class QuestionIndex:
         return {tuple(_DIGITS.findall(problem.prompt)) for _, problem in self._problems}
 
     @cached_property
-    def _answers_by_outline(self) -> dict[object, dict[str, str]]:
+    def _answers_by_key(self) -> dict[object, dict[str, str]]:
         answers: dict[object, dict[str, str]] = {}
         for name, problem in self._problems:
             answers.setdefault(_outline(problem), {})[problem.answer] = name

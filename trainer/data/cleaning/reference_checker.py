@@ -29,13 +29,13 @@ _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,14}")
 
 
 class Judge:
-    """Checks references with the processes of `pool`, for a data set whose questions ask for `expects`.
+    """Checks references with the processes of `pool`, for a dataset whose questions ask for `expects`.
 
-    The checker reads every reference, and is tested on those of the `most_shapes` most frequent shapes; None for all.
+    The checker reads every reference, and is tested on those of the `max_shapes` most frequent shapes; None for all.
     References have the same shape if they differ only in their numbers. The order of the rows does not matter.
 
-    `most_slow` chooses the rule for data files, on which trial ids depend: all shapes are tested, but only the first
-    `most_slow` references that need the general parser.
+    `max_slow` chooses the rule for data files, on which trial ids depend: all shapes are tested, but only the first
+    `max_slow` references that need the general parser.
 
     Both limits are numbers and not times, so that every machine keeps the same rows.
     """
@@ -44,66 +44,70 @@ class Judge:
         self,
         pool: CheckerPool,
         expects: str,
-        most_slow: int | None = None,
+        max_slow: int | None = None,
         on_progress: OnProgress = lambda text: None,
-        most_shapes: int | None = MOST_SHAPES,
+        max_shapes: int | None = MOST_SHAPES,
     ) -> None:
         self._pool, self._expects = pool, Expects(expects)
-        self._most_slow = most_slow
-        self._most_shapes = most_shapes
+        self._max_slow = max_slow
+        self._max_shapes = max_shapes
         self._on_progress = on_progress
 
     def same(self, pairs: Sequence[tuple[PreparedProblem, PreparedProblem]]) -> list[bool]:
         """For each pair, whether the second reference would be a correct answer to the first problem."""
         verdicts: list[Verdict] = []
-        for batch in self._batches(pairs, QUICK_BATCH, "repeated questions compared"):
-            verdicts += self._pool.check([(self._reference(one), other.answer) for one, other in batch])
+        for batch in self._batches_with_progress(pairs, QUICK_BATCH, "repeated questions compared"):
+            verdicts += self._pool.check([(self._make_reference(first), second.answer) for first, second in batch])
         return [verdict is Verdict.correct for verdict in verdicts]
 
     def readable(self, problems: Sequence[PreparedProblem]) -> list[bool | None]:
         """For each problem, whether the checker accepts other forms of its reference, and rejects similar answers.
 
-        None for a reference that was not tested, because of `most_shapes` or `most_slow`.
+        None for a reference that was not tested, because of `max_shapes` or `max_slow`.
         """
-        references = [self._reference(problem) for problem in problems]
-        known: dict[Reference, bool] = {}
-        unknown = []
+        references = [self._make_reference(problem) for problem in problems]
+        results: dict[Reference, bool] = {}
+        pending = []
         for reference in dict.fromkeys(references):
             if len(reference.text) > MAX_ANSWER_CHARACTERS:
-                known[reference] = False
+                results[reference] = False
             elif _INTEGER.fullmatch(reference.text):
-                known[reference] = True
+                results[reference] = True
             else:
-                unknown.append(reference)
-        if self._most_slow is not None:
-            known |= _test_by_shape(unknown, self._test_quickly)
-            slow = [reference for reference in unknown if reference not in known]
-            known |= self._test_slowly(slow[: self._most_slow])
+                pending.append(reference)
+        if self._max_slow is not None:
+            results |= _test_by_shape(pending, self._test_quickly)
+            slow = [reference for reference in pending if reference not in results]
+            results |= self._test_slowly(slow[: self._max_slow])
         else:
-            unknown.sort(key=lambda reference: (reference.text, reference.tolerance))
-            for batch in self._batches(unknown, QUICK_BATCH, "different answers read"):
-                known |= {reference: False for reference, is_read in self._read(batch).items() if not is_read}
-            shapes = self._choose_shapes([reference for reference in references if reference not in known])
-            chosen = [reference for reference in unknown if reference not in known and _shape(reference) in shapes]
-            known |= _test_by_shape(chosen, self._test)
-        return [known.get(reference) for reference in references]
+            pending.sort(key=lambda reference: (reference.text, reference.tolerance))
+            for batch in self._batches_with_progress(pending, QUICK_BATCH, "different answers read"):
+                results |= {
+                    reference: False
+                    for reference, is_parsable in self._check_parsable(batch).items()
+                    if not is_parsable
+                }
+            shapes = self._choose_shapes([reference for reference in references if reference not in results])
+            chosen = [reference for reference in pending if reference not in results and _shape(reference) in shapes]
+            results |= _test_by_shape(chosen, self._test_references)
+        return [results.get(reference) for reference in references]
 
     def _choose_shapes(self, references: Sequence[Reference]) -> set[Shape]:
         rows = Counter(map(_shape, references))
-        return set(sorted(rows, key=lambda shape: (-rows[shape], shape))[: self._most_shapes])
+        return set(sorted(rows, key=lambda shape: (-rows[shape], shape))[: self._max_shapes])
 
-    def _test(self, references: Sequence[Reference]) -> dict[Reference, bool]:
+    def _test_references(self, references: Sequence[Reference]) -> dict[Reference, bool]:
         results = self._test_quickly(references)
         return results | self._test_slowly([reference for reference in references if reference not in results])
 
-    def _read(self, references: Sequence[Reference]) -> dict[Reference, bool]:
+    def _check_parsable(self, references: Sequence[Reference]) -> dict[Reference, bool]:
         """Whether the checker can read each reference. This is the first and the cheapest part of a test."""
         verdicts = self._pool.check([(reference, None) for reference in references])
         return {reference: verdict is Verdict.correct for reference, verdict in zip(references, verdicts, strict=True)}
 
     def _test_quickly(self, references: Sequence[Reference]) -> dict[Reference, bool]:
         results = {}
-        for batch in self._batches(references, QUICK_BATCH, "kinds of answers tested"):
+        for batch in self._batches_with_progress(references, QUICK_BATCH, "kinds of answers tested"):
             for reference, verdict in zip(batch, self._pool.try_quickly(batch), strict=True):
                 if verdict is not Verdict.timed_out:
                     results[reference] = verdict is Verdict.correct
@@ -112,26 +116,26 @@ class Judge:
     def _test_slowly(self, references: Sequence[Reference]) -> dict[Reference, bool]:
         """Asks for one answer at a time, so that each has the time limit that it would have in training."""
         results: dict[Reference, bool] = {}
-        for batch in self._batches(references, SLOW_BATCH, "slow answers tested"):
+        for batch in self._batches_with_progress(references, SLOW_BATCH, "slow answers tested"):
             results |= dict.fromkeys(batch, False)
-            read = [reference for reference, is_read in self._read(batch).items() if is_read]
-            written = zip(read, self._pool.write_tests(read), strict=True)
-            passing = {reference: tests for reference, tests in written if tests is not None}
+            parsable = [reference for reference, is_parsable in self._check_parsable(batch).items() if is_parsable]
+            test_cases = zip(parsable, self._pool.write_tests(parsable), strict=True)
+            passing = {reference: tests for reference, tests in test_cases if tests is not None}
             # A reference stops at its first failure, so that it reaches the time limit only once.
-            while asked := [(reference, *tests.pop(0)) for reference, tests in passing.items() if tests]:
-                verdicts = self._pool.check([(reference, text) for reference, text, _ in asked])
-                for (reference, _, is_right), verdict in zip(asked, verdicts, strict=True):
+            while next_tests := [(reference, *tests.pop(0)) for reference, tests in passing.items() if tests]:
+                verdicts = self._pool.check([(reference, text) for reference, text, _ in next_tests])
+                for (reference, _, is_right), verdict in zip(next_tests, verdicts, strict=True):
                     if (verdict is Verdict.correct) != is_right:
                         del passing[reference]
             results |= dict.fromkeys(passing, True)
         return results
 
-    def _batches(self, items: Sequence[Item], size: int, what: str) -> Iterator[Sequence[Item]]:
+    def _batches_with_progress(self, items: Sequence[Item], size: int, description: str) -> Iterator[Sequence[Item]]:
         for start in range(0, len(items), size):
-            self._on_progress(f"{start:,} of {len(items):,} {what}")
+            self._on_progress(f"{start:,} of {len(items):,} {description}")
             yield items[start : start + size]
 
-    def _reference(self, problem: PreparedProblem) -> Reference:
+    def _make_reference(self, problem: PreparedProblem) -> Reference:
         return Reference(problem.answer, self._expects, problem.tolerance)
 
 
@@ -144,7 +148,7 @@ def _test_by_shape(references: Sequence[Reference], test: Test) -> dict[Referenc
     by_shape: dict[Shape, list[Reference]] = {}
     for reference in references:
         by_shape.setdefault(_shape(reference), []).append(reference)
-    results = test([alike[0] for alike in by_shape.values()])
+    results = test([same_shape[0] for same_shape in by_shape.values()])
     doubtful = []
     for first, *others in by_shape.values():
         if results.get(first):

@@ -1,4 +1,4 @@
-"""Turns data sets into problems with reference answers.
+"""Turns datasets into problems with reference answers.
 
 `minrl data prepare` calls it.
 """

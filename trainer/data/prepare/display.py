@@ -24,7 +24,7 @@ MOST_NAMED = 5  # unreadable answers to print; the manifest has more
 
 
 def prepare_and_show(request: Request, console: Console) -> dict[str, Any]:
-    """`prepare`, with output for a terminal or a log."""
+    """Prepares a dataset, prints its progress and a summary, and returns its manifest."""
     with _progress(console) as report:
 
         def on_row(counts: Counts) -> None:
@@ -60,9 +60,9 @@ def _show(console: Console, manifest: Mapping[str, Any], out: Path) -> None:
         print(f"left out, because these words stand for a missing answer: {', '.join(map(repr, sorted(placeholders)))}")
     if counts.untested:
         print("--test-all also tests other notations of rare answers, which takes several times as long")
-    described = DATA_SETS.get(manifest["set"])
-    if described is not None and described.sizes and counts.read not in described.sizes:
-        sizes = " or ".join(f"{size:,}" for size in described.sizes)
+    spec = DATA_SETS.get(manifest["set"])
+    if spec is not None and spec.sizes and counts.read not in spec.sizes:
+        sizes = " or ".join(f"{size:,}" for size in spec.sizes)
         print(f"{manifest['set']} is published with {sizes} rows, this source has {counts.read:,}: is it incomplete?")
     print(out)
 
@@ -76,10 +76,10 @@ def _progress(console: Console) -> Iterator[OnProgress]:
         return
     printed_at = time.monotonic()
 
-    def print_sometimes(text: str) -> None:
+    def print_throttled(text: str) -> None:
         nonlocal printed_at
         if time.monotonic() - printed_at >= LINE_EVERY_S:
             printed_at = time.monotonic()
             print(text, flush=True)
 
-    yield print_sometimes
+    yield print_throttled

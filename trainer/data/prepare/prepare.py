@@ -1,4 +1,4 @@
-"""Prepares a published data set: reads, filters and writes it. Nothing is written before everything has been read."""
+"""Prepares a published dataset: reads, filters and writes it. Nothing is written before everything has been read."""
 
 from __future__ import annotations
 
@@ -85,59 +85,59 @@ def prepare(
     request: Request, on_row: OnRow = lambda counts: None, on_progress: OnProgress = lambda text: None
 ) -> dict[str, Any]:
     """Writes the prepared set to `request.out`, and returns its manifest. Raises `ConfigError` for unreadable input."""
-    described = data_set(request.name, request.own)
+    spec = data_set(request.name, request.own)
     if (request.tokenizer is None) != (request.max_prompt_tokens is None):
         raise ConfigError("--tokenizer and --max-prompt-tokens go together: tokens are counted with a tokenizer")
     _refuse_other_folder(request.out)
     require_math_verify()
-    evaluation = {folder.name: _held_out(folder, request.own.settings) for folder in request.exclude}
-    if len(evaluation) < len(request.exclude):
+    heldout_sets = {folder.name: _held_out(folder, request.own.settings) for folder in request.exclude}
+    if len(heldout_sets) < len(request.exclude):
         raise ConfigError("two folders of --exclude have the same name, under which the manifest would count them")
-    source = open_source(
-        request.source, described, request.split, request.split_if_any, request.own.settings.has_header
-    )
-    name, columns = find_columns(request.name, described, source, request.own)
+    source = open_source(request.source, spec, request.split, request.split_if_any, request.own.settings.has_header)
+    name, columns = find_columns(request.name, spec, source, request.own)
     if name != request.name:
-        described = DATA_SETS[name]
-        hint(f"{source.name} is read as {name}, the version of {request.name} in {described.hub}")
+        spec = DATA_SETS[name]
+        hint(f"{source.name} is read as {name}, the version of {request.name} in {spec.hub}")
         request = replace(request, name=name)
-    report = columns.report(request.own if described.is_own else None)
+    report = columns.report(request.own if spec.is_own else None)
     for warning in report.warnings:  # now, because they can explain an error below
         log.warning("warning: %s", warning)
-    ledger = Ledger()
+    cleaning_log = Ledger()
     with CheckerPool(request.processes) as pool:
-        most_shapes = None if request.test_all else MOST_SHAPES
-        judge = Judge(pool, described.expects, on_progress=on_progress, most_shapes=most_shapes)
-        problems = _problems(request, described, columns, ledger, on_row)
-        problems = without_overlap(problems, evaluation, ledger, request.clean_version, not described.is_own)
+        max_shapes = None if request.test_all else MOST_SHAPES
+        checker = Judge(pool, spec.expects, on_progress=on_progress, max_shapes=max_shapes)
+        problems = _problems(request, spec, columns, cleaning_log, on_row)
+        problems = without_overlap(problems, heldout_sets, cleaning_log, request.clean_version, not spec.is_own)
         if request.tokenizer is not None and request.max_prompt_tokens is not None:
-            problems = not_too_long(problems, _token_counter(request.tokenizer), request.max_prompt_tokens, ledger)
-        if described.is_sorted:
+            problems = not_too_long(
+                problems, _token_counter(request.tokenizer), request.max_prompt_tokens, cleaning_log
+            )
+        if spec.is_sorted:
             problems = iter(sorted(problems, key=lambda row: (_hash_question(row), row.answer, row.source)))
-        kept = cleaned(problems, judge, ledger, described.keep_all or request.keep_all, request.clean_version)
-    if described.is_sorted or len({problem.id for problem in kept}) < len(kept):
+        kept = cleaned(problems, checker, cleaning_log, spec.keep_all or request.keep_all, request.clean_version)
+    if spec.is_sorted or len({problem.id for problem in kept}) < len(kept):
         kept = list(_with_hashed_ids(kept))
-    for warning in describe_kept_repeats(kept) + describe_lookalikes(kept, evaluation if described.is_own else {}):
+    for warning in describe_kept_repeats(kept) + describe_lookalikes(kept, heldout_sets if spec.is_own else {}):
         hint(f"{source.name}: {warning}")
-    if kept and described.is_own:
+    if kept and spec.is_own:
         report_total(Path(source.name), kept[-1].prompt)
-        if described.expects != NUMBER and mostly_decimal_commas([each.answer for each in kept]):
+        if spec.expects != NUMBER and mostly_decimal_commas([problem.answer for problem in kept]):
             hint(f"answers in {source.name} such as 1,5 are read as lists: if these are decimal commas, write 1.5")
-    if described.sizes and ledger.counts.read > max(described.sizes):
+    if spec.sizes and cleaning_log.counts.read > max(spec.sizes):
         raise ConfigError(
-            f"{request.name} is published with {max(described.sizes):,} rows at most, {source.name} has "
-            f"{ledger.counts.read:,}: is it another set? One that has no name here is prepared as {OWN}"
+            f"{request.name} is published with {max(spec.sizes):,} rows at most, {source.name} has "
+            f"{cleaning_log.counts.read:,}: is it another set? One that has no name here is prepared as {OWN}"
         )
     if note := frequent_words(kept):
         hint(f"in {source.name}, {note}")
-    source = _with_known_split(source, described, request, ledger.counts.read)
-    if described.is_own and ledger.has_many_unreadable(ledger.counts.read):
+    source = _with_known_split(source, spec, request, cleaning_log.counts.read)
+    if spec.is_own and cleaning_log.has_many_unreadable(cleaning_log.counts.read):
         hint(
             f"many answers of {source.name} are not readable: for multiple choice, add --choices. For other texts, "
             "train on the file itself, with task.params.checker=exact or a reward function (task.reward)"
         )
-    ledger.refuse_if_lost(request.allow_loss, source.name)
-    manifest = {**_origin(request, described, source, columns.reading), **ledger.told(), **_composition(kept)}
+    cleaning_log.refuse_if_lost(request.allow_loss, source.name)
+    manifest = {**_origin(request, spec, source, columns.reading), **cleaning_log.told(), **_composition(kept)}
     manifest |= {
         "column_settings": request.own.settings.given,
         "column_summary": report.summary,
@@ -152,30 +152,30 @@ def prepare(
     return read_manifest(request.out) or {}
 
 
-def find_columns(name: str, described: DataSet, source: Source, own: OwnColumns) -> tuple[str, SourceColumns]:
-    """`recognize_set`, unless the user has given settings for the columns."""
-    if own.settings.given:
-        return name, apply_settings(source, own)
+def find_columns(name: str, spec: DataSet, source: Source, custom: OwnColumns) -> tuple[str, SourceColumns]:
+    """Returns the name of the dataset and its columns, from the user's settings or else by detection."""
+    if custom.settings.given:
+        return name, apply_settings(source, custom)
     try:
-        name, reading = recognize_set(name, described, source)
+        name, mapping = recognize_set(name, spec, source)
     except ConfigError:
-        if described.is_own:
-            reject_missing_header(source, own)
+        if spec.is_own:
+            reject_missing_header(source, custom)
         raise
-    return name, SourceColumns(source, reading)
+    return name, SourceColumns(source, mapping)
 
 
-def recognize_set(name: str, described: DataSet, source: Source) -> tuple[str, Reading]:
+def recognize_set(name: str, spec: DataSet, source: Source) -> tuple[str, Reading]:
     """Which version of the set `name` the source has, and its columns. Raises `ConfigError` if it has none."""
-    other = described.other_version
-    if other is not None and source.name == DATA_SETS[other].hub:
-        return recognize_set(other, DATA_SETS[other], source)
+    other_version = spec.other_version
+    if other_version is not None and source.name == DATA_SETS[other_version].hub:
+        return recognize_set(other_version, DATA_SETS[other_version], source)
     try:
-        return name, choose_columns(name, described, source.columns, source.name, source.shown)
+        return name, choose_columns(name, spec, source.columns, source.name, source.shown)
     except ConfigError:
-        if other is not None:
+        if other_version is not None:
             with suppress(ConfigError):  # the error should describe the set that the user has named
-                return recognize_set(other, DATA_SETS[other], source)
+                return recognize_set(other_version, DATA_SETS[other_version], source)
         raise
 
 
@@ -189,9 +189,9 @@ def _held_out(path: Path, settings: ColumnSettings) -> list[PreparedProblem]:
     return read_data_file(path).problems if is_raw(path) else read_prepared(path)
 
 
-def _with_known_split(source: Source, described: DataSet, request: Request, rows: int) -> Source:
+def _with_known_split(source: Source, spec: DataSet, request: Request, rows: int) -> Source:
     """The source with the split that its size shows, if its files name none. Raises `ConfigError` for a wrong one."""
-    split = source.split or described.split_with(rows)
+    split = source.split or spec.split_with(rows)
     if source.split is None and split is not None and request.split not in (None, split):
         raise ConfigError(
             f"{source.name} has {rows:,} rows, like the {split} split of {request.name}: give its {request.split} split"
@@ -200,43 +200,43 @@ def _with_known_split(source: Source, described: DataSet, request: Request, rows
 
 
 def _problems(
-    request: Request, described: DataSet, columns: SourceColumns, ledger: Ledger, on_row: OnRow
+    request: Request, spec: DataSet, columns: SourceColumns, cleaning_log: Ledger, on_row: OnRow
 ) -> Iterator[PreparedProblem]:
     """The rows as problems. Values of a wrong type raise `ConfigError` in a benchmark, or if too many rows have one."""
-    source, reading = columns.source, columns.reading
+    source, mapping = columns.source, columns.reading
     first_error, malformed = "", 0
     unpack_lists = columns.reader is None or columns.reader.has_list_answers()
-    reports_lists = unpack_lists and described.is_own and described.pattern is None
+    reports_lists = unpack_lists and spec.is_own and spec.pattern is None
     unpacked = {}
-    for number, (place, row) in enumerate(columns.read_rows()):
-        ledger.counts.read += 1
-        on_row(ledger.counts)
+    for number, (row_label, row) in enumerate(columns.read_rows()):
+        cleaning_log.counts.read += 1
+        on_row(cleaning_log.counts)
         try:
-            problem = problem_of(row, reading, described, request.name, number, unpack_lists)
+            problem = problem_of(row, mapping, spec, request.name, number, unpack_lists)
         except TypeError as error:
             if not first_error:
-                first_error = f"{source.name}, {place}: {error} in one of {', '.join(reading.columns)}"
+                first_error = f"{source.name}, {row_label}: {error} in one of {', '.join(mapping.columns)}"
             malformed += 1
-            problem = _describe_malformed(row, reading, f"{request.name}-{number}")
-        if reports_lists and is_unpacked(answer := row.get(str(reading.answer))):
-            unpacked[place] = answer
+            problem = _describe_malformed(row, mapping, f"{request.name}-{number}")
+        if reports_lists and is_unpacked(answer := row.get(str(mapping.answer))):
+            unpacked[row_label] = answer
         if isinstance(problem, Unusable):
-            ledger.name(problem.why, problem.id, problem.answer, place)
+            cleaning_log.record_row(problem.why, problem.id, problem.answer, row_label)
         else:
             yield problem
     if unpacked:
         hint(f"{source.name}: {describe_unpacked(unpacked)}")
-    allowed = 0 if described.keep_all or request.keep_all else request.allow_loss * ledger.counts.read
+    allowed = 0 if spec.keep_all or request.keep_all else request.allow_loss * cleaning_log.counts.read
     if malformed > allowed:
         remedy = ". For lists and nested columns, use --choices, or a template in --question"
-        raise ConfigError(first_error + (remedy if described.is_own else ": is it another set?"))
+        raise ConfigError(first_error + (remedy if spec.is_own else ": is it another set?"))
     if malformed:
         hint(f"left out {plural(malformed, 'row')} with a value of a wrong type, such as {first_error}")
 
 
-def _describe_malformed(row: Row, reading: Reading, id: str) -> Unusable:
-    has_question = all(isinstance(row[column], str) for column in reading.question)
-    answer = ascii(row.get(reading.answer or reading.solution or ""))
+def _describe_malformed(row: Row, mapping: Reading, id: str) -> Unusable:
+    has_question = all(isinstance(row[column], str) for column in mapping.question)
+    answer = ascii(row.get(mapping.answer or mapping.solution or ""))
     return Unusable("unparsable_gold" if has_question else "no_question", id, answer)
 
 
@@ -246,7 +246,7 @@ def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
         reason = why_not_on_hub("models", name) if is_hub_name(name) else "this cannot be the name of one"
         if reason is not None:
             raise ConfigError(f"--tokenizer {name} is neither a folder nor a model of the hub ({reason})")
-    # Imported here because it brings torch, which a data set without a length limit does not need.
+    # Imported here because it brings torch, which a dataset without a length limit does not need.
     from minrl.trainer.models.build import load_tokenizer
 
     try:
@@ -276,15 +276,15 @@ def _hash_question(problem: PreparedProblem) -> str:
     return hashlib.sha256(whole_text(problem).encode()).hexdigest()[:16]
 
 
-def _origin(request: Request, described: DataSet, source: Source, reading: Reading) -> dict[str, Any]:
+def _origin(request: Request, spec: DataSet, source: Source, mapping: Reading) -> dict[str, Any]:
     return {
         "set": request.name,
         "source": source.name,
         "source_sha256": source.hash_files(),
         "split": source.split,
-        "columns": asdict(reading),
-        "answer_pattern": described.pattern,
-        "expects": described.expects,
+        "columns": asdict(mapping),
+        "answer_pattern": spec.pattern,
+        "expects": spec.expects,
         "tokenizer": request.tokenizer,
         "max_prompt_tokens": request.max_prompt_tokens,
         "excluded": {folder.name: sha256_of(folder) for folder in request.exclude},

@@ -1,6 +1,6 @@
-r"""Descriptions of published data sets: which columns hold the question, the reference, its source and difficulty.
+r"""Descriptions of published datasets: which columns hold the question, the reference, its source and difficulty.
 
-Column names are tried in order, because copies of a set use different ones. To add a data set, add an entry.
+Column names are tried in order, because copies of a set use different ones. To add a dataset, add an entry.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from minrl.trainer.data.prepared import EXPRESSION, NUMBER, check_expects
 OWN = "own"
 NO_OPTIONS = ColumnSettings(prefix=OPTIONS)
 
-# Plain numbers as data sets of word problems write them: 18, -3, 1,080, 2.5, .5, $5, 40%, 5/2.
+# Plain numbers as datasets of word problems write them: 18, -3, 1,080, 2.5, .5, $5, 40%, 5/2.
 PLAIN = r"-?\$?(\d[\d,]*(\.\d*)?|\.\d+)(/\d+)?\s*\\?%?"
 
 
 @dataclass(frozen=True)
 class DataSet:
-    r"""Where a published data set has the parts of a problem.
+    r"""Where a published dataset has the parts of a problem.
 
     - `question`: alternatives, each with one or several columns. The first one whose columns all exist is used, and
       their texts are joined with spaces.
@@ -35,15 +35,15 @@ class DataSet:
     - `expects`: what the questions ask for
     - `keep_all`: published evaluations count every row. So rows with an unreadable reference are kept too, because a
       response may have exactly its text.
-    - `sizes`: the published numbers of rows. A source with more rows is another data set.
+    - `sizes`: the published numbers of rows. A source with more rows is another dataset.
     - `split`: the part to use by default
     - `splits`: the number of rows in each split, if known. Empty for a set that has only one, whatever its name.
     - `config`: the subset of the hub repository; None for all
-    - `hub`: where the data set is published
+    - `hub`: where the dataset is published
     - `other_version`: a set that is published under the same name. A source with only its columns is prepared as it.
     - `keeps_spaces`: questions keep the white space around them, as in the code that the set was published for
     - `is_sorted`: problems are sorted and named by their content, so that copies in any order give the same file
-    - `is_own`: a user's data set, whose columns are found by their usual names if the user gives none
+    - `is_own`: a user's dataset, whose columns are found by their usual names if the user gives none
     """
 
     hub: str
@@ -233,7 +233,7 @@ DATA_SETS = {
 
 @dataclass(frozen=True)
 class OwnColumns:
-    """What the command line says about a user's own data set. `question` has one or more columns."""
+    """The command-line options that describe a custom dataset. `question` has one or more columns."""
 
     question: Sequence[str] = ()
     answer: str | None = None
@@ -245,16 +245,16 @@ class OwnColumns:
 NOT_OWN = OwnColumns()
 
 
-def data_set(name: str, own: OwnColumns) -> DataSet:
-    """The published data set `name`, or the one that `own` describes.
+def data_set(name: str, custom: OwnColumns) -> DataSet:
+    """The published dataset `name`, or the one that `custom` describes.
 
     Raises `ConfigError` if they do not fit together.
     """
     if name == OWN:
-        return _own(own)
+        return _own(custom)
     if name not in DATA_SETS:
-        raise ConfigError(f"unknown data set {name!r}; known: {', '.join(DATA_SETS)}, and {OWN} for your own")
-    if own != NOT_OWN:
+        raise ConfigError(f"unknown dataset {name!r}; known: {', '.join(DATA_SETS)}, and {OWN} for your own")
+    if custom != NOT_OWN:
         raise ConfigError(
             f"the columns and answers of {name} are known: --question-column, --answer-column, --answer-pattern, "
             f"--question, --answer, --choices and --expects describe a set that is called {OWN}"

@@ -1,7 +1,6 @@
-"""The prepared sets that a task needs: their folders, sources, splits and exclusions.
+"""The prepared datasets that a task needs: their folders, sources, splits and exclusions.
 
-A task states them in `task.data`, by the name of each folder. A folder that is named like a published set needs no
-statement.
+`task.data` has an entry for each folder name. A folder that is named like a published dataset needs no entry.
 """
 
 from __future__ import annotations
@@ -65,53 +64,53 @@ class NeededSet:
 
 
 def needed_sets(task: TaskConfig) -> list[NeededSet]:
-    """The task's sets whose source is known, in the order in which to prepare them.
+    """The task's datasets whose source is known, in the order in which to prepare them.
 
-    The training set excludes all held-out sets, and those that its statement names. Raises `ConfigError` for an invalid
-    statement.
+    The training set excludes all held-out sets, and those that its entry in `task.data` names. Raises `ConfigError` for
+    an invalid entry.
     """
-    for name, stated in task.data.items():
-        _check_statement(name, stated)
+    for name, entry in task.data.items():
+        _check_statement(name, entry)
     held_out = list(_paths(task, "eval").values())
     training = []
     for folder in _paths(task, "train").values():
-        found = _needed(task, folder, "train")
-        if found is None:
+        dataset = _needed(task, folder, "train")
+        if dataset is None:
             continue
         for name in task.data.get(folder.name, {}).get("exclude", ()):
-            if name not in _paths(task, "eval") and name not in [each.name for each in held_out]:
+            if name not in _paths(task, "eval") and name not in [path.name for path in held_out]:
                 held_out.append(folder.with_name(name))
-        training.append(replace(found, exclude=tuple(held_out), is_training=True))
-    sets = [found for folder in held_out if (found := _needed(task, folder, "test"))] + training
-    return [replace(needed, clean_version=task.clean_version) for needed in sets] if task.clean else sets
+        training.append(replace(dataset, exclude=tuple(held_out), is_training=True))
+    sets = [dataset for folder in held_out if (dataset := _needed(task, folder, "test"))] + training
+    return [replace(dataset, clean_version=task.clean_version) for dataset in sets] if task.clean else sets
 
 
 def published_heldout(task: TaskConfig) -> int | None:
     """The number of held-out problems by the published sizes of their sets; None if one is unknown."""
     total = 0
     for folder in _paths(task, "eval").values():
-        needed = _needed(task, folder, "test")
-        if needed is None or needed.kind == OWN or not DATA_SETS[needed.kind].sizes:
+        dataset = _needed(task, folder, "test")
+        if dataset is None or dataset.kind == OWN or not DATA_SETS[dataset.kind].sizes:
             return None
-        described = DATA_SETS[needed.kind]
-        total += described.splits.get(needed.split) or described.sizes[0]
+        spec = DATA_SETS[dataset.kind]
+        total += spec.splits.get(dataset.split) or spec.sizes[0]
     return total or None
 
 
 def refuse_missing(task: TaskConfig) -> None:
     """Raises `MissingError`, with all commands in order, if sets that the task reads are not prepared yet."""
-    missing = [each for each in needed_sets(task) if not each.folder.exists()]
-    read = {*_paths(task, "train").values(), *_paths(task, "eval").values()}
-    if any(each.folder in read for each in missing):
-        folders = ", ".join(str(each.folder) for each in missing)
-        commands = " && ".join(each.command for each in missing)
+    missing = [dataset for dataset in needed_sets(task) if not dataset.folder.exists()]
+    used_folders = {*_paths(task, "train").values(), *_paths(task, "eval").values()}
+    if any(dataset.folder in used_folders for dataset in missing):
+        folders = ", ".join(str(dataset.folder) for dataset in missing)
+        commands = " && ".join(dataset.command for dataset in missing)
         raise MissingError(f"there is no {folders}: run `minrl data prepare` with the sweep file, or `{commands}`")
 
 
 def check_splits(task: TaskConfig) -> list[str]:
     """Raises `ConfigError` for a prepared set of another split than the task states.
 
-    Without a statement, returns a note for a training split that is held out, or a test split that is trained on.
+    If it states none, returns a note for a training split that is held out, or a test split that is trained on.
     """
     notes = []
     for parameter, unusual, use in (("eval", "train", "held out"), ("train", "test", "trained on")):
@@ -120,68 +119,68 @@ def check_splits(task: TaskConfig) -> list[str]:
             if split is None:
                 continue
             key = folder.name if folder.name in task.data else name
-            stated = task.data.get(key, {}).get("split")
-            if stated is not None and stated != split:
+            expected = task.data.get(key, {}).get("split")
+            if expected is not None and expected != split:
                 raise ConfigError(
-                    f"{folder} has the {split} split, but the task needs the {stated} split: prepare it again with "
-                    f"--split {stated}, or set task.data.{key}.split={split} if you mean it"
+                    f"{folder} has the {split} split, but the task needs the {expected} split: prepare it again with "
+                    f"--split {expected}, or set task.data.{key}.split={split} if you mean it"
                 )
-            if stated is None and split == unusual:
-                notes.append(f"{folder} has the {split} split of its data set, and is {use}")
+            if expected is None and split == unusual:
+                notes.append(f"{folder} has the {split} split of its dataset, and is {use}")
     return notes
 
 
 def check_sources(task: TaskConfig) -> list[str]:
     """Returns a note for each prepared folder that has another published set or source than the task states."""
     notes = []
-    for needed in needed_sets(task):
-        manifest = read_manifest(needed.folder) or {}
+    for dataset in needed_sets(task):
+        manifest = read_manifest(dataset.folder) or {}
         source = manifest.get("source")
-        if source is None or Path(source).resolve() == Path(needed.source).expanduser().resolve():
+        if source is None or Path(source).resolve() == Path(dataset.source).expanduser().resolve():
             continue
-        if other_set(needed) or not needed.has_usual_source:
+        if other_set(dataset) or not dataset.has_usual_source:
             notes.append(
-                f"{needed.folder} has {manifest.get('set')} from {source}, but the task names {needed.kind} from "
-                f"{needed.source}: prepare it again, or set task.data.{needed.folder.name}.source={source}"
+                f"{dataset.folder} has {manifest.get('set')} from {source}, but the task names {dataset.kind} from "
+                f"{dataset.source}: prepare it again, or set task.data.{dataset.folder.name}.source={source}"
             )
     return notes
 
 
-def other_set(needed: NeededSet) -> str | None:
+def other_set(dataset: NeededSet) -> str | None:
     """The published set in the folder, if it is not the published set that is needed."""
-    kind: str = (read_manifest(needed.folder) or {}).get("set", OWN)
-    return None if kind == needed.kind or OWN in (kind, needed.kind) else kind
+    kind: str = (read_manifest(dataset.folder) or {}).get("set", OWN)
+    return None if kind == dataset.kind or OWN in (kind, dataset.kind) else kind
 
 
 def split_of(folder: Path) -> str | None:
     """The split of a prepared set. None if it is unknown, or if the set is published with only one."""
     manifest = read_manifest(folder) or {}
     split: str | None = manifest.get("split")
-    described = DATA_SETS.get(manifest.get("set", OWN))
-    if described is None:
+    spec = DATA_SETS.get(manifest.get("set", OWN))
+    if spec is None:
         return split
-    if not described.splits:
+    if not spec.splits:
         return None
-    return split or described.split_with(manifest.get("counts", {}).get("read", 0))
+    return split or spec.split_with(manifest.get("counts", {}).get("read", 0))
 
 
 def _paths(task: TaskConfig, parameter: str) -> dict[str, Path]:
     return data_paths(task, parameter) if parameter in data_parameters(task.name) else {}
 
 
-def _needed(task: TaskConfig, folder: Path, usual_split: str) -> NeededSet | None:
-    stated = task.data.get(folder.name, {})
-    kind = stated.get("set", folder.name)
-    allow_loss = stated.get("allow_loss", MOST_LOST)
+def _needed(task: TaskConfig, folder: Path, default_split: str) -> NeededSet | None:
+    entry = task.data.get(folder.name, {})
+    kind = entry.get("set", folder.name)
+    allow_loss = entry.get("allow_loss", MOST_LOST)
     if folder.is_file():
         return None
     if kind in DATA_SETS:
-        described = DATA_SETS[kind]
-        split = usual_split if described.splits else described.split
-        return NeededSet(folder, kind, stated.get("source", described.hub), stated.get("split", split), allow_loss)
-    if "source" in stated:
-        split = stated.get("split", usual_split)
-        return NeededSet(folder, OWN, stated["source"], split, allow_loss, settings=_find_settings(task, folder))
+        spec = DATA_SETS[kind]
+        split = default_split if spec.splits else spec.split
+        return NeededSet(folder, kind, entry.get("source", spec.hub), entry.get("split", split), allow_loss)
+    if "source" in entry:
+        split = entry.get("split", default_split)
+        return NeededSet(folder, OWN, entry["source"], split, allow_loss, settings=_find_settings(task, folder))
     return None
 
 
@@ -189,30 +188,30 @@ def _find_settings(task: TaskConfig, folder: Path) -> columns.ColumnSettings:
     """The task's settings for the columns of a source. Those of other tasks than math refer to the prepared set."""
     if one_name(task.name) != "math":
         return NO_OPTIONS
-    given: dict[str, Any] = {key: task.params.get(key) for key in columns.KEYS}
-    shared = columns.ColumnSettings(**given).with_question_file(task.params.get("question_file"))
+    values: dict[str, Any] = {key: task.params.get(key) for key in columns.KEYS}
+    shared = columns.ColumnSettings(**values).with_question_file(task.params.get("question_file"))
     held_out = _paths(task, "eval")
     name = next((name for name, path in held_out.items() if path == folder), columns.TRAIN)
     return columns.assign_settings(shared, task.params.get("columns"), held_out)[name]
 
 
-def _check_statement(name: str, stated: Any) -> None:
-    where = f"task.data.{name}"
-    if not isinstance(stated, Mapping):
-        raise ConfigError(f"{where} must have keys, as in {where}.source={stated}")
-    for key, value in stated.items():
+def _check_statement(name: str, entry: Any) -> None:
+    setting = f"task.data.{name}"
+    if not isinstance(entry, Mapping):
+        raise ConfigError(f"{setting} must have keys, as in {setting}.source={entry}")
+    for key, value in entry.items():
         if key not in KEYS:
-            raise ConfigError(f"unknown key '{where}.{key}'{nearest(key, list(KEYS))}; known: {', '.join(KEYS)}")
+            raise ConfigError(f"unknown key '{setting}.{key}'{nearest(key, list(KEYS))}; known: {', '.join(KEYS)}")
         kind, meaning = KEYS[key]
         if not isinstance(value, kind) or not _is_allowed(key, value):
-            raise ConfigError(f"{where}.{key}={value} must be {meaning}")
+            raise ConfigError(f"{setting}.{key}={value} must be {meaning}")
 
 
 def _is_allowed(key: str, value: Any) -> bool:
     if key == "set":
         return value == OWN or value in DATA_SETS
     if key == "exclude":
-        return all(isinstance(each, str) and each and Path(each).name == each for each in value)
+        return all(isinstance(name, str) and name and Path(name).name == name for name in value)
     if key == "allow_loss":
         return bool(0 <= value <= 1)
     return True

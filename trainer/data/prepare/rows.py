@@ -1,4 +1,4 @@
-"""Turns rows of a published data set into problems. The columns are chosen once per source. Pure."""
+"""Turns rows of a published dataset into problems. The columns are chosen once per source. Pure."""
 
 from __future__ import annotations
 
@@ -61,116 +61,114 @@ class Unusable:
     answer: str
 
 
-def choose_columns(name: str, described: DataSet, columns: Sequence[str], where: str, shown: str = "") -> Reading:
-    """Chooses the column for each field of a data set.
+def choose_columns(name: str, spec: DataSet, columns: Sequence[str], source: str, preview: str = "") -> Reading:
+    """Chooses the column for each field of a dataset.
 
     Raises `ConfigError` if `columns` lacks a question, an answer or solution, or a column that identifies the set.
-    `shown` is the content of the first rows, for that message.
+    `preview` is the content of the first rows, for that message.
     """
 
-    def first(candidates: Sequence[str]) -> str | None:
+    def find_first_column(candidates: Sequence[str]) -> str | None:
         exact = next((candidate for candidate in candidates if candidate in columns), None)
-        return exact or next((found for each in candidates if (found := resolve(each, columns))), None)
+        return exact or next((column for candidate in candidates if (column := resolve(candidate, columns))), None)
 
-    question = next((asked for names in described.question if (asked := _all(names, columns))), None)
-    answer, solution = first(described.answer), first(described.solution)
+    question = next((resolved for names in spec.question if (resolved := _all(names, columns))), None)
+    answer, solution = find_first_column(spec.answer), find_first_column(spec.solution)
     incomplete = question is None or (answer is None and solution is None)
-    if incomplete and not described.is_own and {"prompt", GROUND_TRUTH} <= set(columns):
+    if incomplete and not spec.is_own and {"prompt", GROUND_TRUTH} <= set(columns):
         question, answer = ("prompt",), GROUND_TRUTH  # a published set in verl's layout
-    if described.is_own and not described.question[0]:
-        question = (_usual("question", QUESTIONS, columns, where, shown),)
-    if described.is_own and not described.answer:
+    if spec.is_own and not spec.question[0]:
+        question = (_usual("question", QUESTIONS, columns, source, preview),)
+    if spec.is_own and not spec.answer:
         others = [column for column in columns if column not in (question or ())]
-        answer = _usual("answer", (*ANSWERS, ANSWER_KEYS), others, where, shown)
+        answer = _usual("answer", (*ANSWERS, ANSWER_KEYS), others, source, preview)
     hint = "name one of these" if name == OWN else "is it another set?"
-    found = f"{where} has {', '.join(columns) or 'no columns'}: {hint}"
+    available = f"{source} has {', '.join(columns) or 'no columns'}: {hint}"
     if question is None:
-        wanted = " or ".join(" and ".join(names) for names in described.question)
-        raise ConfigError(f"{name} needs a column {wanted} for the question, but {found}")
+        wanted = " or ".join(" and ".join(names) for names in spec.question)
+        raise ConfigError(f"{name} needs a column {wanted} for the question, but {available}")
     if answer is None and solution is None:
-        wanted = " or ".join((*described.answer, *described.solution))
-        raise ConfigError(f"{name} needs a column {wanted} for the answer, but {found}")
-    lacking = [column for column in described.needs if first([column]) is None and answer != GROUND_TRUTH]
-    if lacking:
-        raise ConfigError(f"{name} has a column {lacking[0]}, but {found}")
+        wanted = " or ".join((*spec.answer, *spec.solution))
+        raise ConfigError(f"{name} needs a column {wanted} for the answer, but {available}")
+    missing = [column for column in spec.needs if find_first_column([column]) is None and answer != GROUND_TRUTH]
+    if missing:
+        raise ConfigError(f"{name} has a column {missing[0]}, but {available}")
     return Reading(
         question,
         answer,
         solution if answer is None else None,
-        first(described.id),
-        first(described.source),
-        first(described.difficulty),
-        first(described.tolerance),
-        system_column([each for each in columns if each not in (*question, answer, solution)]),
+        find_first_column(spec.id),
+        find_first_column(spec.source),
+        find_first_column(spec.difficulty),
+        find_first_column(spec.tolerance),
+        system_column([column for column in columns if column not in (*question, answer, solution)]),
     )
 
 
 def _all(names: Sequence[str], columns: Sequence[str]) -> tuple[str, ...] | None:
-    found = tuple(each for name in names if (each := resolve(name, columns)))
-    return found if len(found) == len(names) > 0 else None
+    resolved = tuple(column for name in names if (column := resolve(name, columns)))
+    return resolved if len(resolved) == len(names) > 0 else None
 
 
-def _usual(what: str, groups: Sequence[Sequence[str]], columns: Sequence[str], where: str, shown: str) -> str:
-    found = choose(columns, groups)
-    if len(found) != 1:
-        raise unclear(what, found, shown, where)
-    return found[0]
+def _usual(role: str, groups: Sequence[Sequence[str]], columns: Sequence[str], source: str, preview: str) -> str:
+    candidates = choose(columns, groups)
+    if len(candidates) != 1:
+        raise unclear(role, candidates, preview, source)
+    return candidates[0]
 
 
 def problem_of(
-    row: Mapping[str, Any], reading: Reading, described: DataSet, name: str, number: int, unpack_lists: bool = True
+    row: Mapping[str, Any], mapping: Reading, spec: DataSet, name: str, number: int, unpack_lists: bool = True
 ) -> PreparedProblem | Unusable:
     """The problem in a row, or why there is none. `number` is the row's, and gives an id if the set has none.
 
     Raises TypeError for a value of a type that such a column never has.
     """
-    id = _value(row, reading.id) or f"{name}-{number}"
-    system = None if reading.system is None else row[reading.system]
-    chats = [read_chat(row[column], system, solved=has_solutions(column)) for column in reading.question]
+    id = _value(row, mapping.id) or f"{name}-{number}"
+    system = None if mapping.system is None else row[mapping.system]
+    chats = [read_chat(row[column], system, solved=has_solutions(column)) for column in mapping.question]
     if any(chat.turns or chat.system != chats[0].system for chat in chats[1:]):
         raise TypeError("a conversation instead of a further part of the question")
     parts = [without_frame(chat.question) for chat in chats]
-    told, reference = _reference(row, reading, described, unpack_lists)
+    raw_answer, reference = _reference(row, mapping, spec, unpack_lists)
     if not all(parts):
-        return Unusable("no_question", id, told)
+        return Unusable("no_question", id, raw_answer)
     if reference is None:
-        return Unusable("no_match" if told and described.pattern else "no_answer", id, told)
-    misses = described.form and not re.fullmatch(described.form, reference)
-    if misses or WORKED_OUT in reference or (described.expects == NUMBER and not names_a_number(reference)):
-        return Unusable("unparsable_gold", id, told)
+        return Unusable("no_match" if raw_answer and spec.pattern else "no_answer", id, raw_answer)
+    has_wrong_form = spec.form and not re.fullmatch(spec.form, reference)
+    if has_wrong_form or WORKED_OUT in reference or (spec.expects == NUMBER and not names_a_number(reference)):
+        return Unusable("unparsable_gold", id, raw_answer)
     prompt = _joined([part for part in parts if part])
-    published = row[reading.question[0]]
-    if described.keeps_spaces and isinstance(published, str) and published.strip() == prompt:
+    published = row[mapping.question[0]]
+    if spec.keeps_spaces and isinstance(published, str) and published.strip() == prompt:
         prompt = published
     return PreparedProblem(
         id=id,
         prompt=prompt,
         answer=reference,
-        source=_value(row, reading.source) or name,
-        difficulty=_level(_value(row, reading.difficulty)) or name,
-        tolerance=tolerance_text(row[reading.tolerance]) if reading.tolerance else "",
+        source=_value(row, mapping.source) or name,
+        difficulty=_level(_value(row, mapping.difficulty)) or name,
+        tolerance=tolerance_text(row[mapping.tolerance]) if mapping.tolerance else "",
         system=chats[0].system,
         turns=chats[0].turns,
     )
 
 
-def _reference(
-    row: Mapping[str, Any], reading: Reading, described: DataSet, unpack_lists: bool
-) -> tuple[str, str | None]:
+def _reference(row: Mapping[str, Any], mapping: Reading, spec: DataSet, unpack_lists: bool) -> tuple[str, str | None]:
     """The content of the row's answer column, and the reference answer in it."""
-    if reading.answer is None:
-        assert reading.solution is not None
-        told = text_of(row[reading.solution]) or ""
-        reference = last_boxed(told)
+    if mapping.answer is None:
+        assert mapping.solution is not None
+        raw_answer = text_of(row[mapping.solution]) or ""
+        reference = last_boxed(raw_answer)
     else:
-        value = row[reading.answer]
-        if described.pattern is not None and reading.answer != GROUND_TRUTH:
-            reference = answer_text(_last_match(described.pattern, text_of(value) or ""))
+        value = row[mapping.answer]
+        if spec.pattern is not None and mapping.answer != GROUND_TRUTH:
+            reference = answer_text(_last_match(spec.pattern, text_of(value) or ""))
         else:
-            plain = described.is_own or reading.answer == GROUND_TRUTH
+            plain = spec.is_own or mapping.answer == GROUND_TRUTH
             reference = reference_text(value, unpack_lists) if plain else answer_text(value)
-        told = str("" if row[reading.answer] is None else row[reading.answer]).strip()
-    return told, described.corrections.get(reference, reference) if reference else None
+        raw_answer = str("" if row[mapping.answer] is None else row[mapping.answer]).strip()
+    return raw_answer, spec.corrections.get(reference, reference) if reference else None
 
 
 def _last_match(pattern: str, text: str) -> str | None:

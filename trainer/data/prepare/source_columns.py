@@ -31,58 +31,61 @@ class SourceColumns:
             yield from self.source.placed_rows(self.reading.columns)
             return
         has_fault = False
-        for place, row in self.source.placed_rows(self.source.columns):
-            content = self.reader.read(place, row)
+        for row_label, row in self.source.placed_rows(self.source.columns):
+            content = self.reader.read(row_label, row)
             if content.fault and not has_fault:
                 has_fault = True
                 hint(f"{content.fault}. Such rows count as rows without an answer")
-            yield place, {**row, self.reading.question[0]: content.question, str(self.reading.answer): content.answer}
+            yield (
+                row_label,
+                {**row, self.reading.question[0]: content.question, str(self.reading.answer): content.answer},
+            )
 
-    def report(self, own: OwnColumns | None) -> ColumnReport:
-        """`own` is None for a published set. Its columns are known, so it gets no warnings."""
-        source, reading = self.source, self.reading
-        labels = [reading.id, reading.source, reading.difficulty, reading.tolerance]
+    def report(self, custom: OwnColumns | None) -> ColumnReport:
+        """Builds the column report. `custom` is None for a published dataset, which gets no warnings."""
+        source, mapping = self.source, self.reading
+        labels = [mapping.id, mapping.source, mapping.difficulty, mapping.tolerance]
         roles: dict[str, Sequence[str]] = {
-            "system message": [reading.system] if reading.system else [],
+            "system message": [mapping.system] if mapping.system else [],
             "also kept": list(dict.fromkeys(filter(None, labels))),
         }
-        if own is None:
-            roles = {"question": reading.question, "answer": [str(reading.answer or reading.solution)], **roles}
+        if custom is None:
+            roles = {"question": mapping.question, "answer": [str(mapping.answer or mapping.solution)], **roles}
             return ColumnReport(source.name, summarize_columns(source.columns, roles))
-        reader = self.reader or _open_reader(source, replace(own, question=reading.question, answer=reading.answer))
+        reader = self.reader or _open_reader(source, replace(custom, question=mapping.question, answer=mapping.answer))
         return report_columns(reader, roles)
 
 
-def apply_settings(source: Source, own: OwnColumns) -> SourceColumns:
-    """Raises `ConfigError` if the settings do not fit the source."""
-    reader = _open_reader(source, own)
+def apply_settings(source: Source, custom: OwnColumns) -> SourceColumns:
+    """Maps a source's columns by the user's settings. Raises `ConfigError` if these do not fit."""
+    reader = _open_reader(source, custom)
     question, answer = str(reader.settings.question), str(reader.settings.answer)
     if question == answer:
         raise ConfigError(f"{question!r} is both the question and the answer: name another column for one of them")
-    reading = Reading(
+    mapping = Reading(
         question=[question],
         answer=answer,
         solution=None,
         system=system_column([name for name in source.columns if name not in (question, answer)]),
         **{name: resolve(name, source.columns) for name in ("id", "source", "difficulty", "tolerance")},
     )
-    return SourceColumns(source, reading, reader)
+    return SourceColumns(source, mapping, reader)
 
 
-def reject_missing_header(source: Source, own: OwnColumns) -> None:
+def reject_missing_header(source: Source, custom: OwnColumns) -> None:
     """Raises `ConfigError` if the source seems to have no header."""
-    top = list(islice(source.rows(source.columns), TOP))
-    if message := describe_missing_header(own.settings, source.name, source.columns, top):
+    first_rows = list(islice(source.rows(source.columns), TOP))
+    if message := describe_missing_header(custom.settings, source.name, source.columns, first_rows):
         raise ConfigError(message)
 
 
-def _open_reader(source: Source, own: OwnColumns) -> RowReader:
-    settings = own.settings
-    if own.question:
-        joined = " ".join("{{" + format_variable(name) + "}}" for name in own.question)
-        settings = replace(settings, question=joined if len(own.question) > 1 else own.question[0])
-    if own.answer:
-        settings = replace(settings, answer=own.answer)
-    top = [row for _, row in islice(source.placed_rows(source.columns), TOP)]
-    settings = complete_settings(settings, source.name, source.columns, top)
+def _open_reader(source: Source, custom: OwnColumns) -> RowReader:
+    settings = custom.settings
+    if custom.question:
+        joined = " ".join("{{" + format_variable(name) + "}}" for name in custom.question)
+        settings = replace(settings, question=joined if len(custom.question) > 1 else custom.question[0])
+    if custom.answer:
+        settings = replace(settings, answer=custom.answer)
+    first_rows = [row for _, row in islice(source.placed_rows(source.columns), TOP)]
+    settings = complete_settings(settings, source.name, source.columns, first_rows)
     return RowReader(source.name, source.columns, lambda: source.placed_rows(source.columns), settings)

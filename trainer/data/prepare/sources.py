@@ -1,6 +1,6 @@
-"""Reads the rows of a source: a table in any format, a folder of tables, or a data set of the hub.
+"""Reads the rows of a source: a table in any format, a folder of tables, or a dataset of the hub.
 
-The hub's packages are imported only for a data set of the hub.
+The hub's packages are imported only for a dataset of the hub.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ class Source:
     has_header: bool = True
 
     def hash_files(self) -> list[str]:
-        """The SHA-256 of each file; empty for a data set of the hub."""
+        """The SHA-256 of each file; empty for a dataset of the hub."""
         return [sha256_of(part) or "" for part in self.parts if isinstance(part, Path)]
 
     def rows(self, columns: Sequence[str]) -> Iterator[Row]:
@@ -56,18 +56,18 @@ class Source:
         yield from (row for _, row in self.placed_rows(columns))
 
     def placed_rows(self, columns: Sequence[str]) -> Iterator[tuple[str, Row]]:
-        """Every row with its place, for messages: ``row 3``."""
+        """Yields every row with a label for messages, such as ``row 3``."""
         for part in self.parts:
-            where = f"{part}, " if len(self.parts) > 1 else ""
+            prefix = f"{part}, " if len(self.parts) > 1 else ""
             if isinstance(part, Path):
                 table = open_table(part, self.expected, has_header=self.has_header)
-                found = table.rows(_stored(columns, table))
+                rows = table.rows(_stored(columns, table))
                 names = {name: _name_in(table, name) for name in columns}
             else:
-                found = enumerate(_hub_rows(self, part, columns), 1)
+                rows = enumerate(_hub_rows(self, part, columns), 1)
                 names = {name: name for name in columns}
-            for number, row in found:
-                yield f"{where}row {number}", {column: field(row, name) for column, name in names.items()}
+            for number, row in rows:
+                yield f"{prefix}row {number}", {column: field(row, name) for column, name in names.items()}
 
 
 def _stored(columns: Sequence[str], table: Table) -> list[str]:
@@ -81,32 +81,30 @@ def _name_in(table: Table, column: str) -> str:
     return column if "." in column else resolve(column, table.columns) or column
 
 
-def open_source(
-    name: str, described: DataSet, split: str | None, if_any: bool = False, has_header: bool = True
-) -> Source:
-    """Opens a path if `name` is one, and otherwise a data set of the hub. Raises `ConfigError` if it is neither.
+def open_source(name: str, spec: DataSet, split: str | None, if_any: bool = False, has_header: bool = True) -> Source:
+    """Opens a path if `name` is one, and otherwise a dataset of the hub. Raises `ConfigError` if it is neither.
 
     if_any: files that name no split are taken as they are. So are those of a set with one split, which copies call
     train or test.
     """
-    wanted = split or described.split
+    wanted = split or spec.split
     path = local_path(name, "--source")
     if path.exists():
-        files: Sequence[Path] = _of_subset(path, _files(path), described.config)
-        named = {_told_split(_relative(file, path)) for file in files}
-        has_one_split = len(named) == 1 and not described.splits and not described.is_own
-        if if_any and (named == {None} or has_one_split):
+        files: Sequence[Path] = _of_subset(path, _files(path), spec.config)
+        splits = {_told_split(_relative(file, path)) for file in files}
+        has_one_split = len(splits) == 1 and not spec.splits and not spec.is_own
+        if if_any and (splits == {None} or has_one_split):
             split = None
         else:
-            files = _of_split(path, files, wanted, asked=split is not None)
-        expected = [*described.question[0], *described.answer] if described.is_own else []
-        columns, shown = _columns(files[0], expected, has_header)
-        return Source(str(path), split or _split_of(path, files), files, columns, shown, expected, has_header)
+            files = _of_split(path, files, wanted, is_explicit=split is not None)
+        expected = [*spec.question[0], *spec.answer] if spec.is_own else []
+        columns, preview = _columns(files[0], expected, has_header)
+        return Source(str(path), split or _split_of(path, files), files, columns, preview, expected, has_header)
     if "/" not in name or not is_hub_name(name):
         raise ConfigError(
-            f"--source {name} is neither a file nor a folder here: give a path, or a hub name like {described.hub}"
+            f"--source {name} is neither a file nor a folder here: give a path, or a hub name like {spec.hub}"
         )
-    return _open_hub(name, described, wanted)
+    return _open_hub(name, spec, wanted)
 
 
 # --- files ----------------------------------------------------------------------------------------------------------
@@ -115,8 +113,8 @@ def open_source(
 def _files(path: Path) -> list[Path]:
     if path.is_file():
         return [path]
-    found = (file for file in path.rglob("*") if file.suffix.lower() in SUFFIXES and file.is_file())
-    files = sorted(file for file in found if not _is_hidden(file, path) and _is_saved(file))
+    candidates = (file for file in path.rglob("*") if file.suffix.lower() in SUFFIXES and file.is_file())
+    files = sorted(file for file in candidates if not _is_hidden(file, path) and _is_saved(file))
     if not files:
         raise ConfigError(f"--source {path} holds no file of {', '.join(SUFFIXES)}")
     best = min(SUFFIXES.index(file.suffix.lower()) for file in files)
@@ -132,12 +130,12 @@ def _of_subset(path: Path, files: list[Path], subset: str | None) -> list[Path]:
 
 
 def _is_saved(file: Path) -> bool:
-    """Whether a file belongs to the data set. `datasets` also keeps cache files there, but lists its own files."""
+    """Whether a file belongs to the dataset. `datasets` also keeps cache files there, but lists its own files."""
     state = file.with_name("state.json")
     if file.suffix != ".arrow" or not state.is_file():
         return True
     try:
-        return file.name in {each["filename"] for each in read_json(state)["_data_files"]}
+        return file.name in {entry["filename"] for entry in read_json(state)["_data_files"]}
     except (KeyError, TypeError, ValueError):
         return True
 
@@ -146,30 +144,30 @@ def _is_hidden(file: Path, folder: Path) -> bool:
     return any(part.startswith(".") for part in file.relative_to(folder).parts)
 
 
-def _of_split(path: Path, files: Sequence[Path], wanted: str, asked: bool) -> Sequence[Path]:
+def _of_split(path: Path, files: Sequence[Path], wanted: str, is_explicit: bool) -> Sequence[Path]:
     """The files whose name or folder contains the split `wanted`, or all files if none has a split.
 
     A single file is always used, unless the user asks for a split. If several have splits but not this one, it raises
     `ConfigError` instead of guessing: test data among the training data would make a study worthless without anybody
     noticing.
     """
-    told = {file: _told_split(_relative(file, path)) for file in files}
-    if len(files) == 1 and not asked:
+    split_by_file = {file: _told_split(_relative(file, path)) for file in files}
+    if len(files) == 1 and not is_explicit:
         return files
-    known = sorted({split for split in told.values() if split is not None})
-    if not known and not asked:
+    known = sorted({split for split in split_by_file.values() if split is not None})
+    if not known and not is_explicit:
         return files
-    chosen = [file for file in files if told[file] == wanted]
+    chosen = [file for file in files if split_by_file[file] == wanted]
     if not chosen:
-        there = f"it has {', '.join(known)}" if known else "no file name contains a split"
+        available = f"it has {', '.join(known)}" if known else "no file name contains a split"
         hint = "choose with --split" if known else "leave --split out"
-        raise ConfigError(f"--source {path} has no files of the split {wanted}, {there}: {hint}")
+        raise ConfigError(f"--source {path} has no files of the split {wanted}, {available}: {hint}")
     return chosen
 
 
 def _split_of(path: Path, files: Sequence[Path]) -> str | None:
-    told = {_told_split(_relative(file, path)) for file in files}
-    return told.pop() if len(told) == 1 else None
+    splits = {_told_split(_relative(file, path)) for file in files}
+    return splits.pop() if len(splits) == 1 else None
 
 
 def _relative(file: Path, path: Path) -> Path:
@@ -179,34 +177,34 @@ def _relative(file: Path, path: Path) -> Path:
 def _told_split(relative: Path) -> str | None:
     """The split in a file's path: ``train`` for train-00000-of-00005.parquet, ``test`` for test/algebra/1.json."""
     for part in (*relative.parts[:-1], relative.stem):
-        found = _SPLIT.search(part.lower())
-        if found:
-            return found.group(1)
+        match = _SPLIT.search(part.lower())
+        if match:
+            return match.group(1)
     return None
 
 
 def _columns(file: Path, expected: Sequence[str], has_header: bool) -> tuple[list[str], str]:
     """The columns with their nested fields, and the content of the first rows."""
     table = open_table(file, expected, has_header=has_header)
-    top = [row for _, row in islice(table.rows(), TOP)]
-    return with_nested(table.columns, top), first_rows(table.columns, top)
+    sample_rows = [row for _, row in islice(table.rows(), TOP)]
+    return with_nested(table.columns, sample_rows), first_rows(table.columns, sample_rows)
 
 
 # --- the hub --------------------------------------------------------------------------------------------------------
 
 
-def _open_hub(name: str, described: DataSet, split: str) -> Source:
+def _open_hub(name: str, spec: DataSet, split: str) -> Source:
     try:
         from datasets import get_dataset_config_names, get_dataset_split_names, load_dataset
     except ImportError:
         raise ConfigError(
-            f"--source {name} is no file or folder here, and a hub data set needs a package that is not installed: "
+            f"--source {name} is no file or folder here, and a hub dataset needs a package that is not installed: "
             f"{install_extra('data')}"
         ) from None
     _check_hub(name)
     try:
         configs: list[str] = list(get_dataset_config_names(name))
-        chosen = [config for config in configs if config == described.config] or configs
+        chosen = [config for config in configs if config == spec.config] or configs
         splits = list(get_dataset_split_names(name, chosen[0]))
         if split in splits:
             first = next(iter(load_dataset(name, chosen[0], split=split, streaming=True)))
@@ -221,9 +219,9 @@ def _hub_rows(source: Source, config: str, columns: Sequence[str]) -> Iterator[R
     from datasets import load_dataset
 
     try:
-        loaded = load_dataset(source.name, config, split=source.split)
-        there = {column if column in loaded.column_names else column.partition(".")[0] for column in columns}
-        yield from loaded.select_columns([column for column in loaded.column_names if column in there])
+        dataset = load_dataset(source.name, config, split=source.split)
+        top_level = {column if column in dataset.column_names else column.partition(".")[0] for column in columns}
+        yield from dataset.select_columns([column for column in dataset.column_names if column in top_level])
     except (OSError, RuntimeError, ValueError) as error:
         raise ConfigError(f"--source {source.name} cannot be read from the hub: {first_line(error)}") from error
 

@@ -39,18 +39,21 @@ class _Command:
 class Controller:
     """Rank 0's side: calls methods on all ranks at once. Call `close` at the end."""
 
-    def __init__(self, seat: Seat, launcher: Launcher, build: Callable[[World], Any]) -> None:
-        """Starts the other ranks. `seat` is rank 0's, and `build` creates its object while they create theirs."""
+    def __init__(self, rank_config: Seat, launcher: Launcher, build: Callable[[World], Any]) -> None:
+        """Starts the other ranks. Meanwhile, `build` creates the object on which rank 0 runs commands."""
         self._launcher = launcher
-        self._in_step = True
+        self._are_ranks_in_sync = True
         self._dead_rank: int | None = None
         self._launcher_lock = threading.Lock()
         self._closing = threading.Event()
         self._watcher = threading.Thread(target=self._watch_ranks, name="rank watcher", daemon=True)
-        self.world = World(replace(seat, host=launcher.host))
-        seats = [replace(seat, rank=r, host=launcher.host, port=self.world.port) for r in range(1, seat.ranks)]
+        self.world = World(replace(rank_config, host=launcher.host))
+        rank_configs = [
+            replace(rank_config, rank=rank, host=launcher.host, port=self.world.port)
+            for rank in range(1, rank_config.ranks)
+        ]
         try:
-            launcher.start(seats)
+            launcher.start(rank_configs)
             self._wait_for_ranks()
             self.world.__enter__()
         except BaseException:
@@ -58,7 +61,7 @@ class Controller:
             raise
         self._watcher.start()
         try:
-            with self._stepping():
+            with self._guard_command():
                 self.served = build(self.world)
                 self.world.beside_others()
         except BaseException:
@@ -67,21 +70,21 @@ class Controller:
 
     def call(self, method: str, *arguments: Any) -> list[Any]:
         """The results of all ranks, in rank order. Raises the first error of the types in `IN_STEP`."""
-        with self._stepping():
+        with self._guard_command():
             command = _Command(method, arguments)
             self.world.broadcast(command)
-            answers = self.world.collect(_answer(self.served, command))
-        for answer in answers:
-            if isinstance(answer, IN_STEP):
-                raise answer
-        return answers
+            results = self.world.collect(_answer(self.served, command))
+        for result in results:
+            if isinstance(result, IN_STEP):
+                raise result
+        return results
 
     def stream(self, method: str, *arguments: Any) -> Iterator[Any]:
         """Yields the items of rank 0's iterator, while the other ranks advance theirs. Finish it before the next call.
 
         If the caller stops early, the remaining items are computed and dropped, so that the other ranks can finish.
         """
-        with self._stepping():
+        with self._guard_command():
             self.world.broadcast(_Command(method, arguments))
             items = attrgetter(method)(self.served)(*arguments)
             try:
@@ -96,13 +99,13 @@ class Controller:
         self._closing.set()
         self._watcher.join(END_PATIENCE_S)
         if self._find_dead_rank() is not None:
-            self._in_step = False
-        if self._in_step:
+            self._are_ranks_in_sync = False
+        if self._are_ranks_in_sync:
             try:
                 self.world.broadcast(None)
             except RuntimeError:  # one rank is gone already, and the others end when the connection closes
-                self._in_step = False
-        if self._in_step:  # all ranks leave at once, because NCCL waits for each of them
+                self._are_ranks_in_sync = False
+        if self._are_ranks_in_sync:  # all ranks leave at once, because NCCL waits for each of them
             self.world.__exit__(None, None, None)
             self._launcher.end(END_PATIENCE_S)
         else:
@@ -110,18 +113,18 @@ class Controller:
             self.world.abandon()
 
     @contextmanager
-    def _stepping(self) -> Iterator[None]:
+    def _guard_command(self) -> Iterator[None]:
         """Guards a command. After an error in it, the ranks are at different points and can only be closed."""
-        if not self._in_step:
+        if not self._are_ranks_in_sync:
             raise RankDiedError("the ranks are out of step after an earlier error")
-        self._in_step = False
+        self._are_ranks_in_sync = False
         try:
             with self.naming_the_dead():
                 yield
         except GeneratorExit:  # the caller left a stream early, but it was still read to its end
-            self._in_step = True
+            self._are_ranks_in_sync = True
             raise
-        self._in_step = True
+        self._are_ranks_in_sync = True
 
     @contextmanager
     def naming_the_dead(self) -> Iterator[None]:
@@ -129,9 +132,9 @@ class Controller:
         try:
             yield
         except RuntimeError as error:
-            lost = self._lost() if self.world.ranks > 1 else None
-            if lost is not None:
-                raise lost from error
+            rank_error = self._make_dead_rank_error() if self.world.ranks > 1 else None
+            if rank_error is not None:
+                raise rank_error from error
             raise
 
     def _wait_for_ranks(self) -> None:
@@ -143,7 +146,7 @@ class Controller:
                 raise RankDiedError(f"not all of {self.world.ranks} ranks came within {JOIN_TIMEOUT}")
             time.sleep(0.05)
 
-    def _lost(self) -> RankDiedError | None:
+    def _make_dead_rank_error(self) -> RankDiedError | None:
         """An error that names a dead rank, or None. Waits a moment, because a process takes time to end."""
         deadline = time.monotonic() + END_NOTICE_S
         while (rank := self._find_dead_rank()) is None and time.monotonic() < deadline:
@@ -173,11 +176,11 @@ class Controller:
 def follow_commands(served: Any, world: World) -> None:
     """The main loop of the other ranks: runs rank 0's commands until it sends None."""
     while (command := world.broadcast()) is not None:
-        answer = _answer(served, command)
-        if isinstance(answer, Iterator):
-            _exhaust(answer)
-            answer = None
-        world.collect(answer)
+        result = _answer(served, command)
+        if isinstance(result, Iterator):
+            _exhaust(result)
+            result = None
+        world.collect(result)
 
 
 def _answer(served: Any, command: _Command) -> Any:

@@ -42,7 +42,7 @@ class Seat:
 
 
 class Launcher(Protocol):
-    """Starts processes that call `trainer.trial.rank_worker.follow` with their seat, and ends them.
+    """Starts processes that call `trainer.trial.rank_worker.follow` with a `Seat`, and ends them.
 
     `host` is the address where they reach rank 0's process. They must end when that process ends.
     """
@@ -73,16 +73,16 @@ class LocalLauncher:
             raise ConfigError(
                 f"engine.ranks={len(seats) + 1}, but there are {len(devices)} CUDA devices: set it to that"
             )
-        for seat in seats:
+        for rank_config in seats:
             environment = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}  # imports the same code
             if devices is not None:
-                environment["CUDA_VISIBLE_DEVICES"] = devices[seat.rank]
+                environment["CUDA_VISIBLE_DEVICES"] = devices[rank_config.rank]
             command = [sys.executable, "-P", "-m", self.module, str(os.getpid())]
             process = subprocess.Popen(command, stdin=subprocess.PIPE, env=environment)
             assert process.stdin is not None
-            process.stdin.write(pickle.dumps(seat))
+            process.stdin.write(pickle.dumps(rank_config))
             process.stdin.close()
-            self._processes[seat.rank] = process
+            self._processes[rank_config.rank] = process
 
     def dead(self) -> list[int]:
         return [rank for rank, process in self._processes.items() if process.poll() is not None]
@@ -99,25 +99,25 @@ class LocalLauncher:
 
 
 def read_seat() -> Seat:
-    """Reads this process's seat from its input. From then on the process ends when rank 0 ends.
+    """Reads this process's `RankConfig` from stdin. From then on the process ends when rank 0 ends.
 
     It ignores signals: a terminal's Ctrl-C also reaches rank 0, which then ends it properly.
     """
-    for number in REQUESTS:
-        signal.signal(number, signal.SIG_IGN)
+    for signal_number in REQUESTS:
+        signal.signal(signal_number, signal.SIG_IGN)
     threading.Thread(target=die_with, args=(int(sys.argv[1]),), daemon=True).start()
-    seat = pickle.load(sys.stdin.buffer)
-    assert isinstance(seat, Seat)
-    return seat
+    rank_config = pickle.load(sys.stdin.buffer)
+    assert isinstance(rank_config, Seat)
+    return rank_config
 
 
 def die_with(parent: int) -> None:
-    """Polls, because a process that computes does not notice a closed pipe or connection."""
+    """Exits this process when `parent` has ended. It polls, because a busy process does not notice a closed pipe."""
     while os.getppid() == parent:
         time.sleep(0.5)
     os._exit(1)
 
 
 def _visible_devices() -> list[str]:
-    named = os.environ.get("CUDA_VISIBLE_DEVICES")
-    return named.split(",") if named else [str(index) for index in range(torch.cuda.device_count())]
+    visible = os.environ.get("CUDA_VISIBLE_DEVICES")
+    return visible.split(",") if visible else [str(index) for index in range(torch.cuda.device_count())]

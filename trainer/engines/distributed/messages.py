@@ -31,8 +31,11 @@ class _Pickler(pickle.Pickler):
         if type(value) in (Episode, EpisodeHistory):  # no rank reads them, and a state may be anything
             return type(None), ()
         if type(value) is Scores:
-            rows = value.logprobs, value.entropies, value.ref_logprobs, value.values
-            return Scores, (*(_Rows(each) if each and all(map(_is_plain, each)) else each for each in rows), value.told)
+            fields = value.logprobs, value.entropies, value.ref_logprobs, value.values
+            return Scores, (
+                *(_Rows(rows) if rows and all(map(_is_plain, rows)) else rows for rows in fields),
+                value.told,
+            )
         if type(value) is _Rows:
             return _split, (torch.cat(list(value.rows)).numpy(), [row.shape[0] for row in value.rows])
         return NotImplemented
@@ -50,6 +53,6 @@ def _is_plain(value: object) -> TypeGuard[Tensor]:
 
 
 def _split(flat: np.ndarray, lengths: Sequence[int]) -> list[Tensor]:
-    """Copies, because torch would save the whole array with each view of it."""
+    """Splits a flat array into tensors. They are copies, because torch would save the whole array with each view."""
     split: Any = torch.split_with_sizes_copy  # its declared result is None
     return list(split(torch.from_numpy(flat), lengths))

@@ -35,18 +35,23 @@ class World:
     Within the `with` block it is the default group, whatever other groups the process has.
     """
 
-    def __init__(self, seat: Seat) -> None:
+    def __init__(self, rank_config: Seat) -> None:
         """On rank 0, listens on a free port and sets `port` to it. Entering the `with` block waits for the others."""
-        self.rank, self.ranks = seat.rank, seat.ranks
-        self._on_gpu = on_gpu(seat.config)
+        self.rank, self.ranks = rank_config.rank, rank_config.ranks
+        self._on_gpu = on_gpu(rank_config.config)
         self._store: Any = dist.TCPStore(  # type: ignore[attr-defined]
-            seat.host, seat.port, seat.ranks, is_master=seat.rank == 0, timeout=JOIN_TIMEOUT, wait_for_workers=False
+            rank_config.host,
+            rank_config.port,
+            rank_config.ranks,
+            is_master=rank_config.rank == 0,
+            timeout=JOIN_TIMEOUT,
+            wait_for_workers=False,
         )
         self.port: int = self._store.port
         self._others: _Groups
         self._local_rank: str | None
-        self._commands: dist.ProcessGroup
-        self._background: dist.ProcessGroup
+        self._command_group: dist.ProcessGroup
+        self._background_group: dist.ProcessGroup
         self._groups: list[Any] = []
 
     def seated(self) -> int:
@@ -66,8 +71,8 @@ class World:
         )
         # Commands have their own group, so that other ranks can wait for a long time, and results never mix with
         # tensors.
-        self._commands = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
-        self._background = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
+        self._command_group = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
+        self._background_group = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
         return self
 
     def beside_others(self) -> None:
@@ -84,10 +89,10 @@ class World:
             return
         groups = self._groups or list(c10d._world.pg_names)
         backend = groups[0]._get_backend(torch.device("cuda"))
-        with ExitStack() as together:
+        with ExitStack() as stack:
             if hasattr(backend, "_group_start"):  # NCCL's aborts can wait for each other unless they are grouped
                 backend._group_start()
-                together.callback(backend._group_end)
+                stack.callback(backend._group_end)
             for group in reversed(groups):
                 group.abort()
 
@@ -109,19 +114,19 @@ class World:
     def broadcast(self, message: Any = None) -> Any:
         """Returns rank 0's message on every rank."""
         box = [packed(message) if self.rank == 0 and self.ranks > 1 else None]
-        dist.broadcast_object_list(box, src=0, group=self._commands, device=torch.device("cpu"))
+        dist.broadcast_object_list(box, src=0, group=self._command_group, device=torch.device("cpu"))
         return message if self.rank == 0 else pickle.loads(box[0] or b"")
 
     def collect(self, answer: Any) -> list[Any]:
         """Every rank's answer in rank order on rank 0; an empty list on the others."""
         answers: list[Any] | None = [None] * self.ranks if self.rank == 0 else None
-        dist.gather_object(packed(answer) if self.rank else None, answers, dst=0, group=self._commands)
+        dist.gather_object(packed(answer) if self.rank else None, answers, dst=0, group=self._command_group)
         return [answer, *map(pickle.loads, answers[1:])] if answers else []
 
     def gather(self, answer: Any) -> list[Any]:
         """Every rank's answer in rank order, on every rank."""
         answers: list[Any] = [None] * self.ranks
-        dist.all_gather_object(answers, packed(answer), group=self._commands)
+        dist.all_gather_object(answers, packed(answer), group=self._command_group)
         return list(map(pickle.loads, answers))
 
     def broadcast_in_background(self, message: Any, source: int) -> Any:
@@ -132,10 +137,10 @@ class World:
         """
         data = torch.frombuffer(bytearray(pickle.dumps(message)), dtype=torch.uint8)
         size = torch.tensor([len(data)])
-        self._background.broadcast(size, source).wait()
+        self._background_group.broadcast(size, source).wait()
         if self.rank != source:
             data = torch.empty(int(size), dtype=torch.uint8)
-        self._background.broadcast(data, source).wait()
+        self._background_group.broadcast(data, source).wait()
         return pickle.loads(data.numpy().tobytes())
 
 
@@ -144,11 +149,11 @@ def _destroy_groups() -> None:
 
     DeepSpeed does this if it is loaded, because it caches groups, which the next trial must not use.
     """
-    loaded: Any = sys.modules.get("deepspeed.comm.comm")
+    deepspeed_comm: Any = sys.modules.get("deepspeed.comm.comm")
     if dist.is_initialized():
-        (dist if loaded is None or loaded.cdb is None else loaded).destroy_process_group()
-    if loaded is not None:
-        loaded.cdb = None
+        (dist if deepspeed_comm is None or deepspeed_comm.cdb is None else deepspeed_comm).destroy_process_group()
+    if deepspeed_comm is not None:
+        deepspeed_comm.cdb = None
 
 
 @dataclass
@@ -169,14 +174,14 @@ class _Groups:
     def take(cls) -> Self:
         """Removes the tables, so that torch seems to have no group."""
         world = c10d._world
-        taken = cls(world.default_pg, {name: dict(getattr(world, name)) for name in _TABLES}, world.group_count)
+        saved = cls(world.default_pg, {name: dict(getattr(world, name)) for name in _TABLES}, world.group_count)
         c10d._update_default_pg(None)
-        for name in taken.tables["pg_names"].values():
+        for name in saved.tables["pg_names"].values():
             c10d._unregister_process_group(name)
         for name in _TABLES:
             getattr(world, name).clear()
         world.group_count = 0
-        return taken
+        return saved
 
     def lend(self) -> None:
         """Lets torch find these groups too. No new groups may be created until `take_again`."""

@@ -27,7 +27,7 @@ FIRST_STEP_S = 10.0  # if the first step takes longer, the run appears in MLflow
 
 
 class Copy(Protocol):
-    """Where a trial is copied to. No method raises if the store or service fails."""
+    """Logs a trial to MLflow, W&B or TensorBoard. No method raises if the store or service fails."""
 
     def log(self, line: MetricLine) -> None: ...
 
@@ -39,79 +39,79 @@ class Copy(Protocol):
 
 
 def background_mirror(tracking: Tracking | None, record: TrialRecord) -> BackgroundMirror | None:
-    """The copies of a trial that its settings and `tracking` ask for; None if there are none."""
-    asked = record.config().tracking
-    return BackgroundMirror(tracking, record) if tracking or asked.wandb or asked.tensorboard else None
+    """Starts to log the trial to the trackers that its settings and `tracking` enable; None if there are none."""
+    settings = record.config().tracking
+    return BackgroundMirror(tracking, record) if tracking or settings.wandb or settings.tensorboard else None
 
 
 class BackgroundMirror:
-    """Does what each `Copy` does, in the same order, while the trial continues. Only `finish` waits for them.
+    """Forwards each call to all trackers, in order and in background threads. Only `finish` waits for them.
 
-    No error of a copy reaches the trial. The first one of each copy is logged.
+    No error of a tracker reaches the trial. The first error of each tracker is logged.
     """
 
     def __init__(self, tracking: Tracking | None, record: TrialRecord) -> None:
-        self._stepped = Event()
-        asked = record.config().tracking
+        self._first_step_done = Event()
+        settings = record.config().tracking
         self._threads: list[_Thread] = []
         if tracking is not None:
-            self._threads.append(_Thread("mlflow", lambda: Mirror(tracking, record), self._stepped))
-        if asked.wandb:
-            self._threads.append(_Thread("wandb", lambda: WandbRun(record), self._stepped))
-        if asked.tensorboard:
-            self._threads.append(_Thread("tensorboardX", lambda: TensorboardLog(record), self._stepped))
+            self._threads.append(_Thread("mlflow", lambda: Mirror(tracking, record), self._first_step_done))
+        if settings.wandb:
+            self._threads.append(_Thread("wandb", lambda: WandbRun(record), self._first_step_done))
+        if settings.tensorboard:
+            self._threads.append(_Thread("tensorboardX", lambda: TensorboardLog(record), self._first_step_done))
 
     def log(self, line: MetricLine) -> None:
-        self._ask(lambda copy: copy.log(line))
+        self._submit_to_all(lambda backend: backend.log(line))
         if line.step:
-            self._stepped.set()
+            self._first_step_done.set()
 
     def log_artifacts(self, paths: Iterable[Path]) -> None:
         files = list(paths)
-        self._ask(lambda copy: copy.log_artifacts(files))
+        self._submit_to_all(lambda backend: backend.log_artifacts(files))
 
     def log_names(self) -> None:
-        self._ask(lambda copy: copy.log_names())
+        self._submit_to_all(lambda backend: backend.log_names())
 
     def finish(self, state: State, reason: str | None = None) -> None:
         """Returns when the runs have ended and everything that could be sent has been sent."""
-        self._stepped.set()
-        self._ask(lambda copy: copy.finish(state, reason))
+        self._first_step_done.set()
+        self._submit_to_all(lambda backend: backend.finish(state, reason))
         for thread in self._threads:
             thread.wait()
 
-    def _ask(self, act: Callable[[Copy], None]) -> None:
+    def _submit_to_all(self, action: Callable[[Copy], None]) -> None:
         for thread in self._threads:
-            thread.ask(act)
+            thread.ask(action)
 
 
 class _Thread:
-    """Calls one copy's methods, one after another. `package` is what the copy imports."""
+    """Calls one tracker's methods, one after another. `package` is what the tracker imports."""
 
-    def __init__(self, package: str, start: Callable[[], Copy], stepped: Event) -> None:
+    def __init__(self, package: str, start: Callable[[], Copy], first_step_done: Event) -> None:
         self._package = package
-        self._copy: Copy | None = None
+        self._backend: Copy | None = None
         self._warned = False
         self._thread = ThreadPoolExecutor(1, package)  # it ends with this object
 
-        def open_copy() -> None:
+        def open_backend() -> None:
             if package not in sys.modules:
-                stepped.wait(FIRST_STEP_S)
-            self._copy = start()
+                first_step_done.wait(FIRST_STEP_S)
+            self._backend = start()
 
-        self._last = self._thread.submit(self._guarded, open_copy)
+        self._last_future = self._thread.submit(self._call_or_warn, open_backend)
 
-    def ask(self, act: Callable[[Copy], None]) -> None:
-        def act_on_copy() -> None:
-            if self._copy is not None:
-                act(self._copy)
+    def ask(self, action: Callable[[Copy], None]) -> None:
+        def call_backend() -> None:
+            if self._backend is not None:
+                action(self._backend)
 
-        self._last = self._thread.submit(self._guarded, act_on_copy)
+        self._last_future = self._thread.submit(self._call_or_warn, call_backend)
 
     def wait(self) -> None:
-        self._last.result()
+        self._last_future.result()
 
-    def _guarded(self, call: Callable[[], None]) -> None:
+    def _call_or_warn(self, call: Callable[[], None]) -> None:
         try:
             call()
         except Exception as error:

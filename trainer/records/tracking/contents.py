@@ -111,14 +111,14 @@ def settings_of(record: TrialRecord) -> dict[str, Any]:
 
 
 def settings_from(settings: Mapping[str, Any], environment: Mapping[str, Any]) -> dict[str, Any]:
-    """`settings_of` a trial with this flattened configuration and this environment.json."""
+    """The settings of a run, from its flattened configuration and its environment.json."""
     hashes = {keys.PARAM_CONTENTS: MODEL_CONTENTS, keys.PARAM_BASE_WEIGHTS: BASE_WEIGHTS}
     recorded = {key: environment[name] for key, name in hashes.items() if environment.get(name) is not None}
     if settings.get("program.command") is not None:  # another trainer does not read minrl's settings
-        kept: tuple[str, ...] = ("program.", "resources.", "seed")
+        prefixes: tuple[str, ...] = ("program.", "resources.", "seed")
         if settings.get("evaluation.tuning"):
-            kept += ("evaluation.tuning",)
-        settings = {key: value for key, value in settings.items() if key.startswith(kept)}
+            prefixes += ("evaluation.tuning",)
+        settings = {key: value for key, value in settings.items() if key.startswith(prefixes)}
     return {**settings, **recorded}
 
 
@@ -149,7 +149,7 @@ def tags_from(
     identity: TrialIdentity,
     parent_run_id: str | None = None,
 ) -> dict[str, str]:
-    """`tags_of` a trial with this flattened configuration, environment.json and identity."""
+    """The tags of a run, from its flattened configuration, its environment.json and its identity."""
     names = names_of(settings, environment.get(HELDOUT))
     tags = {
         keys.TAG_KIND: "rehearsal" if identity.sweep == REHEARSALS else "trial",  # readers take only trials

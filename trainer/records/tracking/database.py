@@ -49,8 +49,8 @@ def is_current(file: Path) -> bool:
 
 def points_in(database: sqlite3.Connection, run_id: str) -> dict[tuple[str, int, int], float]:
     """All values of a run by metric, step and timestamp. MLflow's client would need one request per metric."""
-    found = database.execute("SELECT key, step, timestamp, value, is_nan FROM metrics WHERE run_uuid = ?", (run_id,))
-    return {(key, step, time): math.nan if is_nan else value for key, step, time, value, is_nan in found}
+    rows = database.execute("SELECT key, step, timestamp, value, is_nan FROM metrics WHERE run_uuid = ?", (run_id,))
+    return {(key, step, time): math.nan if is_nan else value for key, step, time, value, is_nan in rows}
 
 
 def artifacts_beside(file: Path) -> str:
@@ -64,9 +64,9 @@ def artifacts_beside(file: Path) -> str:
 def _revision(file: Path) -> str | None:
     """The newest completed migration; None for a database without any."""
     with opened(file) as database:
-        named = database.execute("SELECT name FROM sqlite_master WHERE name = 'alembic_version'").fetchone()
-        found = database.execute("SELECT version_num FROM alembic_version").fetchone() if named else None
-    return str(found[0]) if found else None
+        table = database.execute("SELECT name FROM sqlite_master WHERE name = 'alembic_version'").fetchone()
+        row = database.execute("SELECT version_num FROM alembic_version").fetchone() if table else None
+    return str(row[0]) if row else None
 
 
 def _make_current(file: Path) -> None:
@@ -119,55 +119,57 @@ def _follow(file: Path) -> None:
     Locations that a user chose stay: only the project's experiment is corrected, and only if its artifacts were next to
     the database before.
     """
-    here = file.parent / ARTIFACTS
+    new_dir = file.parent / ARTIFACTS
     with opened(file) as database:
-        ask = database.execute
-        found = ask("SELECT experiment_id, artifact_location FROM experiments WHERE name = ?", (keys.EXPERIMENT,))
-        for experiment, noted in found.fetchall():
-            before = _local(noted or "")
-            if before is None or before == here or before.name != ARTIFACTS:
+        execute = database.execute
+        rows = execute("SELECT experiment_id, artifact_location FROM experiments WHERE name = ?", (keys.EXPERIMENT,))
+        for experiment, stored_uri in rows.fetchall():
+            old_dir = _local(stored_uri or "")
+            if old_dir is None or old_dir == new_dir or old_dir.name != ARTIFACTS:
                 continue
-            if not _came_along(database, experiment, here) and (before.is_dir() or not _is_ours(database, experiment)):
+            if not _came_along(database, experiment, new_dir) and (
+                old_dir.is_dir() or not _is_ours(database, experiment)
+            ):
                 continue
-            place = artifacts_beside(file)
-            ask("UPDATE experiments SET artifact_location = ? WHERE experiment_id = ?", (place, experiment))
+            new_uri = artifacts_beside(file)
+            execute("UPDATE experiments SET artifact_location = ? WHERE experiment_id = ?", (new_uri, experiment))
             for table, column in _PLACES.items():
-                ask(
+                execute(
                     f"UPDATE {table} SET {column} = ? || substr({column}, ?) "
                     f"WHERE experiment_id = ? AND substr({column}, 1, ?) = ?",
-                    (place, len(noted) + 1, experiment, len(noted) + 1, f"{noted}/"),
+                    (new_uri, len(stored_uri) + 1, experiment, len(stored_uri) + 1, f"{stored_uri}/"),
                 )
 
 
-def artifacts_of(file: Path, noted: str) -> Path | None:
-    """The folder of a run's artifacts, which MLflow noted as `noted`; None if they are not on this machine.
+def artifacts_of(file: Path, stored_uri: str) -> Path | None:
+    """The local folder of a run's artifacts, from the location that MLflow stored; None if there is none.
 
     They may have moved with the database. The next command that writes to the store corrects the locations, see
     `_follow`.
     """
-    before = _local(noted)
-    if before is None or before.is_dir():
-        return before
-    if ARTIFACTS not in before.parts:
+    old_dir = _local(stored_uri)
+    if old_dir is None or old_dir.is_dir():
+        return old_dir
+    if ARTIFACTS not in old_dir.parts:
         return None
-    here = (file.parent / ARTIFACTS).joinpath(*before.parts[before.parts.index(ARTIFACTS) + 1 :])
-    return here if here.is_dir() else None
+    new_dir = (file.parent / ARTIFACTS).joinpath(*old_dir.parts[old_dir.parts.index(ARTIFACTS) + 1 :])
+    return new_dir if new_dir.is_dir() else None
 
 
-def _came_along(database: sqlite3.Connection, experiment: int, here: Path) -> bool:
-    """Whether `here` holds artifacts of the experiment's runs."""
+def _came_along(database: sqlite3.Connection, experiment: int, new_dir: Path) -> bool:
+    """Whether `new_dir` holds artifacts of the experiment's runs."""
     runs = database.execute("SELECT run_uuid FROM runs WHERE experiment_id = ?", (experiment,))
-    return here.is_dir() and not {run_id for (run_id,) in runs}.isdisjoint(os.listdir(here))
+    return new_dir.is_dir() and not {run_id for (run_id,) in runs}.isdisjoint(os.listdir(new_dir))
 
 
 def _is_ours(database: sqlite3.Connection, experiment: int) -> bool:
     """Whether minrl chose the location, next to the database. Needed when no run has an artifact yet."""
-    asked = "SELECT 1 FROM experiment_tags WHERE experiment_id = ? AND key = ? AND value = ?"
-    return database.execute(asked, (experiment, *OURS)).fetchone() is not None
+    query = "SELECT 1 FROM experiment_tags WHERE experiment_id = ? AND key = ? AND value = ?"
+    return database.execute(query, (experiment, *OURS)).fetchone() is not None
 
 
-def _local(place: str) -> Path | None:
+def _local(uri: str) -> Path | None:
     """The local folder of an artifact location; None for one in a bucket or on a server."""
-    if place.startswith("file:"):
-        return Path(unquote(urlparse(place).path))
-    return Path(place) if place.startswith("/") else None
+    if uri.startswith("file:"):
+        return Path(unquote(urlparse(uri).path))
+    return Path(uri) if uri.startswith("/") else None

@@ -61,15 +61,15 @@ FILES_LACKING = "MLflow could not store %s (%s): `minrl sync` sends files once i
 METRICS_A_BATCH, PARAMS_A_BATCH = 1000, 100  # MLflow's limits
 
 
-def send(tracking: Tracking, lack: Missing) -> bool:
+def send(tracking: Tracking, missing: Missing) -> bool:
     """Sends everything of a trial that has ended, with its own timestamps.
 
     Returns whether the store has accepted it.
     """
-    if lack.other:
-        (lack.record.path / MIRROR).unlink(missing_ok=True)  # without this file, a new run replaces the old one
-    mirror = Mirror(tracking, lack.record)
-    mirror.finish(lack.end.state, lack.end.reason, lack.end.at_ms)
+    if missing.other:
+        (missing.record.path / MIRROR).unlink(missing_ok=True)  # without this file, a new run replaces the old one
+    mirror = Mirror(tracking, missing.record)
+    mirror.finish(missing.end.state, missing.end.reason, missing.end.at_ms)
     return not mirror.behind
 
 
@@ -90,10 +90,10 @@ class Mirror:
         self._flushed_at = time.monotonic()
         self._retry_at = -math.inf
         self._warned = False
-        self._unsent: set[Path] = set()
+        self._unsent_files: set[Path] = set()
         self._retry_files_at = -math.inf
         self._warned_of_files = False
-        self._attempt(lambda: None)
+        self._try_send(lambda: None)
 
     @property
     def behind(self) -> bool:
@@ -110,16 +110,16 @@ class Mirror:
         """Sends the lines that `log` has collected."""
         lines, self._pending = self._pending, []
         self._flushed_at = time.monotonic()
-        self._attempt(lambda: self.replay(lines))
+        self._try_send(lambda: self.replay(lines))
 
     def log_artifacts(self, paths: Iterable[Path]) -> None:
         """Sends files of the trial's directory. They keep their relative paths."""
-        self._unsent.update(paths)
-        self._attempt(lambda: None)
+        self._unsent_files.update(paths)
+        self._try_send(lambda: None)
 
     def log_names(self) -> None:
         """Sends the names of the model, task and held-out problems, and whether the trial is deterministic."""
-        self._attempt(self._send_settings)
+        self._try_send(self._send_settings)
 
     def finish(self, state: State, reason: str | None = None, at_ms: int | None = None) -> None:
         """Sends the remaining metrics, the configuration and the environment, and ends the run.
@@ -130,7 +130,7 @@ class Mirror:
         self._retry_files_at = math.inf
         self.flush()
         self._retry_files_at = -math.inf
-        self._attempt(lambda: self._end(state, reason, at_ms))
+        self._try_send(lambda: self._end_run(state, reason, at_ms))
 
     def replay(self, lines: Sequence[MetricLine]) -> None:
         """Sends metric lines with their own timestamps.
@@ -141,11 +141,11 @@ class Mirror:
 
         metrics = [Metric(point.key, point.value, point.timestamp_ms, point.step) for point in points_of(lines)]
         for start in range(0, len(metrics), METRICS_A_BATCH):
-            self._open.log_batch(self._run_id, metrics=metrics[start : start + METRICS_A_BATCH])
+            self._active_client.log_batch(self._run_id, metrics=metrics[start : start + METRICS_A_BATCH])
 
     # --- failures of the store --------------------------------------------------------------------------------------
 
-    def _attempt(self, send: Callable[[], None]) -> None:
+    def _try_send(self, send: Callable[[], None]) -> None:
         """Calls `send`. If the store has missed something before, everything that it lacks is sent first."""
         if self.behind and time.monotonic() < self._retry_at:
             return
@@ -160,69 +160,73 @@ class Mirror:
                 log.warning("MLflow lacks %s for now: %s", self._record.path.name, one_line(error, self._tracking.uri))
             self._warned = True
             return
-        self._attempt_files()
+        self._try_send_files()
 
-    def _attempt_files(self) -> None:
+    def _try_send_files(self) -> None:
         """Sends the files that the store lacks, unless that has just failed."""
-        if not self._unsent or time.monotonic() < self._retry_files_at:
+        if not self._unsent_files or time.monotonic() < self._retry_files_at:
             return
         try:
             with file_store():
-                self._send_files(sorted(path for path in self._unsent if path.exists()))
+                self._send_files(sorted(path for path in self._unsent_files if path.exists()))
         except FileStoreError as error:
             self._retry_files_at = time.monotonic() + BACK_OFF_S
             if not self._warned_of_files:
                 log.warning(FILES_LACKING, f"files of {self._record.path.name}", one_line(error, self._tracking.uri))
             self._warned_of_files = True
             return
-        self._unsent.clear()
+        self._unsent_files.clear()
 
     def _catch_up(self) -> None:
         """Finds or creates the run, and sends everything that the directory holds."""
         probe(self._tracking.uri)
         self._client = connect(self._tracking.uri)
-        self._run_id = self._find_or_create()
-        self._open.update_run(self._run_id, status="RUNNING")
-        self._open.set_tag(self._run_id, keys.TAG_STATE, State.running)
+        self._run_id = self._find_or_create_run()
+        self._active_client.update_run(self._run_id, status="RUNNING")
+        self._active_client.set_tag(self._run_id, keys.TAG_STATE, State.running)
         self._send_settings()
         self.replay(all_lines(self._record))
-        self._unsent.update(self._record.artifacts())
+        self._unsent_files.update(self._record.artifacts())
         if self._warned:
             log.warning("MLflow has all of %s again", self._record.path.name)
         self._warned = False
 
     @property
-    def _open(self) -> MlflowClient:
+    def _active_client(self) -> MlflowClient:
         assert self._client is not None
         return self._client
 
     # --- content of the run -----------------------------------------------------------------------------------------
 
-    def _find_or_create(self) -> str:
+    def _find_or_create_run(self) -> str:
         """The run with the id that `MIRROR` holds. If there is none, a new run replaces those of other directories."""
         record_id = str(read_mark(self._record.path).get("record") or uuid.uuid4().hex)
-        self._write_mark(record_id, run_id=None)  # first, so that the run is found again after a crash in create_run
-        experiment = experiment_id(self._open, self._tracking.uri)
-        run_id = self._only_run(experiment, record_id) or self._create(experiment, record_id)
-        self._write_mark(record_id, run_id)
+        self._write_mirror_file(
+            record_id, run_id=None
+        )  # first, so that the run is found again after a crash in create_run
+        experiment = experiment_id(self._active_client, self._tracking.uri)
+        run_id = self._find_run_id(experiment, record_id) or self._create_run(experiment, record_id)
+        self._write_mirror_file(record_id, run_id)
         return run_id
 
-    def _only_run(self, experiment: str, record_id: str) -> str | None:
-        run = only_live(self._open, runs_with_tags(self._open, experiment, {keys.TAG_RECORD: record_id}))
+    def _find_run_id(self, experiment: str, record_id: str) -> str | None:
+        run = only_live(
+            self._active_client, runs_with_tags(self._active_client, experiment, {keys.TAG_RECORD: record_id})
+        )
         return None if run is None else str(run.info.run_id)
 
-    def _create(self, experiment: str, record_id: str) -> str:
+    def _create_run(self, experiment: str, record_id: str) -> str:
         identity, status = self._record.identity(), self._record.status()
-        supersede(self._open, experiment, identity.trial_id, identity.sweep)
-        run = self._open.create_run(
+        supersede(self._active_client, experiment, identity.trial_id, identity.sweep)
+        run = self._active_client.create_run(
             experiment,
             start_time=int(status.started_at * 1000) if status else None,
             tags=tags_of(self._record, self._tracking.parent_run_id) | {keys.TAG_RECORD: record_id},
             run_name=identity.run_name,
         )
-        return self._only_run(experiment, record_id) or str(run.info.run_id)
+        return self._find_run_id(experiment, record_id) or str(run.info.run_id)
 
-    def _write_mark(self, record_id: str, run_id: str | None) -> None:
+    def _write_mirror_file(self, record_id: str, run_id: str | None) -> None:
         content = {"record": record_id, "run_id": run_id, "uri": public(self._tracking.uri)}
         write_sealed(self._record.path / MIRROR, content)
 
@@ -234,21 +238,21 @@ class Mirror:
         """
         from mlflow.entities import Param, RunTag
 
-        there = self._open.get_run(self._run_id).data
-        params = [Param(key, text) for key, text in params_of(self._record).items() if key not in there.params]
+        stored = self._active_client.get_run(self._run_id).data
+        params = [Param(key, text) for key, text in params_of(self._record).items() if key not in stored.params]
         for start in range(0, len(params), PARAMS_A_BATCH):
-            self._open.log_batch(self._run_id, params=params[start : start + PARAMS_A_BATCH])
+            self._active_client.log_batch(self._run_id, params=params[start : start + PARAMS_A_BATCH])
         names = self._record.names()
         tags = tags_of(self._record, self._tracking.parent_run_id)
-        if there.tags.get(keys.TAG_NOTE) in (None, "", str(names), str(replace(names, heldout=None))):
+        if stored.tags.get(keys.TAG_NOTE) in (None, "", str(names), str(replace(names, heldout=None))):
             tags[keys.TAG_NOTE] = str(names)
-        self._open.log_batch(self._run_id, tags=[RunTag(key, tag) for key, tag in tags.items()])
+        self._active_client.log_batch(self._run_id, tags=[RunTag(key, tag) for key, tag in tags.items()])
 
     def _send_files(self, paths: Iterable[Path]) -> None:
         folders = set()
         for path in paths:
             folder = path.parent.relative_to(self._record.path).as_posix()
-            self._open.log_artifact(self._run_id, str(path), None if folder == "." else folder)
+            self._active_client.log_artifact(self._run_id, str(path), None if folder == "." else folder)
             folders.add(folder)
         if "samples" in folders:
             self._send_samples_table()
@@ -259,12 +263,12 @@ class Mirror:
 
         table = samples_table(self._record)
         if table is not None:
-            self._open.log_dict(self._run_id, table, SAMPLES_TABLE)
-            shown = json.dumps([{"path": SAMPLES_TABLE, "type": "table"}])
-            self._open.set_tag(self._run_id, MLFLOW_LOGGED_ARTIFACTS, shown)
+            self._active_client.log_dict(self._run_id, table, SAMPLES_TABLE)
+            tag_value = json.dumps([{"path": SAMPLES_TABLE, "type": "table"}])
+            self._active_client.set_tag(self._run_id, MLFLOW_LOGGED_ARTIFACTS, tag_value)
 
-    def _end(self, state: State, reason: str | None, at_ms: int | None) -> None:
-        self._unsent.update(file for file in files_of(self._record) if file.parent == self._record.path)
+    def _end_run(self, state: State, reason: str | None, at_ms: int | None) -> None:
+        self._unsent_files.update(file for file in files_of(self._record) if file.parent == self._record.path)
         for key, tag in end_tags(state, reason).items():
-            self._open.set_tag(self._run_id, key, tag)
-        self._open.set_terminated(self._run_id, RUN_STATUS[state], end_time=at_ms)
+            self._active_client.set_tag(self._run_id, key, tag)
+        self._active_client.set_terminated(self._run_id, RUN_STATUS[state], end_time=at_ms)

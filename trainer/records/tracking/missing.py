@@ -91,16 +91,16 @@ def missing(tracking: Tracking, sweep: str, records: Iterable[TrialRecord], thor
     """
     client, file = _reader(tracking.uri), sqlite_file(tracking.uri)
     runs = _runs(client, sweep) if client is not None else {}
-    found = []
+    unsynced = []
     # Opened once for all trials, because SQLite reads the definitions of all tables each time.
     client = client if thorough else None
     with opened(file) if client is not None and file is not None else nullcontext() as database:
         for record in records:
             end = end_of(record) if next(faults(record), None) is None else None
             if end is not None:
-                mine = runs.get(str(read_mark(record.path).get("record")), [])
-                found.append(_compare(client, database, mine, record, end, tracking))
-    return found
+                trial_runs = runs.get(str(read_mark(record.path).get("record")), [])
+                unsynced.append(_compare(client, database, trial_runs, record, end, tracking))
+    return unsynced
 
 
 def _reader(uri: str) -> MlflowClient | None:
@@ -118,11 +118,11 @@ def _reader(uri: str) -> MlflowClient | None:
 def _runs(client: MlflowClient, sweep: str) -> dict[str, list[Run]]:
     """The sweep's runs, by the id in the `MIRROR` file of the directory that they copy."""
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
-    found: dict[str, list[Run]] = {}
+    runs: dict[str, list[Run]] = {}
     if experiment is not None:
         for run in runs_with_tags(client, str(experiment.experiment_id), {keys.TAG_SWEEP: sweep}):
-            found.setdefault(run.data.tags.get(keys.TAG_RECORD, ""), []).append(run)
-    return found
+            runs.setdefault(run.data.tags.get(keys.TAG_RECORD, ""), []).append(run)
+    return runs
 
 
 def _compare(
@@ -142,16 +142,20 @@ def _compare(
     if not runs:
         files = tuple(_path(record, file) for file in files_of(record))
         return Missing(record, end, len(points), files, (*params_of(record), *tags_of(record, parent)))
-    standing = live(runs)
-    if not standing:  # a newer directory of the same trial has replaced these runs
+    live_runs = live(runs)
+    if not live_runs:  # a newer directory of the same trial has replaced these runs
         return Missing(record, end)
-    run = standing[0]
-    lacking, other = _all_points(client, run, points, database) if client is not None else _newest_points(run, points)
+    run = live_runs[0]
+    num_missing, has_conflict = (
+        _all_points(client, run, points, database) if client is not None else _newest_points(run, points)
+    )
     files = _files(client, run, record, sqlite_file(tracking.uri)) if client is not None else ()
     settings = tuple(_settings(run, record, end, parent))
-    twins = len(standing) - 1
-    only_newer = not (lacking or files or twins or other) and all(_is_newer(name, run, record) for name in settings)
-    return Missing(record, end, lacking, files, settings, twins, other, only_newer)
+    duplicates = len(live_runs) - 1
+    only_newer = not (num_missing or files or duplicates or has_conflict) and all(
+        _is_newer(name, run, record) for name in settings
+    )
+    return Missing(record, end, num_missing, files, settings, duplicates, has_conflict, only_newer)
 
 
 def _settings(run: Run, record: TrialRecord, end: RunEnd, parent: str | None) -> Iterator[str]:
@@ -177,34 +181,34 @@ def _is_newer(setting: str, run: Run, record: TrialRecord) -> bool:
 
 
 def _newest_points(run: Run, points: list[Point]) -> tuple[int, bool]:
-    """The number of points after the store's newest, and whether that one is not in this directory's history."""
+    """Counts the local values after the store's newest ones, and returns whether those conflict with local ones."""
     # `run.data.metrics` has only values
-    there = {point.key: (_place(point), point.value) for point in run.data.to_proto().metrics}
-    ours = {_place(point): point.value for point in points}
-    behind = sum(place[0] not in there or place > there[place[0]][0] for place in ours)
-    return behind, _has_other(ours, dict(there.values()))
+    stored = {point.key: (_place(point), point.value) for point in run.data.to_proto().metrics}
+    local = {_place(point): point.value for point in points}
+    num_missing = sum(value_id[0] not in stored or value_id > stored[value_id[0]][0] for value_id in local)
+    return num_missing, _has_other(local, dict(stored.values()))
 
 
 def _all_points(
     client: MlflowClient, run: Run, points: list[Point], database: sqlite3.Connection | None
 ) -> tuple[int, bool]:
     """Like `_newest_points`, but compares all points."""
-    ours = {_place(point): point.value for point in points}
+    local = {_place(point): point.value for point in points}
     if database is not None:
-        there = points_in(database, run.info.run_id)
+        stored = points_in(database, run.info.run_id)
     else:
         logged = {point.key for point in points} & run.data.metrics.keys()
         histories = (client.get_metric_history(run.info.run_id, key) for key in logged)
-        there = {_place(point): point.value for history in histories for point in history}
-    if ours == there:  # usually, and much faster than comparing one by one
+        stored = {_place(point): point.value for history in histories for point in history}
+    if local == stored:  # usually, and much faster than comparing one by one
         return 0, False
-    return len(ours.keys() - there.keys()), _has_other(ours, there)
+    return len(local.keys() - stored.keys()), _has_other(local, stored)
 
 
-def _has_other(ours: Mapping[Place, float], there: Mapping[Place, float]) -> bool:
-    """Whether the store has a value of our metrics that is not ours."""
-    logged = {key for key, _, _ in ours}
-    return any(not _same(ours.get(place), value) for place, value in there.items() if place[0] in logged)
+def _has_other(local: Mapping[Place, float], stored: Mapping[Place, float]) -> bool:
+    """Whether the store has a value of one of the trial's metrics that the trial's directory does not have."""
+    logged = {key for key, _, _ in local}
+    return any(not _same(local.get(value_id), value) for value_id, value in stored.items() if value_id[0] in logged)
 
 
 def _place(point: Any) -> Place:
@@ -214,28 +218,28 @@ def _place(point: Any) -> Place:
     return point.key, int(point.step), int(point.timestamp)
 
 
-def _same(ours: float | None, theirs: float) -> bool:
+def _same(local: float | None, stored: float) -> bool:
     """Whether two values are equal, apart from a database's rounding."""
-    if ours is None:
+    if local is None:
         return False
-    return (math.isnan(ours) and math.isnan(theirs)) or math.isclose(ours, theirs, rel_tol=1e-6, abs_tol=1e-300)
+    return (math.isnan(local) and math.isnan(stored)) or math.isclose(local, stored, rel_tol=1e-6, abs_tol=1e-300)
 
 
 def _files(client: MlflowClient, run: Run, record: TrialRecord, database: Path | None) -> tuple[str, ...]:
     """The files that are missing in the store or have another size."""
-    wanted = {_path(record, file): file.stat().st_size for file in files_of(record)}
-    here = None if database is None else artifacts_of(database, run.info.artifact_uri)
-    if here is not None:
-        return tuple(path for path, size in wanted.items() if not _has_size(here / path, size))
-    there: dict[str, int | None] = {}
-    for folder in {path.rpartition("/")[0] for path in wanted}:
+    local_sizes = {_path(record, file): file.stat().st_size for file in files_of(record)}
+    artifact_dir = None if database is None else artifacts_of(database, run.info.artifact_uri)
+    if artifact_dir is not None:
+        return tuple(path for path, size in local_sizes.items() if not _has_size(artifact_dir / path, size))
+    stored: dict[str, int | None] = {}
+    for folder in {path.rpartition("/")[0] for path in local_sizes}:
         try:
             with file_store():
                 listed = client.list_artifacts(run.info.run_id, folder or None)
         except FileStoreError:  # sending the files reports the cause, and the metrics are still compared
-            return tuple(wanted)
-        there |= {file.path: file.file_size for file in listed}
-    return tuple(path for path, size in wanted.items() if path not in there or there[path] not in (None, size))
+            return tuple(local_sizes)
+        stored |= {file.path: file.file_size for file in listed}
+    return tuple(path for path, size in local_sizes.items() if path not in stored or stored[path] not in (None, size))
 
 
 def _has_size(file: Path, size: int) -> bool:

@@ -70,17 +70,17 @@ def ensure_parent(uri: str, sweep: str, plan: Mapping[str, Any]) -> str:
         tags = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep}
         run = only_live(client, runs_with_tags(client, experiment, tags))
         if run is None:
-            made = client.create_run(experiment, tags=tags, run_name=sweep)
-            run = only_live(client, runs_with_tags(client, experiment, tags)) or made
+            created = client.create_run(experiment, tags=tags, run_name=sweep)
+            run = only_live(client, runs_with_tags(client, experiment, tags)) or created
         run_id = str(run.info.run_id)
         client.update_run(run_id, status="RUNNING")
         _describe(client, run, str(plan.get("of", "")))
         _send_json(client, uri, run_id, plan, "plan.json")
         _mark_planned(client, experiment, sweep, {str(trial["trial_id"]) for trial in plan.get("trials", ())})
     except store_errors() as error:
-        how = remedy(uri, str(error))
-        told = f"the MLflow store rejects the run of sweep {sweep!r} ({one_line(error, uri)})"
-        raise ConfigError(f"{told}: {how}" if how else told) from None
+        advice = remedy(uri, str(error))
+        message = f"the MLflow store rejects the run of sweep {sweep!r} ({one_line(error, uri)})"
+        raise ConfigError(f"{message}: {advice}" if advice else message) from None
     return run_id
 
 
@@ -93,13 +93,13 @@ def _send_json(client: MlflowClient, uri: str, run_id: str, content: Mapping[str
         log.warning(FILES_LACKING, f"the sweep's {name}", one_line(error, uri))
 
 
-def _describe(client: MlflowClient, run: Run, of: str) -> None:
-    """Makes `of`, the model and task of the trials, the sweep's description, unless a user has written one."""
-    own = run.data.tags.get(keys.TAG_NOTE, "") in ("", run.data.tags.get(keys.TAG_OF))
-    tags = [keys.TAG_OF, keys.TAG_NOTE] if own else [keys.TAG_OF]
+def _describe(client: MlflowClient, run: Run, description: str) -> None:
+    """Sets the description of the sweep's run (its model and task), unless a user has written one."""
+    is_generated = run.data.tags.get(keys.TAG_NOTE, "") in ("", run.data.tags.get(keys.TAG_OF))
+    tags = [keys.TAG_OF, keys.TAG_NOTE] if is_generated else [keys.TAG_OF]
     for tag in tags:
-        if of and run.data.tags.get(tag) != of:
-            client.set_tag(run.info.run_id, tag, of)
+        if description and run.data.tags.get(tag) != description:
+            client.set_tag(run.info.run_id, tag, description)
 
 
 def _mark_planned(client: MlflowClient, experiment: str, sweep: str, trial_ids: Set[str]) -> None:
@@ -127,10 +127,10 @@ def finish_parent(uri: str, run_id: str, states: Mapping[str, str], results: Res
     Also writes the results to the run, and the sweep's saved view. If the store fails, this only logs a warning,
     because the results are on disk as well.
     """
-    open_ends = set(states.values()) - set(keys.ENDED)
-    if not open_ends:
+    unfinished_states = set(states.values()) - set(keys.ENDED)
+    if not unfinished_states:
         status = "FINISHED"
-    elif State.failed in open_ends:
+    elif State.failed in unfinished_states:
         status = "FAILED"
     else:
         status = "KILLED"
@@ -142,8 +142,8 @@ def finish_parent(uri: str, run_id: str, states: Mapping[str, str], results: Res
         client.set_terminated(run_id, status)
         _send_json(client, uri, run_id, states, "states.json")
     except store_errors() as error:
-        how = remedy(uri, str(error)) or "run the same command again to send them"
-        log.warning("MLflow lacks the sweep's final states (%s): %s", one_line(error, uri), how)
+        advice = remedy(uri, str(error)) or "run the same command again to send them"
+        log.warning("MLflow lacks the sweep's final states (%s): %s", one_line(error, uri), advice)
 
 
 def attach(uri: str, sweep: str, files: Iterable[Path], folder: str | None = None) -> None:
@@ -153,9 +153,9 @@ def attach(uri: str, sweep: str, files: Iterable[Path], folder: str | None = Non
     """
     with answering(uri):
         client = connect(uri)
-        found = client.get_experiment_by_name(keys.EXPERIMENT)
+        experiment = client.get_experiment_by_name(keys.EXPERIMENT)
         tags = {keys.TAG_KIND: "sweep", keys.TAG_SWEEP: sweep}
-        run = only_live(client, runs_with_tags(client, found.experiment_id, tags)) if found else None
+        run = only_live(client, runs_with_tags(client, experiment.experiment_id, tags)) if experiment else None
         if run is None:
             raise ConfigError(f"the MLflow store {public(uri)} has no run of a sweep {sweep!r}: `minrl sync` sends it")
         for file in files:
@@ -176,21 +176,21 @@ def _tell(client: MlflowClient, run: Run, results: Results) -> None:
     link = f"[Curves by variant]({page_of(experiment, tags[keys.TAG_SWEEP])})"
     text = f"{link}\n\n{results.description}"
     now = round(time.time() * 1000)
-    told, run_id = run.data.metrics, run.info.run_id
-    means = dict.fromkeys(told, math.nan) | dict(results.metrics)
-    revised = {key: value for key, value in means.items() if key not in told or not _same(value, told[key])}
-    steps = {key: len(client.get_metric_history(run_id, key)) if key in told else 0 for key in revised}
-    before = tags.get(keys.TAG_NOTE, "")
-    own = before in ("", tags.get(keys.TAG_OF)) or tags.get(keys.TAG_NOTED) == _checksum(before)
+    logged, run_id = run.data.metrics, run.info.run_id
+    means = dict.fromkeys(logged, math.nan) | dict(results.metrics)
+    revised = {key: value for key, value in means.items() if key not in logged or not _same(value, logged[key])}
+    steps = {key: len(client.get_metric_history(run_id, key)) if key in logged else 0 for key in revised}
+    old_note = tags.get(keys.TAG_NOTE, "")
+    is_generated = old_note in ("", tags.get(keys.TAG_OF)) or tags.get(keys.TAG_NOTED) == _checksum(old_note)
     client.log_batch(
         run_id,
         metrics=[Metric(key, value, now, steps[key]) for key, value in revised.items()],
-        tags=[RunTag(keys.TAG_NOTE, text), RunTag(keys.TAG_NOTED, _checksum(text))] if own else [],
+        tags=[RunTag(keys.TAG_NOTE, text), RunTag(keys.TAG_NOTED, _checksum(text))] if is_generated else [],
     )
 
 
-def _same(one: float, other: float) -> bool:
-    return one == other or (math.isnan(one) and math.isnan(other))
+def _same(value: float, other: float) -> bool:
+    return value == other or (math.isnan(value) and math.isnan(other))
 
 
 def _checksum(text: str) -> str:
@@ -203,12 +203,14 @@ def mirror_sweep(tracking: Tracking, sweep: str, records: Iterable[TrialRecord])
     Trials may have ended offline, and the store may have been lost or restored from a backup since.
     """
     try:
-        for lack in missing(tracking, sweep, records, thorough=False):
-            if lack and not send(tracking, lack):
+        for unsynced in missing(tracking, sweep, records, thorough=False):
+            if unsynced and not send(tracking, unsynced):
                 return  # the store does not answer, and each further trial would cost seconds
     except store_errors() as error:
-        how = remedy(tracking.uri, str(error)) or "run the same command again to send it"
-        log.warning("MLflow lacks the finished trials of sweep %s (%s): %s", sweep, one_line(error, tracking.uri), how)
+        advice = remedy(tracking.uri, str(error)) or "run the same command again to send it"
+        log.warning(
+            "MLflow lacks the finished trials of sweep %s (%s): %s", sweep, one_line(error, tracking.uri), advice
+        )
 
 
 def mark_superseded(uri: str, trial_id: str, sweep: str) -> None:

@@ -60,8 +60,8 @@ def _log(client: MlflowClient, record: TrialRecord) -> bool:
     check_merged(record.path / "policy")
     if changed_files := changed(record.path, below="policy/"):
         raise damaged(changed_files[0], "its content has changed")
-    shown = {key: run.data.tags[tag] for key, tag in SHOWN.items() if tag in run.data.tags}
-    model = client.create_logged_model(experiment, name, run.info.run_id, params=shown)
+    params = {key: run.data.tags[tag] for key, tag in SHOWN.items() if tag in run.data.tags}
+    model = client.create_logged_model(experiment, name, run.info.run_id, params=params)
     with tempfile.TemporaryDirectory() as folder:
         _write(record, model.model_id, f"{folder}/model")
         with file_store():

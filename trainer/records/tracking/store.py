@@ -151,14 +151,14 @@ def answering(uri: str) -> Iterator[None]:
     except ModuleNotFoundError as error:
         raise ConfigError(f"tracking URI {public(uri)}: install the Python package {error.name!r} to use it") from None
     except store_errors() as error:
-        how, why = remedy(uri, str(error)), one_line(error, uri)
-        if how and sqlite_file(uri) is not None:
-            raise DamagedStoreError(f"the MLflow store {public(uri)} is damaged ({why}): {how}") from None
-        if not how and (proxy := _proxy_of(uri)):
+        advice, reason = remedy(uri, str(error)), one_line(error, uri)
+        if advice and sqlite_file(uri) is not None:
+            raise DamagedStoreError(f"the MLflow store {public(uri)} is damaged ({reason}): {advice}") from None
+        if not advice and (proxy := _proxy_of(uri)):
             host = urlsplit(uri).hostname
-            how = f"the request went to the proxy {public(proxy)}. If the server is nearer, add {host} to no_proxy"
-        how = how or "start it, choose another with --tracking-uri, or run trials without one, with --offline"
-        raise ConfigError(f"the MLflow store {public(uri)} does not answer ({why}): {how}") from None
+            advice = f"the request went to the proxy {public(proxy)}. If the server is nearer, add {host} to no_proxy"
+        advice = advice or "start it, choose another with --tracking-uri, or run trials without one, with --offline"
+        raise ConfigError(f"the MLflow store {public(uri)} does not answer ({reason}): {advice}") from None
 
 
 def _proxy_of(uri: str) -> str | None:
@@ -177,9 +177,9 @@ def experiment_id(client: MlflowClient, uri: str) -> str:
     experiment = client.get_experiment_by_name(keys.EXPERIMENT)
     if experiment is None:
         file = sqlite_file(uri)
-        place, tags = (artifacts_beside(file), dict([OURS])) if file else (None, None)
+        location, tags = (artifacts_beside(file), dict([OURS])) if file else (None, None)
         try:
-            return str(client.create_experiment(keys.EXPERIMENT, artifact_location=place, tags=tags))
+            return str(client.create_experiment(keys.EXPERIMENT, artifact_location=location, tags=tags))
         except MlflowException:  # another sweep was faster, or the answer to a first request was lost
             experiment = client.get_experiment_by_name(keys.EXPERIMENT)
             if experiment is None:
@@ -192,21 +192,21 @@ def experiment_id(client: MlflowClient, uri: str) -> str:
 
 def runs_with_tags(client: MlflowClient, experiment: str, tags: Mapping[str, str]) -> Sequence[Run]:
     """The runs that have all these tags, newest first, without deleted runs."""
-    text = " and ".join(f"tags.`{key}` = '{value}'" for key, value in tags.items())
-    found: list[Run] = []
+    query = " and ".join(f"tags.`{key}` = '{value}'" for key, value in tags.items())
+    runs: list[Run] = []
     token: str | None = None
     while True:
         page = client.search_runs(
             [experiment],
-            filter_string=text,
+            filter_string=query,
             max_results=RUNS_A_PAGE,
             order_by=["attributes.start_time DESC"],
             page_token=token,
         )
-        found += page
+        runs += page
         token = page.token
         if not token:
-            return found
+            return runs
 
 
 def supersede(client: MlflowClient, experiment: str, trial_id: str, sweep: str) -> None:
@@ -218,25 +218,25 @@ def supersede(client: MlflowClient, experiment: str, trial_id: str, sweep: str) 
 def live(runs: Sequence[Run]) -> list[Run]:
     """The runs that no other has replaced. Those with the most metrics and tags come first, then the oldest."""
 
-    def place(run: Run) -> tuple[int, int, int, str]:
+    def sort_key(run: Run) -> tuple[int, int, int, str]:
         return -len(run.data.metrics), -len(run.data.tags), run.info.start_time, run.info.run_id
 
-    return sorted((run for run in runs if run.data.tags.get(keys.TAG_SUPERSEDED) != "true"), key=place)
+    return sorted((run for run in runs if run.data.tags.get(keys.TAG_SUPERSEDED) != "true"), key=sort_key)
 
 
 def only_live(client: MlflowClient, runs: Sequence[Run]) -> Run | None:
-    """The run that counts from now on, of `runs` that all belong to the same trial or sweep. Marks others as replaced.
+    """Returns one of the runs of a trial or sweep, and marks the others as superseded. None without runs.
 
     There can be several: if a server creates a run but its answer is lost, the request is repeated and creates another.
     """
     if not runs:
         return None
-    kept, *others = live(runs) or [runs[0]]
-    for run in others:
+    primary, *duplicates = live(runs) or [runs[0]]
+    for run in duplicates:
         client.set_tag(run.info.run_id, keys.TAG_SUPERSEDED, "true")
         if run.info.status == "RUNNING":
             client.set_terminated(run.info.run_id, "KILLED")
-    return kept
+    return primary
 
 
 def one_line(error: Exception, uri: str) -> str:
@@ -244,20 +244,22 @@ def one_line(error: Exception, uri: str) -> str:
 
     Secrets in `uri` are removed, because requests, SQLAlchemy and MLflow quote the whole address.
     """
-    told = (line.strip() for line in str(error).splitlines())
-    lines = [line for line in told if line and not line.startswith("(raised as a result")] or [type(error).__name__]
+    stripped = (line.strip() for line in str(error).splitlines())
+    lines = [line for line in stripped if line and not line.startswith("(raised as a result")] or [type(error).__name__]
     reason = re.search(r"\[Errno -?\d+\] ([^'\")]+)|(timed out|timeout=\S+?\))", lines[0])
     text = without_secrets(reason.group(0) if reason else lines[0], uri)
     return text if len(text) <= LONGEST_REASON else text[: LONGEST_REASON - 3] + "..."
 
 
 def _check_address(uri: str) -> None:
-    scheme, mark, _ = uri.partition("://")
-    if scheme == "file" or (not mark and ":" not in uri):
-        told = public(uri)
-        raise ConfigError(f"tracking URI {told!r} names MLflow's file store, which it no longer supports: {UNDERSTOOD}")
-    known = scheme in ("http", "https") or (kind(uri) in DATABASES and _has_a_port_of_digits(uri))
-    if not mark or not known or (kind(uri) == "sqlite" and sqlite_file(uri) is None):
+    scheme, separator, _ = uri.partition("://")
+    if scheme == "file" or (not separator and ":" not in uri):
+        shown = public(uri)
+        raise ConfigError(
+            f"tracking URI {shown!r} names MLflow's file store, which it no longer supports: {UNDERSTOOD}"
+        )
+    is_supported = scheme in ("http", "https") or (kind(uri) in DATABASES and _has_a_port_of_digits(uri))
+    if not separator or not is_supported or (kind(uri) == "sqlite" and sqlite_file(uri) is None):
         raise ConfigError(f"tracking URI {public(uri)!r} is not understood: {UNDERSTOOD}")
 
 

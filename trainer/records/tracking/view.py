@@ -38,12 +38,12 @@ def sweep_page(uri: str, sweep: str | None) -> tuple[str, int]:
     """
     probe(uri)
     client = connect(uri)
-    found = client.get_experiment_by_name(keys.EXPERIMENT)
-    if found is None:
+    stored = client.get_experiment_by_name(keys.EXPERIMENT)
+    if stored is None:
         return "", 0
-    experiment = str(found.experiment_id)
-    number = save_view(client, experiment, sweep) if sweep else 0
-    return page_of(experiment, sweep if number else None), number
+    experiment = str(stored.experiment_id)
+    num_trials = save_view(client, experiment, sweep) if sweep else 0
+    return page_of(experiment, sweep if num_trials else None), num_trials
 
 
 def page_of(experiment: str, sweep: str | None) -> str:
@@ -57,17 +57,17 @@ def save_view(client: MlflowClient, experiment: str, sweep: str) -> int:
 
     Without trials it writes none.
     """
-    found = live(runs_with_tags(client, experiment, {keys.TAG_SWEEP: sweep, keys.TAG_KIND: "trial"}))
-    trials = [run for run in found if run.data.tags.get(keys.TAG_PLANNED) != "false"]
+    runs = live(runs_with_tags(client, experiment, {keys.TAG_SWEEP: sweep, keys.TAG_KIND: "trial"}))
+    trials = [run for run in runs if run.data.tags.get(keys.TAG_PLANNED) != "false"]
     if not trials:
         return 0
     _repair_tags(client, trials)
     tag = keys.TAG_VIEW + keys.accepted(sweep)
     state = _with_sections(_state(sweep, trials), trials)
-    before = json.loads(client.get_experiment(experiment).tags.get(tag, "{}"))
-    if before.get("state") != state:
+    old_view = json.loads(client.get_experiment(experiment).tags.get(tag, "{}"))
+    if old_view.get("state") != state:
         now = round(time.time() * 1000)
-        view = {"name": sweep, "createdAt": before.get("createdAt", now), "updatedAt": now, "state": state}
+        view = {"name": sweep, "createdAt": old_view.get("createdAt", now), "updatedAt": now, "state": state}
         client.set_experiment_tag(experiment, tag, json.dumps(view))
     return len(trials)
 
@@ -88,14 +88,14 @@ def _repair_tags(client: MlflowClient, trials: Sequence[Run]) -> None:
 
 def _state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
     """The view in MLflow's format. Runs are sorted by seed, so that a large sweep's first page has every variant."""
-    wanted = {keys.TAG_SWEEP: f"= '{sweep}'", keys.TAG_KIND: "= 'trial'"}
-    wanted |= dict.fromkeys((keys.TAG_SUPERSEDED, keys.TAG_PLANNED), "IS NULL")
+    conditions = {keys.TAG_SWEEP: f"= '{sweep}'", keys.TAG_KIND: "= 'trial'"}
+    conditions |= dict.fromkeys((keys.TAG_SUPERSEDED, keys.TAG_PLANNED), "IS NULL")
     # A window of 1440 x 900 has room for one row of three charts. These metrics cover all responses, so they mean the
     # same for every variant. The titles of held-out accuracies are too long for a third of that row.
     main = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, _kl_metric(trials))
     charts = dict.fromkeys(main, _MAIN) | dict.fromkeys(_held_out_metrics(trials), _HELD_OUT)
     return {
-        "searchFilter": " and ".join(f"tags.`{tag}` {condition}" for tag, condition in wanted.items()),
+        "searchFilter": " and ".join(f"tags.`{tag}` {condition}" for tag, condition in conditions.items()),
         "orderByKey": f"tags.`{keys.TAG_SEED}`",
         "orderByAsc": True,
         "groupBy": {
@@ -116,12 +116,12 @@ def _state(sweep: str, trials: Sequence[Run]) -> dict[str, Any]:
 
 
 def _held_out_metrics(trials: Sequence[Run]) -> list[str]:
-    tries = sorted({int(run.data.params.get("evaluation.k", 0)) for run in trials} - {0})
-    return [keys.val(keys.VAL_ALL, keys.average_at(k)) for k in tries]
+    k_values = sorted({int(run.data.params.get("evaluation.k", 0)) for run in trials} - {0})
+    return [keys.val(keys.VAL_ALL, keys.average_at(k)) for k in k_values]
 
 
 def _kl_metric(trials: Sequence[Run]) -> str:
-    """k1, unless a trial has only k3: that trial would be missing from the chart."""
+    """The KL metric for the chart: k1, unless a trial has only k3 and would be missing."""
     logged = [run.data.metrics for run in trials]
     lacks_k1 = any(keys.ROLLOUT_KL_K3 in metrics and keys.ROLLOUT_KL_K1 not in metrics for metrics in logged)
     return keys.ROLLOUT_KL_K3 if lacks_k1 else keys.ROLLOUT_KL_K1
@@ -147,7 +147,7 @@ def _with_sections(state: dict[str, Any], trials: Sequence[Run]) -> str:
 
 
 def _section(uuid: str, name: str, columns: int = 2) -> dict[str, Any]:
-    """MLflow's default of three charts in a row cuts the names of most metrics."""
+    """A section of charts. It has two columns by default, because MLflow's three cut off most metric names."""
     return {"uuid": uuid, "name": name, "display": True, "isReordered": True, "columns": columns}
 
 

@@ -58,24 +58,24 @@ class WandbRun:
     def __init__(self, record: TrialRecord) -> None:
         self._record = record
         self._run: Run
-        self._next = 0  # the first step that the run lacks
+        self._next_step = 0  # the first step that the run lacks
         self._failed = False
-        self._attempt(self._open)
+        self._try_send(self._open_run)
 
     def log(self, line: MetricLine) -> None:
         """Sends a step's metrics. Those of the final evaluation follow in `finish`."""
-        self._attempt(lambda: self._send(line))
+        self._try_send(lambda: self._send_line(line))
 
     def log_artifacts(self, paths: Iterable[Path]) -> None:
-        """`log` sends the responses of a step with its metrics."""
+        """Does nothing, because `log` sends the responses of a step with its metrics."""
 
     def log_names(self) -> None:
-        """The run has the settings, which name the model and the task."""
+        """Does nothing, because the run's settings already name the model and the task."""
 
     def finish(self, state: State, reason: str | None = None) -> None:
-        self._attempt(lambda: self._end(state, reason))
+        self._try_send(lambda: self._end_run(state, reason))
 
-    def _attempt(self, send: Callable[[], None]) -> None:
+    def _try_send(self, send: Callable[[], None]) -> None:
         """Calls `send` unless W&B has failed before. Its errors have no common class."""
         if self._failed:
             return
@@ -83,26 +83,26 @@ class WandbRun:
             send()
         except Exception as error:
             self._failed = True
-            why = f"{type(error).__name__}: {error}".splitlines()[0]
+            reason = f"{type(error).__name__}: {error}".splitlines()[0]
             folder = self._record.path / FOLDER
-            log.warning("W&B lacks the rest of %s (%s): try `wandb sync %s/*run*`", folder.parent.name, why, folder)
+            log.warning("W&B lacks the rest of %s (%s): try `wandb sync %s/*run*`", folder.parent.name, reason, folder)
 
-    def _open(self) -> None:
+    def _open_run(self) -> None:
         for name, value in _ENVIRONMENT.items():
             os.environ.setdefault(name, value)
         import wandb
 
         mode = wandb.setup().settings.mode
-        if mode == "online" and (reason := self._unreachable()) is not None:
+        if mode == "online" and (reason := self._why_unreachable()) is not None:
             log.warning("%s is logged offline, because W&B %s", self._record.path.name, reason)
             mode = "offline"
-        self._run = self._start(mode)
-        self._next = self._run.step
-        self._run.config.update(self._settings(), allow_val_change=True)
+        self._run = self._init_run(mode)
+        self._next_step = self._run.step
+        self._run.config.update(self._run_config(), allow_val_change=True)
         for line in self._record.metric_lines():
-            self._send(line)
+            self._send_line(line)
 
-    def _unreachable(self) -> str | None:
+    def _why_unreachable(self) -> str | None:
         """Why nothing can be sent to the server; None if it answers and there is an API key."""
         import requests
         import wandb
@@ -113,7 +113,7 @@ class WandbRun:
             return f"does not answer ({type(error).__name__})"
         return None if wandb.login(prompt=False, verify=False) else "has no API key here: run `wandb login`"
 
-    def _start(self, mode: str) -> Run:
+    def _init_run(self, mode: str) -> Run:
         import wandb
 
         identity = self._record.identity()
@@ -124,35 +124,36 @@ class WandbRun:
             project=os.environ.get("WANDB_PROJECT") or identity.sweep,
             group=identity.point,
             name=identity.run_name,
-            id=self._run_id(),
+            id=self._get_or_create_run_id(),
             resume="allow",
             reinit="create_new",  # the process may run several trials
             dir=self._record.path,
             settings=wandb.Settings(**_SETTINGS | {"mode": mode}),
         )
 
-    def _run_id(self) -> str:
-        mark = self._record.path / MARK
+    def _get_or_create_run_id(self) -> str:
+        file = self._record.path / MARK
         try:
-            return str(read_sealed(mark)["run"])
+            return str(read_sealed(file)["run"])
         except (FileNotFoundError, DamagedError):
-            write_sealed(mark, {"run": (new := uuid.uuid4().hex[:16])})
-            return new
+            run_id = uuid.uuid4().hex[:16]
+            write_sealed(file, {"run": run_id})
+            return run_id
 
-    def _settings(self) -> Mapping[str, Any]:
+    def _run_config(self) -> Mapping[str, Any]:
         identity = self._record.identity()
         return {**settings_of(self._record), "sweep": identity.sweep, "variant": identity.variant}
 
-    def _send(self, line: MetricLine) -> None:
+    def _send_line(self, line: MetricLine) -> None:
         import wandb
 
-        if line.step < self._next:
+        if line.step < self._next_step:
             return
         table = samples_table(self._record, line.step)
         responses = {} if table is None else {"samples": wandb.Table(**table)}
         self._run.log({**line.metrics, **responses}, step=line.step, commit=True)
-        self._next = line.step + 1
+        self._next_step = line.step + 1
 
-    def _end(self, state: State, reason: str | None) -> None:
+    def _end_run(self, state: State, reason: str | None) -> None:
         self._run.summary.update({**final_metrics(self._record), "state": str(state), "reason": reason or ""})
         self._run.finish(exit_code=EXIT_CODES.get(state, 1))

@@ -39,7 +39,7 @@ class Checker(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Reference:
-    """The right answer as a data set gives it, and how far an answer may be from it.
+    """The right answer as a dataset gives it, and how far an answer may be from it.
 
     `tolerance` is empty, an absolute distance ("0.1", "1e-1"), or a relative one ("2%"). Without a tolerance, exact
     numbers are compared exactly; see `trainer.rewards.answers.compare`.

@@ -1,4 +1,4 @@
-"""One spelling for equal answers, to count votes. Pure. This is fast, but does not find equal formulas by algebra."""
+"""Gives equal answers one canonical form, to count votes. Pure. It is fast, but uses no algebra."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from minrl.trainer.rewards.answers.readings import Choice, Named, Quantity, Read
 
 
 def canonical(answer: str) -> str:
-    """The answer in one spelling: numbers by value, plain words and letters, or clean LaTeX without spaces."""
+    """The canonical form of an answer: a number's value, plain words, a letter, or LaTeX without spaces."""
     if len(answer) > MAX_ANSWER_CHARACTERS:
         return answer
-    readings = read(answer)
-    return (_spelled(readings[0]) if readings else None) or clean(answer).replace(" ", "")
+    parses = read(answer)
+    return (_spelled(parses[0]) if parses else None) or clean(answer).replace(" ", "")
 
 
-def _spelled(reading: Reading) -> str | None:
-    match reading:
+def _spelled(answer: Reading) -> str | None:
+    match answer:
         case Named():
-            return _spelled(reading.value)
-        case Quantity() if reading.numeral.base is None:
-            return str(reading.numeral.value)
+            return _spelled(answer.value)
+        case Quantity() if answer.numeral.base is None:
+            return str(answer.numeral.value)
         case Words():
-            return reading.text
+            return answer.text
         case Choice():
-            return reading.letter
+            return answer.letter
     return None

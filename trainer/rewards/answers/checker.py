@@ -51,49 +51,49 @@ _ARITHMETIC = re.compile(r"(?:[\d.,+\-/()\[\]{}\s]|\\(?:times|cdot|div|frac)(?![
 def judge(reference: Reference, answer: str) -> Verdict:
     """The verdict: correct, wrong, or unparsable if nothing in the answer can be compared."""
     answers = _answers(reference, last_boxed(answer) or answer)  # models sometimes put a box into a box
-    slack = Slack.of(reference.tolerance)
+    tolerance = Slack.of(reference.tolerance)
     verdicts = set[Verdict]()
-    for right in _references(reference.text, reference.expects is Expects.number):
-        for given in answers:
-            verdicts.add(_verdict(reference, right, given, slack))
+    for expected in _references(reference.text, reference.expects is Expects.number):
+        for candidate in answers:
+            verdicts.add(_verdict(reference, expected, candidate, tolerance))
             if Verdict.correct in verdicts:
                 return Verdict.correct
     return Verdict.wrong if Verdict.wrong in verdicts else Verdict.unparsable
 
 
 def _answers(reference: Reference, text: str) -> tuple[Reading, ...]:
-    """The readings of an answer. For a word problem without any other number, the only number in its sentence."""
+    """The possible parses of an answer. For a word problem, the only number in a sentence is the fallback."""
     wants_number = _wants_number(reference)
-    readings = _read(_without_modulus(text) if wants_number else text, wants_number)
-    number = any(isinstance(each, Quantity) for each in _references(reference.text, True))
-    if reference.expects is not Expects.number or not number:
-        return readings
-    if any(isinstance(_bare(each), Quantity | Clock) for each in readings):
-        return readings
-    spoken = in_a_sentence(clean(text))
-    return readings if spoken is None else (spoken,)
+    parses = _read(_without_modulus(text) if wants_number else text, wants_number)
+    has_numeric_reference = any(isinstance(parsed, Quantity) for parsed in _references(reference.text, True))
+    if reference.expects is not Expects.number or not has_numeric_reference:
+        return parses
+    if any(isinstance(_bare(parsed), Quantity | Clock) for parsed in parses):
+        return parses
+    quantity = in_a_sentence(clean(text))
+    return parses if quantity is None else (quantity,)
 
 
 def _without_modulus(text: str) -> str:
     r"""The remainder in ``x \equiv 72 \pmod{100}``. Any other text, or a number that is not reduced, stays as it is."""
-    found = _REMAINDER.fullmatch(without_text(clean(text)).strip()) if "mod" in text else None
-    if found is None:
+    match = _REMAINDER.fullmatch(without_text(clean(text)).strip()) if "mod" in text else None
+    if match is None:
         return text
-    remainder, modulus = (int(number.replace(",", "")) for number in (found[1], found[2] or found[3]))
-    return found[1] if remainder < modulus else text
+    remainder, modulus = (int(number.replace(",", "")) for number in (match[1], match[2] or match[3]))
+    return match[1] if remainder < modulus else text
 
 
 def can_judge(reference: Reference) -> bool:
     """Whether a text other than the reference's own could match it. Raises ValueError for an invalid tolerance."""
     Slack.of(reference.tolerance)
-    readings = _references(reference.text, reference.expects is Expects.number)
-    if reference.expects is Expects.number and not any(isinstance(each, Quantity | Clock) for each in readings):
+    parses = _references(reference.text, reference.expects is Expects.number)
+    if reference.expects is Expects.number and not any(isinstance(parsed, Quantity | Clock) for parsed in parses):
         return False
-    return any(_is_readable(each) for each in readings)
+    return any(_is_readable(parsed) for parsed in parses)
 
 
 def try_quickly(reference: Reference) -> Verdict:
-    """Tests a reference with `forms.tests_of`: correct if it can be used, and unparsable if not.
+    """Tests a reference with `forms.make_test_answers`: correct if it can be used, and unparsable if not.
 
     The verdict is timed_out if the test would need the slow, general parser.
     """
@@ -109,25 +109,25 @@ def try_quickly(reference: Reference) -> Verdict:
     return Verdict.correct
 
 
-def _is_readable(reading: Reading) -> bool:
-    """Whether every formula in the reading can be parsed, and any words are an answer, not a sentence."""
-    match reading:
+def _is_readable(parsed: Reading) -> bool:
+    """Whether every formula in the answer can be parsed, and its words do not form a sentence."""
+    match parsed:
         case Words():
-            return len(reading.text.split()) <= MOST_WORDS
+            return len(parsed.text.split()) <= MOST_WORDS
         case Formula():
-            return len(_WORD.findall(reading.latex)) < 2 and formulas.is_readable(reading.latex)
+            return len(_WORD.findall(parsed.latex)) < 2 and formulas.is_readable(parsed.latex)
         case Relation():
-            return formulas.is_readable(reading.right) or all(map(_is_readable, _read(reading.right)))
+            return formulas.is_readable(parsed.right) or all(map(_is_readable, _read(parsed.right)))
         case Named():
-            return _is_readable(reading.value)
+            return _is_readable(parsed.value)
         case Several() | Point():
-            return bool(reading.items) and all(_is_readable(item) for item in reading.items)
+            return bool(parsed.items) and all(_is_readable(item) for item in parsed.items)
         case Union() | Both():
-            return all(_is_readable(part) for part in reading.parts)
+            return all(_is_readable(part) for part in parsed.parts)
         case Interval():
-            return all(end is None or _is_readable(end) for end in (reading.low, reading.high))
+            return all(end is None or _is_readable(end) for end in (parsed.low, parsed.high))
         case Matrix():
-            return all(_is_readable(cell) for row in reading.rows for cell in row)
+            return all(_is_readable(cell) for row in parsed.rows for cell in row)
     return True
 
 
@@ -144,43 +144,45 @@ def _references(text: str, lenient: bool = False) -> tuple[Reading, ...]:
 def _wants_number(reference: Reference) -> bool:
     if reference.expects is Expects.number:
         return True
-    readings = _read(reference.text)
-    return bool(readings) and isinstance(readings[0], Quantity)
+    parses = _read(reference.text)
+    return bool(parses) and isinstance(parses[0], Quantity)
 
 
-def _verdict(reference: Reference, right: Reading, given: Reading, slack: Slack) -> Verdict:
-    given_value = _bare(given)
+def _verdict(reference: Reference, expected: Reading, candidate: Reading, tolerance: Slack) -> Verdict:
+    candidate_value = _bare(candidate)
     if (
-        isinstance(_bare(right), Quantity)
-        and isinstance(given_value, Formula)
-        and _is_no_number(reference, given_value)
+        isinstance(_bare(expected), Quantity)
+        and isinstance(candidate_value, Formula)
+        and _is_no_number(reference, candidate_value)
     ):
-        return Verdict.wrong if formulas.is_readable(given_value.latex) else Verdict.unparsable
+        return Verdict.wrong if formulas.is_readable(candidate_value.latex) else Verdict.unparsable
     try:
-        if isinstance(given_value, Formula) and _asks_for_more(right, given_value):
+        if isinstance(candidate_value, Formula) and _asks_for_more(expected, candidate_value):
             return Verdict.wrong
-        return Verdict.correct if same(right, given, slack) else Verdict.wrong
+        return Verdict.correct if same(expected, candidate, tolerance) else Verdict.wrong
     except (UnreadableError, TypeError, ShapeError):  # SymPy raises the others for a matrix minus a number, for example
         return Verdict.unparsable
 
 
-def _is_no_number(reference: Reference, given: Formula) -> bool:
+def _is_no_number(reference: Reference, candidate: Formula) -> bool:
     """Whether a formula is a wrong kind of answer if the reference is a number.
 
     For word problems every formula is, otherwise only arithmetic that was not calculated.
     """
-    return reference.expects is Expects.number or _ARITHMETIC.fullmatch(given.latex) is not None
+    return reference.expects is Expects.number or _ARITHMETIC.fullmatch(candidate.latex) is not None
 
 
-def _bare(reading: Reading) -> Reading:
-    """The value of a named reading: 5 for x = 5."""
-    value = getattr(reading, "value", None)
-    return reading if value is None else _bare(value)
+def _bare(parsed: Reading) -> Reading:
+    """The value of an assignment: 5 for x = 5. Other answers stay as they are."""
+    value = getattr(parsed, "value", None)
+    return parsed if value is None else _bare(value)
 
 
-def _asks_for_more(right: Reading, given: Formula) -> bool:
+def _asks_for_more(expected: Reading, candidate: Formula) -> bool:
     """Whether an answer leaves an integral or a sum to calculate although the reference has none."""
-    if not re.search(r"\\(?:int|sum|prod|lim)(?![a-z])", given.latex) or not formulas.is_unevaluated(given.latex):
+    if not re.search(r"\\(?:int|sum|prod|lim)(?![a-z])", candidate.latex) or not formulas.is_unevaluated(
+        candidate.latex
+    ):
         return False
-    bare = _bare(right)
-    return not (isinstance(bare, Formula) and formulas.is_unevaluated(bare.latex))
+    value = _bare(expected)
+    return not (isinstance(value, Formula) and formulas.is_unevaluated(value.latex))

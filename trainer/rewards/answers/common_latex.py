@@ -42,23 +42,23 @@ def read(latex: str) -> sympy.Expr | None:
     """The expression, or None if only `latex2sympy` can read the formula."""
     if _OTHERS.search(latex):
         return None
-    tokens, at = list[tuple[str, str]](), 0
+    tokens, position = list[tuple[str, str]](), 0
     latex = latex.rstrip()
-    while at < len(latex):
-        found = _TOKEN.match(latex, at)
-        if found is None or found.lastgroup is None:
+    while position < len(latex):
+        match = _TOKEN.match(latex, position)
+        if match is None or match.lastgroup is None:
             return None
-        kind, text = found.lastgroup, found[found.lastgroup]
+        kind, text = match.lastgroup, match[match.lastgroup]
         if tokens and tokens[-1][1] == "d" and (kind in ("symbol", "e", "function", "command") or text[0] == "\\"):
             return None  # dx is one token in the grammar
         tokens.append((kind, text))
-        at = found.end()
-    reader = _Reader(tokens)
+        position = match.end()
+    parser = _Reader(tokens)
     try:
-        formula = reader.sum()
+        formula = parser.parse_sum()
     except _OtherError:
         return None
-    return formula if reader.next == _END else None
+    return formula if parser.next == _END else None
 
 
 _END = ("end", "")
@@ -69,37 +69,37 @@ class _Reader:
 
     def __init__(self, tokens: list[tuple[str, str]]) -> None:
         self._tokens = [*tokens, _END]
-        self._at = 0
+        self._position = 0
         self._in_bars = False
 
     @property
     def next(self) -> tuple[str, str]:
-        return self._tokens[self._at]
+        return self._tokens[self._position]
 
-    def sum(self) -> sympy.Expr:
-        total = self._product()
+    def parse_sum(self) -> sympy.Expr:
+        total = self._parse_product()
         while self.next[1] in ("+", "-"):
-            negative = self._take() == "-"
-            term = self._product()
+            negative = self._consume_token() == "-"
+            term = self._parse_product()
             total = _joined(sympy.Add, total, _negated(term) if negative else term)
         return total
 
-    def _product(self, without_functions: bool = False) -> sympy.Expr:
-        product = self._signed(without_functions)
+    def _parse_product(self, without_functions: bool = False) -> sympy.Expr:
+        product = self._parse_signed(without_functions)
         while self.next[1] in ("/", r"\cdot", r"\times"):
-            divided = self._take() == "/"
-            factor = self._signed(without_functions)
+            divided = self._consume_token() == "/"
+            factor = self._parse_signed(without_functions)
             product = _quotient(product, factor) if divided else _joined(sympy.Mul, product, factor)
         return product
 
-    def _signed(self, without_functions: bool) -> sympy.Expr:
+    def _parse_signed(self, without_functions: bool) -> sympy.Expr:
         if self.next[1] in ("+", "-"):
-            negative = self._take() == "-"
-            value = self._signed(without_functions)
+            negative = self._consume_token() == "-"
+            value = self._parse_signed(without_functions)
             return _negated(value) if negative else value
-        factors = [self._power()]
+        factors = [self._parse_power()]
         while self._begins_factor(without_functions):
-            factors.append(self._power())
+            factors.append(self._parse_power())
         product = factors.pop()
         while factors:
             product = _beside(factors.pop(), product)
@@ -111,90 +111,90 @@ class _Reader:
             return not without_functions
         return kind in ("number", "symbol", "command") or text in ("(", "{") or (text == "|" and not self._in_bars)
 
-    def _power(self) -> sympy.Expr:
+    def _parse_power(self) -> sympy.Expr:
         kind = self.next[0]
         if kind == "e":
-            self._take()
-            value = sympy.exp(self._exponent() if self.next[1] == "^" else 1)
+            self._consume_token()
+            value = sympy.exp(self._parse_exponent() if self.next[1] == "^" else 1)
         else:
-            value = self._value()
+            value = self._parse_atom()
             if self.next[1] == "^":
-                value = sympy.Pow(value, self._exponent(), evaluate=False)
+                value = sympy.Pow(value, self._parse_exponent(), evaluate=False)
         if kind == "symbol" and self.next[1] in ("(", "{"):
-            self._refuse_call()
+            self._reject_function_call()
         if self.next[1] == "^":
             raise _OtherError
         while self.next[1] == "!":
-            self._take()
+            self._consume_token()
             value = sympy.factorial(value, evaluate=False)
         return value
 
-    def _exponent(self) -> sympy.Expr:
-        self._take()
+    def _parse_exponent(self) -> sympy.Expr:
+        self._consume_token()
         if self.next[1] == "{":
-            return self._group("{", "}")
+            return self._parse_group("{", "}")
         if self.next[0] not in ("number", "symbol"):
             raise _OtherError
-        return self._value()
+        return self._parse_atom()
 
-    def _value(self) -> sympy.Expr:
+    def _parse_atom(self) -> sympy.Expr:
         kind, text = self.next
         if text == "(":
-            return self._group("(", ")")
+            return self._parse_group("(", ")")
         if text == "{":
-            return self._group("{", "}")
+            return self._parse_group("{", "}")
         if text == "|" and not self._in_bars:
             self._in_bars = True
-            size = sympy.Abs(self._group("|", "|"), evaluate=False)
+            size = sympy.Abs(self._parse_group("|", "|"), evaluate=False)
             self._in_bars = False
             return size
-        self._take()
+        self._consume_token()
         match kind, text:
             case "number", _:
                 return sympy.Integer(text) if text.isdigit() else sympy.Number(text)
             case "symbol", _:
                 return _symbol(text)
             case "function", _:
-                return self._function(text)
+                return self._parse_function(text)
             case _, "frac":
-                return _quotient(self._group("{", "}"), self._group("{", "}"))
+                return _quotient(self._parse_group("{", "}"), self._parse_group("{", "}"))
             case _, "binom":
-                return sympy.binomial(self._group("{", "}"), self._group("{", "}"))
+                return sympy.binomial(self._parse_group("{", "}"), self._parse_group("{", "}"))
             case _, "sqrt":
-                power = 1 / self._group("[", "]") if self.next[1] == "[" else sympy.S.Half
-                return sympy.Pow(self._group("{", "}"), power, evaluate=False)
+                power = 1 / self._parse_group("[", "]") if self.next[1] == "[" else sympy.S.Half
+                return sympy.Pow(self._parse_group("{", "}"), power, evaluate=False)
         raise _OtherError
 
-    def _function(self, name: str) -> sympy.Expr:
+    def _parse_function(self, name: str) -> sympy.Expr:
         base = sympy.E if name == "ln" else sympy.Integer(10)
         if name == "log" and self.next[1] == "_":
-            self._take()
-            base = self._group("{", "}")
-        power = self._exponent() if self.next[1] == "^" else None
-        value = self._group("(", ")") if self.next[1] == "(" else self._product(without_functions=True)
+            self._consume_token()
+            base = self._parse_group("{", "}")
+        power = self._parse_exponent() if self.next[1] == "^" else None
+        value = self._parse_group("(", ")") if self.next[1] == "(" else self._parse_product(without_functions=True)
         if power == -1 and not name.startswith(("arc", "exp", "l")):
             raise _OtherError
         if name in ("log", "ln"):
-            found = sympy.log(value, base, evaluate=False)
+            result = sympy.log(value, base, evaluate=False)
         else:
-            found = _FUNCTIONS[name](value, evaluate=False)
-        return sympy.Pow(found, power, evaluate=False) if power else found
+            result = _FUNCTIONS[name](value, evaluate=False)
+        return sympy.Pow(result, power, evaluate=False) if power else result
 
-    def _group(self, opens: str, closes: str) -> sympy.Expr:
-        if self._take() != opens:
+    def _parse_group(self, opening: str, closing: str) -> sympy.Expr:
+        if self._consume_token() != opening:
             raise _OtherError
-        value = self.sum()
-        if self._take() != closes:
+        value = self.parse_sum()
+        if self._consume_token() != closing:
             raise _OtherError
         return value
 
-    def _refuse_call(self) -> None:
+    def _reject_function_call(self) -> None:
         """Raises unless brackets after a symbol are a product.
 
         In the grammar f(x) and x(2) are functions, x(y+1) a product.
         """
         depth = 0
-        for _, text in self._tokens[self._at :]:
+        for _, text in self._tokens[self._position :]:
             depth += (text in ("(", "{")) - (text in (")", "}"))
             if depth == 1 and text in ("+", "-"):
                 return
@@ -202,10 +202,10 @@ class _Reader:
                 break
         raise _OtherError
 
-    def _take(self) -> str:
+    def _consume_token(self) -> str:
         text = self.next[1]
         if self.next != _END:
-            self._at += 1
+            self._position += 1
         return text
 
 
@@ -219,10 +219,10 @@ def _negated(value: sympy.Expr) -> sympy.Expr:
     return -value if value.is_Number else _joined(sympy.Mul, sympy.S.NegativeOne, value)
 
 
-def _quotient(over: sympy.Expr, under: sympy.Expr) -> sympy.Expr:
-    if over.is_Integer and under.is_Integer:
-        return sympy.Rational(over, under)
-    return sympy.Mul(over, sympy.Pow(under, -1, evaluate=False), evaluate=False)
+def _quotient(numerator: sympy.Expr, denominator: sympy.Expr) -> sympy.Expr:
+    if numerator.is_Integer and denominator.is_Integer:
+        return sympy.Rational(numerator, denominator)
+    return sympy.Mul(numerator, sympy.Pow(denominator, -1, evaluate=False), evaluate=False)
 
 
 def _beside(left: sympy.Expr, right: sympy.Expr) -> sympy.Expr:

@@ -1,8 +1,8 @@
 """Compares numbers with units, times and ratios. Pure.
 
-Exact numbers are compared exactly, as fractions. A decimal equals a number without a last digit (1/3) if their relative
-distance is at most `TOLERANCE`. The reference's own tolerance is allowed in addition. The answer may omit a unit, but
-if both have one, they must measure the same.
+Exact numbers are compared exactly, as fractions. A decimal equals a non-terminating fraction (1/3) if their relative
+distance is at most `ROUNDING_TOLERANCE`. The reference's own tolerance is allowed in addition. The answer may omit a
+unit, but if both have one, they must measure the same.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from fractions import Fraction
 from minrl.trainer.rewards.answers.numerals import has_last_digit
 from minrl.trainer.rewards.answers.readings import Clock, Quantity
 
-TOLERANCE = Fraction(1, 10**6)  # relative distance allowed between a decimal and a value without a last digit
+TOLERANCE = Fraction(1, 10**6)  # relative, between a decimal and a non-terminating value
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,35 +36,47 @@ class Slack:
         return distance <= max(self.absolute, self.relative * size)
 
 
-def same_quantity(reference: Quantity, answer: Quantity, slack: Slack) -> bool:
+def same_quantity(reference: Quantity, answer: Quantity, tolerance: Slack) -> bool:
     first, second = reference.numeral, answer.numeral
     if first.base is not None and (second.base is None or second.base == first.base):
         return first.digits == (second.digits or str(second.value)) and not second.decimal
     if first.base is not None:
         return False
-    one, other = reference.unit, answer.unit
-    exact = _close(first.value, second.value, first.decimal, second.decimal, slack)
-    if other is None or (one is None and not other.is_part):
-        return exact or (
-            one is not None and one.is_part and _close(first.value / 100, second.value, True, second.decimal, slack)
+    reference_unit, answer_unit = reference.unit, answer.unit
+    is_same_number = _close(first.value, second.value, first.decimal, second.decimal, tolerance)
+    if answer_unit is None or (reference_unit is None and not answer_unit.is_part):
+        return is_same_number or (
+            reference_unit is not None
+            and reference_unit.is_part
+            and _close(first.value / 100, second.value, True, second.decimal, tolerance)
         )
-    if one is None:  # 18% for a reference without a unit: the question may ask for per cent (18) or a share (0.18)
-        return exact or _close(first.value, second.value * other.factor, first.decimal, second.decimal, slack)
-    if one.dimensions != other.dimensions:
-        return exact and one.is_part_of(other)
-    return _close(first.value, second.value * other.factor / one.factor, first.decimal, second.decimal, slack)
+    if (
+        reference_unit is None
+    ):  # 18% for a reference without a unit: the question may ask for per cent (18) or a share (0.18)
+        return is_same_number or _close(
+            first.value, second.value * answer_unit.factor, first.decimal, second.decimal, tolerance
+        )
+    if reference_unit.dimensions != answer_unit.dimensions:
+        return is_same_number and reference_unit.is_part_of(answer_unit)
+    return _close(
+        first.value, second.value * answer_unit.factor / reference_unit.factor, first.decimal, second.decimal, tolerance
+    )
 
 
-def _close(reference: Fraction, answer: Fraction, first: bool, second: bool, slack: Slack) -> bool:
-    """Whether two numbers are equal, within the tolerance, or a decimal and a close fraction without a last digit."""
+def _close(
+    reference: Fraction, answer: Fraction, reference_is_decimal: bool, answer_is_decimal: bool, tolerance: Slack
+) -> bool:
+    """Whether two numbers are equal within the tolerance, or a decimal rounds a non-terminating fraction."""
     distance, size = abs(reference - answer), abs(reference)
-    if distance == 0 or slack.allows(distance, size):
+    if distance == 0 or tolerance.allows(distance, size):
         return True
-    endless = (first and not has_last_digit(answer)) or (second and not has_last_digit(reference))
-    return endless and distance <= TOLERANCE * max(size, abs(answer))
+    may_be_rounded = (reference_is_decimal and not has_last_digit(answer)) or (
+        answer_is_decimal and not has_last_digit(reference)
+    )
+    return may_be_rounded and distance <= TOLERANCE * max(size, abs(answer))
 
 
-def same_clock(reference: Clock | Quantity, answer: Clock | Quantity, slack: Slack) -> bool:
+def same_clock(reference: Clock | Quantity, answer: Clock | Quantity, tolerance: Slack) -> bool:
     """Whether two times or ratios are equal: 2:3 is 4:6 and 2/3, and 14:30 is 2:30 pm."""
     if isinstance(reference, Clock) and isinstance(answer, Clock):
         if reference.half or answer.half:
@@ -84,8 +96,8 @@ def _may_be_time(clock: Clock) -> bool:
     return hours <= 24 and 10 <= minutes < 60 and len(clock.parts) == 2
 
 
-def _cross(one: Sequence[Fraction], other: Sequence[Fraction]) -> bool:
-    return all(a * other[0] == b * one[0] for a, b in zip(one, other, strict=True)) and other[0] != 0
+def _cross(first: Sequence[Fraction], second: Sequence[Fraction]) -> bool:
+    return all(a * second[0] == b * first[0] for a, b in zip(first, second, strict=True)) and second[0] != 0
 
 
 def _times(clock: Clock) -> set[Fraction]:

@@ -21,12 +21,14 @@ def turned(reference: Named, answer: Named) -> bool:
     return solves(reference, (answer.spelling, text_of(answer.value)))
 
 
-def solves(named: Named, equation: tuple[str, str]) -> bool:
+def solves(assignment: Named, equation: tuple[str, str]) -> bool:
     """Whether an equation is equal to a named value, like 2x - y + 3 = 0 and y = 2x + 3."""
-    if not isinstance(named.value, Formula | Quantity):
+    if not isinstance(assignment.value, Formula | Quantity):
         return False
-    value = text_of(named.value)
-    return formulas.solves(named.spelling, value, equation) or formulas.proportional((named.spelling, value), equation)
+    value = text_of(assignment.value)
+    return formulas.solves(assignment.spelling, value, equation) or formulas.proportional(
+        (assignment.spelling, value), equation
+    )
 
 
 def same_relation(reference: Relation, answer: Relation) -> bool:
@@ -74,46 +76,46 @@ def names(answer: Relation, value: Reading) -> bool:
     if _APPLIED.fullmatch(answer.left):
         return True
     try:
-        closed = isinstance(value, Formula) and not formulas.has_symbols(value.latex)
-        return (isinstance(value, Quantity) or closed) and formulas.denotes(answer.left)
+        is_constant = isinstance(value, Formula) and not formulas.has_symbols(value.latex)
+        return (isinstance(value, Quantity) or is_constant) and formulas.denotes(answer.left)
     except UnreadableError:
         return not re.search(r"\d\s*_|^\s*[\d+-]", answer.left)
 
 
-def _agree(one: str, other: str) -> bool:
-    return formulas.same(one, other) or formulas.near(one, other, ROUNDED)
+def _agree(first: str, second: str) -> bool:
+    return formulas.same(first, second) or formulas.near(first, second, ROUNDED)
 
 
-def same_name(one: str, other: str) -> bool:
+def same_name(first: str, second: str) -> bool:
     r"""Whether two names may mean the same.
 
     Words match any name (Area, A). Symbols must be equal, without arguments (v, v(t)).
     """
-    heads = [re.sub(r"\(.*", "", name).replace("\\", "") for name in (one, other)]
+    heads = [re.sub(r"\(.*", "", name).replace("\\", "") for name in (first, second)]
     if heads[0] == heads[1] or any(is_word(name) for name in heads):
         return True
-    return heads[1] == "y" and "(" in one  # y = x^2 for f(x) = x^2
+    return heads[1] == "y" and "(" in first  # y = x^2 for f(x) = x^2
 
 
 def in_the_others_variable(reference: Named, answer: Named) -> Reading:
     """The answer's value, written in the reference's variable: for f(x), the value of f(t) = 2t becomes 2x."""
-    variables = [re.fullmatch(r"\w+\((\w)\)", named.name) for named in (reference, answer)]
+    variables = [re.fullmatch(r"\w+\((\w)\)", assignment.name) for assignment in (reference, answer)]
     if not isinstance(answer.value, Formula) or variables[0] is None or variables[1] is None:
         return answer.value
-    wanted, given = variables[0][1], variables[1][1]
-    if wanted == given or re.search(rf"(?<![a-zA-Z\\]){wanted}(?![a-zA-Z])", answer.value.latex):
+    wanted, current = variables[0][1], variables[1][1]
+    if wanted == current or re.search(rf"(?<![a-zA-Z\\]){wanted}(?![a-zA-Z])", answer.value.latex):
         return answer.value
-    return Formula(re.sub(rf"(?<![a-zA-Z\\]){given}(?![a-zA-Z])", wanted, answer.value.latex), answer.value.unit)
+    return Formula(re.sub(rf"(?<![a-zA-Z\\]){current}(?![a-zA-Z])", wanted, answer.value.latex), answer.value.unit)
 
 
-def text_of(reading: Reading) -> str:
-    """The reading as LaTeX for the parser. Raises `UnreadableError` if it is not a formula."""
-    if isinstance(reading, Matrix):
-        rows = r" \\ ".join(" & ".join(text_of(cell) for cell in row) for row in reading.rows)
+def text_of(answer: Reading) -> str:
+    """Formats a parsed answer as LaTeX. Raises `UnreadableError` unless it is a number, formula or matrix."""
+    if isinstance(answer, Matrix):
+        rows = r" \\ ".join(" & ".join(text_of(cell) for cell in row) for row in answer.rows)
         return rf"\begin{{bmatrix}}{rows}\end{{bmatrix}}"
-    if not isinstance(reading, Formula | Quantity):
-        raise UnreadableError(str(reading))
-    return latex_of(reading)
+    if not isinstance(answer, Formula | Quantity):
+        raise UnreadableError(str(answer))
+    return latex_of(answer)
 
 
 def bare(latex: str) -> str:

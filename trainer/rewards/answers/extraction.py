@@ -1,4 +1,4 @@
-"""Takes the answer from a response, by the rule that the prompt asks for. Pure; linear in the text's length."""
+"""Extracts the answer from a response, by the rule that the prompt asks for. Pure; linear in the text's length."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ _NEXT = re.compile(_LINE_START + r"(?:(?:Question|Problem|Exercise|Human|User|Q)
 _NEXT_AFTER_BOX = re.compile(rf"{_NEXT.pattern}|{_LINE_START}(?:Question|Problem|Exercise) #?\d{{1,4}}(?:\*\*)? ?:")
 
 
-def taken(response: str, take: Take) -> str | None:
+def taken(response: str, rule: Take) -> str | None:
     """The answer, stripped; None if the response has none in this form.
 
     Only the text after the thinking counts, so a response that never closes its thinking has no answer. If the model
     answers and continues with another question of its own, the text from there on does not count.
     """
     earlier, last = without_thinking(response)
-    heading = _NEXT_AFTER_BOX if take is Take.last_box else _NEXT
+    heading = _NEXT_AFTER_BOX if rule is Take.last_box else _NEXT
     for text in (*earlier, last or ""):
-        following = heading.search(text) if not heading.match(f"\n{text.lstrip()}") else None
-        if following and take is not Take.whole and (answer := _taken(text[: following.start()], take)):
+        next_question = heading.search(text) if not heading.match(f"\n{text.lstrip()}") else None
+        if next_question and rule is not Take.whole and (answer := _taken(text[: next_question.start()], rule)):
             return answer
-    return None if last is None else _taken(last, take)
+    return None if last is None else _taken(last, rule)
 
 
-def _taken(response: str, take: Take) -> str | None:
-    match take:
+def _taken(response: str, rule: Take) -> str | None:
+    match rule:
         case Take.last_box:
             return last_boxed(response)
         case Take.last_number:
@@ -47,9 +47,9 @@ def _taken(response: str, take: Take) -> str | None:
             return response.strip() or None
 
 
-def given(answer: str, take: Take) -> str:
+def given(answer: str, rule: Take) -> str:
     """A response that contains only `answer`, in this form."""
-    match take:
+    match rule:
         case Take.last_box:
             return f"\\boxed{{{answer}}}"
         case Take.last_tag:

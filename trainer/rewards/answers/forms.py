@@ -38,7 +38,10 @@ _FRACTION = re.compile(r"\\frac\{")
 
 
 def tests_of(reference: Reference) -> list[tuple[str, bool]]:
-    """Answers, each with whether it is right. With a tolerance, similar answers may be right, and are not included."""
+    """Builds (answer, is correct) pairs that test the answer checker on a reference.
+
+    With a tolerance, near misses may be correct, so they are left out.
+    """
     tests = [(text, True) for text in other_forms(reference)]
     if not reference.tolerance:
         tests += [(text, False) for text in near_misses(reference)]
@@ -48,52 +51,52 @@ def tests_of(reference: Reference) -> list[tuple[str, bool]]:
 def other_forms(reference: Reference) -> list[str]:
     """Texts that mean the same as the reference, without its own text. At least two if it can be read."""
     text = _first(reference.text)
-    readings = read(text, reference.expects is Expects.number)
-    if not readings:
+    parses = read(text, reference.expects is Expects.number)
+    if not parses:
         return []
-    if isinstance(readings[0], Formula):
-        text = readings[0].latex  # without its unit
-    found = [*_of(readings[0], text), f"${text}$", text.replace(r"\frac", r"\dfrac"), rf"\displaystyle {text}."]
-    return list(dict.fromkeys(form for form in found if form != reference.text))
+    if isinstance(parses[0], Formula):
+        text = parses[0].latex  # without its unit
+    forms = [*_of(parses[0], text), f"${text}$", text.replace(r"\frac", r"\dfrac"), rf"\displaystyle {text}."]
+    return list(dict.fromkeys(form for form in forms if form != reference.text))
 
 
 def near_misses(reference: Reference) -> list[str]:
     """Texts that are similar to the reference but wrong."""
     text = _first(reference.text)
-    readings = read(text, reference.expects is Expects.number)
-    if not readings:
+    parses = read(text, reference.expects is Expects.number)
+    if not parses:
         return []
-    return _missed(readings[0], readings[0].latex if isinstance(readings[0], Formula) else text)
+    return _missed(parses[0], parses[0].latex if isinstance(parses[0], Formula) else text)
 
 
 def _first(text: str) -> str:
     """What the reference says. If it gives two forms, the first of them."""
-    both = two_forms(text)
-    return both[0] if both else statement(text)
+    forms = two_forms(text)
+    return forms[0] if forms else statement(text)
 
 
-def _of(reading: Reading, text: str) -> list[str]:
-    match reading:
+def _of(parsed: Reading, text: str) -> list[str]:
+    match parsed:
         case Quantity():
-            return _quantity(reading, text)
+            return _quantity(parsed, text)
         case Clock():
             return [text.replace(":", " : "), re.sub(r"\s*([ap])\.?\s*m\.?", r" \1m", text, flags=re.IGNORECASE)]
         case Words():
-            return [rf"\text{{{reading.text}}}", reading.text.upper() + "."]
+            return [rf"\text{{{parsed.text}}}", parsed.text.upper() + "."]
         case Choice():
-            return [f"({reading.letter})", rf"\text{{{reading.letter}}}", rf"\textbf{{({reading.letter})}}"]
+            return [f"({parsed.letter})", rf"\text{{{parsed.letter}}}", rf"\textbf{{({parsed.letter})}}"]
         case Named() | Relation() if len(_sides(text)) < 2:  # the sign is inside brackets, as in \{x | x = 3\}
             return []
         case Named():
             left, *_, right = _sides(text)
-            value = right if name_of(left) == reading.name else left
+            value = right if name_of(left) == parsed.name else left
             swapped = f"{right} = {left}"
             if value.isupper() and len(value) > 1:
                 return [swapped]
             return [swapped, value]
         case Relation():
             left, *_, right = _sides(text)
-            return [f"{right} {_sign(text)} {left}"] if reading.sign in ("=", r"\ne") else []
+            return [f"{right} {_sign(text)} {left}"] if parsed.sign in ("=", r"\ne") else []
         case Interval() | Point():
             return [_bracketed(text)]
         case Matrix():
@@ -107,8 +110,8 @@ def _of(reading: Reading, text: str) -> list[str]:
     return _formula(text)
 
 
-def _quantity(reading: Quantity, text: str) -> list[str]:
-    numeral, value = reading.numeral, reading.numeral.value
+def _quantity(parsed: Quantity, text: str) -> list[str]:
+    numeral, value = parsed.numeral, parsed.numeral.value
     if numeral.base is not None:
         return [f"{numeral.digits}_{{{numeral.base}}}", f"({numeral.digits})_{numeral.base}"]
     forms = [_plain(value)]
@@ -122,7 +125,7 @@ def _quantity(reading: Quantity, text: str) -> list[str]:
         ]
     if value and (abs(value) >= 10**4 or abs(value) < Fraction(1, 100)) and has_last_digit(value):
         forms += _scientific(value)
-    if reading.unit is None:
+    if parsed.unit is None:
         return [*forms, f"x = {forms[0]}"]
     return [*forms, text.replace(r"\text{", r"\mathrm{")]
 
@@ -191,30 +194,30 @@ def _formula(text: str) -> list[str]:
 
 
 def _slashed(text: str) -> str:
-    found = _FRACTION.search(text)
-    if found is None:
+    match = _FRACTION.search(text)
+    if match is None:
         return text
-    end = group_end(text, found.end() - 1)
+    end = group_end(text, match.end() - 1)
     if end is None or text[end : end + 1] != "{":
         return text
     last = group_end(text, end)
     if last is None:
         return text
-    return f"{text[: found.start()]}(({text[found.end() : end - 1]})/({text[end + 1 : last - 1]})){text[last:]}"
+    return f"{text[: match.start()]}(({text[match.end() : end - 1]})/({text[end + 1 : last - 1]})){text[last:]}"
 
 
-def _missed(reading: Reading, text: str) -> list[str]:
-    match reading:
+def _missed(parsed: Reading, text: str) -> list[str]:
+    match parsed:
         case Quantity():
-            return _other_numbers(reading)
+            return _other_numbers(parsed)
         case Clock():
-            return [re.sub(r"\d+", lambda found: str(int(found[0]) + 1), text, count=1)]
+            return [re.sub(r"\d+", lambda match: str(int(match[0]) + 1), text, count=1)]
         case Words():
-            return [f"not {reading.text}", reading.text[::-1] if reading.text[::-1] != reading.text else "otherwise"]
+            return [f"not {parsed.text}", parsed.text[::-1] if parsed.text[::-1] != parsed.text else "otherwise"]
         case Choice():
-            return ["ABCDEFGHIJ"["ABCDEFGHIJ".index(reading.letter) - 1]]
+            return ["ABCDEFGHIJ"["ABCDEFGHIJ".index(parsed.letter) - 1]]
         case Interval():
-            return _other_interval(reading, text)
+            return _other_interval(parsed, text)
         case Several() | Point() | Matrix():
             changed = f"{text[:1]}{_more(text[1:])}" if text[:1] in "([" else f"{text}, 1234567"
             return [changed] if changed != text else []
@@ -226,23 +229,23 @@ def _missed(reading: Reading, text: str) -> list[str]:
     return [] if "infty" in text else [f"({text}) + 1", f"2 \\cdot ({text}) + 3"]
 
 
-def _other_numbers(reading: Quantity) -> list[str]:
-    value = reading.numeral.value
-    if reading.numeral.base is not None:
+def _other_numbers(parsed: Quantity) -> list[str]:
+    value = parsed.numeral.value
+    if parsed.numeral.base is not None:
         return [
-            f"{reading.numeral.digits}0_{reading.numeral.base}",
-            f"{reading.numeral.digits}_{reading.numeral.base + 1}",
+            f"{parsed.numeral.digits}0_{parsed.numeral.base}",
+            f"{parsed.numeral.digits}_{parsed.numeral.base + 1}",
         ]
     near = value * Fraction(1001, 1000) if value else Fraction(1, 10**9)
     return [_plain(value + 1), _plain(near), _plain(-value) if value else "1"]
 
 
-def _other_interval(reading: Interval, text: str) -> list[str]:
-    if text[:1] in "([" and text[-1:] in ")]" and reading.low is not None:
+def _other_interval(parsed: Interval, text: str) -> list[str]:
+    if text[:1] in "([" and text[-1:] in ")]" and parsed.low is not None:
         return [("(" if text[0] == "[" else "[") + text[1:]]
     return []
 
 
 def _more(text: str) -> str:
-    found = re.search(r"\d+", text)
-    return text if found is None else f"{text[: found.start()]}{int(found[0]) + 1}{text[found.end() :]}"
+    match = re.search(r"\d+", text)
+    return text if match is None else f"{text[: match.start()]}{int(match[0]) + 1}{text[match.end() :]}"

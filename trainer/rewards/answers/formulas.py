@@ -32,10 +32,14 @@ def same(left: str, right: str, decimals: tuple[bool, bool] = (False, False)) ->
 
     `decimals`: whether each formula is known to come from a decimal.
     """
-    one, other = parsed(left), parsed(right)
-    first, second = one.decimal or decimals[0], other.decimal or decimals[1]
-    exact = other.formula if first else one.formula
-    return _equal(one.formula, other.formula, rounded=first != second and _rational_value(exact) is None)
+    left_parsed, right_parsed = parsed(left), parsed(right)
+    left_is_decimal, right_is_decimal = left_parsed.decimal or decimals[0], right_parsed.decimal or decimals[1]
+    exact = right_parsed.formula if left_is_decimal else left_parsed.formula
+    return _equal(
+        left_parsed.formula,
+        right_parsed.formula,
+        rounded=left_is_decimal != right_is_decimal and _rational_value(exact) is None,
+    )
 
 
 def near(left: str, right: str, relative: Fraction) -> bool:
@@ -49,14 +53,16 @@ def proportional(first: tuple[str, str], second: tuple[str, str], positive: bool
 
     Each is a pair of sides.
     """
-    one, other = (parsed(left).formula - parsed(right).formula for left, right in (first, second))
+    first_difference, second_difference = (
+        parsed(left).formula - parsed(right).formula for left, right in (first, second)
+    )
     ratios = list[sympy.Expr]()
-    for over, under in _values(one, other):
-        if _near(under, sympy.S.Zero):
-            if not _near(over, sympy.S.Zero):
+    for numerator, denominator in _values(first_difference, second_difference):
+        if _near(denominator, sympy.S.Zero):
+            if not _near(numerator, sympy.S.Zero):
                 return False
         else:
-            ratios.append(over / under)
+            ratios.append(numerator / denominator)
     if len(ratios) < ENOUGH or _near(ratios[0], sympy.S.Zero) or (positive and not sympy.re(ratios[0]) > 0):
         return False
     return all(_near(ratio, ratios[0]) for ratio in ratios)
@@ -112,12 +118,12 @@ def _equal(left: sympy.Basic, right: sympy.Basic, rounded: bool) -> bool:
         values = [_value(left, {}), _value(right, {})]
         if None not in values:
             return _near(values[0], values[1], relative)
-    seen = 0
-    for over, under in _values(left, right):
-        if not _near(over, under, relative):
+    num_valid = 0
+    for left_value, right_value in _values(left, right):
+        if not _near(left_value, right_value, relative):
             return False
-        seen += 1
-    return seen >= ENOUGH or (seen == 0 and _simplified(left, right))
+        num_valid += 1
+    return num_valid >= ENOUGH or (num_valid == 0 and _simplified(left, right))
 
 
 @lru_cache(maxsize=4096)
@@ -147,7 +153,7 @@ def _rational_value(formula: sympy.Basic) -> sympy.Rational | None:
     if formula.free_symbols or formula.atoms(sympy.Function) - formula.atoms(sympy.factorial, sympy.binomial):
         return None
     if formula.has(sympy.pi, sympy.E, sympy.I) or not all(
-        each.exp.doit().is_Integer for each in formula.atoms(sympy.Pow)
+        power.exp.doit().is_Integer for power in formula.atoms(sympy.Pow)
     ):
         return None
     value = formula.doit()
@@ -161,38 +167,40 @@ def _rational(value: Fraction) -> sympy.Rational:
 def _values(left: sympy.Basic, right: sympy.Basic) -> Iterator[tuple[sympy.Expr, sympy.Expr]]:
     """Values of both formulas at points where both have one: at fractions, or at integers if there are too few."""
     symbols = sorted(left.free_symbols | right.free_symbols, key=str)
-    whole = all(side.atoms(sympy.floor, sympy.ceiling, sympy.Mod) for side in (left, right))
-    root = len(symbols) > 1 and any(
-        each.exp == sympy.S.Half for side in (left, right) for each in side.atoms(sympy.Pow)
+    needs_integers = all(side.atoms(sympy.floor, sympy.ceiling, sympy.Mod) for side in (left, right))
+    has_root = len(symbols) > 1 and any(
+        power.exp == sympy.S.Half for side in (left, right) for power in side.atoms(sympy.Pow)
     )
-    for kind in (_whole,) if whole else (_fractions, _whole):
-        found = 0
-        for at in range(POINTS):
-            values = kind(at, len(symbols))
-            if root:  # variables under a root stand for quantities, which are not negative in sqrt(a r^2) = r sqrt(a)
+    for make_point in (_whole,) if needs_integers else (_fractions, _whole):
+        num_valid = 0
+        for index in range(POINTS):
+            values = make_point(index, len(symbols))
+            # Variables under a root stand for quantities, which are not negative in sqrt(a r^2) = r sqrt(a).
+            if has_root:
                 values = [abs(value) for value in values]
             point = dict(zip(symbols, values, strict=True))
-            over, under = _value(left, point), _value(right, point)
-            if over is not None and under is not None:
-                found += 1
-                yield over, under
-        if found >= ENOUGH:
+            left_value, right_value = _value(left, point), _value(right, point)
+            if left_value is not None and right_value is not None:
+                num_valid += 1
+                yield left_value, right_value
+        if num_valid >= ENOUGH:
             return
 
 
-def _fractions(at: int, count: int) -> list[sympy.Rational]:
+def _fractions(index: int, count: int) -> list[sympy.Rational]:
     """Irregular fractions, mostly below 1, where no term dominates; some are negative, and some up to 3."""
-    scale = 3 if at % 3 == 2 else 1
+    scale = 3 if index % 3 == 2 else 1
     return [
         sympy.Rational(
-            scale * ((331 * at + 173 * k + 59 * at * k + 97) % 887 + 60), 997 * (-1 if (at + k) % 4 == 3 else 1)
+            scale * ((331 * index + 173 * k + 59 * index * k + 97) % 887 + 60),
+            997 * (-1 if (index + k) % 4 == 3 else 1),
         )
         for k in range(count)
     ]
 
 
-def _whole(at: int, count: int) -> list[sympy.Integer]:
-    return [sympy.Integer(2 + (3 * at + 5 * k * k + at * k) % 13) for k in range(count)]
+def _whole(index: int, count: int) -> list[sympy.Integer]:
+    return [sympy.Integer(2 + (3 * index + 5 * k * k + index * k) % 13) for k in range(count)]
 
 
 def _value(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> sympy.Expr | None:
@@ -200,10 +208,10 @@ def _value(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) -> sympy.
     try:
         if point and not _is_real_inside(formula, point):
             return None
-        there = formula.subs(point)
-        value = sympy.N(there, DIGITS)
+        substituted = formula.subs(point)
+        value = sympy.N(substituted, DIGITS)
         if value.is_number and abs(value) > LARGE and abs(value) < 10**LONGEST:  # its digits would hide the 1 in a + 1
-            value = sympy.N(there, DIGITS + int(sympy.log(abs(value), 10)))
+            value = sympy.N(substituted, DIGITS + int(sympy.log(abs(value), 10)))
     except (TypeError, ValueError, AttributeError, ZeroDivisionError, OverflowError):
         return None
     if not getattr(value, "is_number", False) or value.has(sympy.nan, sympy.zoo, sympy.oo, -sympy.oo):
@@ -216,20 +224,20 @@ def _is_real_inside(formula: sympy.Basic, point: dict[sympy.Basic, sympy.Expr]) 
     """Whether every root and logarithm is real at `point`. Formulas with i are complex, so for them this is true."""
     if formula.has(sympy.I):
         return True
-    for each in formula.atoms(sympy.Pow, sympy.log):
-        inside = each.args[0].subs(point)
-        if isinstance(each, sympy.Pow) and each.args[1].subs(point).is_integer:
+    for term in formula.atoms(sympy.Pow, sympy.log):
+        argument = term.args[0].subs(point)
+        if isinstance(term, sympy.Pow) and term.args[1].subs(point).is_integer:
             continue
-        if not inside.is_positive and not (isinstance(each, sympy.Pow) and inside.is_zero):
+        if not argument.is_positive and not (isinstance(term, sympy.Pow) and argument.is_zero):
             return False
     return True
 
 
-def _near(one: sympy.Expr, other: sympy.Expr, relative: sympy.Expr = SAME) -> bool:
-    if one in (sympy.oo, -sympy.oo) or other in (sympy.oo, -sympy.oo):
-        return bool(one == other)
-    largest = max(abs(sympy.N(one, DIGITS)), abs(sympy.N(other, DIGITS)))
-    distance = abs(sympy.N(one - other, DIGITS))
+def _near(first: sympy.Expr, second: sympy.Expr, relative: sympy.Expr = SAME) -> bool:
+    if first in (sympy.oo, -sympy.oo) or second in (sympy.oo, -sympy.oo):
+        return bool(first == second)
+    largest = max(abs(sympy.N(first, DIGITS)), abs(sympy.N(second, DIGITS)))
+    distance = abs(sympy.N(first - second, DIGITS))
     if largest < NOTHING:
         return True
     return bool(distance <= relative * (min(largest, LARGE) if relative == SAME else largest))

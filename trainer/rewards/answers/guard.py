@@ -1,5 +1,4 @@
-"""The loop of a process of `trainer.rewards.answers.processes`: it answers line by line, under limits that the kernel
-enforces.
+"""The request loop of a worker process. It replies line by line, under limits that the kernel enforces.
 
 The script's arguments are the limits of one request, in seconds and in bytes of memory. It first writes ``ready`` or
 ``error: <why>``, and then one line for each line of input.
@@ -28,10 +27,15 @@ _REFUSED = re.compile(
 )
 
 
-def serve(answer: Callable[[str], str], fault: Callable[[], str | None], beyond: str) -> None:
-    """Replies to each line with `answer(line)`, or with `beyond` if that needs too much memory or recursion.
+def serve(
+    handle_request: Callable[[str], str], find_startup_error: Callable[[], str | None], over_limit_reply: str
+) -> None:
+    """Reads requests from stdin, and writes a reply to each.
 
-    `fault` is called first, and returns why nothing can be answered, or None. It may also raise `ImportError`.
+    Args:
+        handle_request: Returns the reply to one line.
+        find_startup_error: Is called first. Returns why the worker cannot run, or None. May raise `ImportError`.
+        over_limit_reply: The reply to a request that needs too much memory or recursion.
     """
     seconds, memory = float(sys.argv[1]), int(sys.argv[2])
     replies = os.fdopen(os.dup(1), "w", buffering=1)
@@ -39,11 +43,11 @@ def serve(answer: Callable[[str], str], fault: Callable[[], str | None], beyond:
     logging.disable(logging.CRITICAL)
     warnings.simplefilter("ignore")
     try:
-        why = fault()
+        startup_error = find_startup_error()
     except ImportError as error:
-        why = str(error)
-    if why is not None:
-        print(f"error: {why}", file=replies)
+        startup_error = str(error)
+    if startup_error is not None:
+        print(f"error: {startup_error}", file=replies)
         return
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     resource.setrlimit(resource.RLIMIT_AS, (memory, memory))
@@ -51,9 +55,9 @@ def serve(answer: Callable[[str], str], fault: Callable[[], str | None], beyond:
     for line in sys.stdin:
         signal.setitimer(signal.ITIMER_PROF, seconds)
         try:
-            reply = answer(line)
+            reply = handle_request(line)
         except (MemoryError, RecursionError):
-            reply = beyond
+            reply = over_limit_reply
         signal.setitimer(signal.ITIMER_PROF, 0)
         print(reply, file=replies)
 

@@ -26,21 +26,21 @@ _SIGN = re.compile(r"(.?)([ \t]*)([-−–]|\b[Nn]egative|\b[Mm]inus)([ \t]*)(?:
 def last_number(text: str) -> str | None:
     """The last number as it is written, e.g. ``1,251`` or ``-3/4``; None for a text without a number."""
     text = _OF_A_UNIT.sub("", text)
-    found = None
-    for found in _NAMED.finditer(text):  # noqa: B007  the last one is wanted
+    match = None
+    for match in _NAMED.finditer(text):  # noqa: B007  the last one is wanted
         pass
-    if found is None:
+    if match is None:
         return None
-    before = text[max(0, found.start() - 20) : found.start()]
-    return f"{'-' if _is_negative(before) else ''}{found[0].strip()}"
+    before = text[max(0, match.start() - 20) : match.start()]
+    return f"{'-' if _is_negative(before) else ''}{match[0].strip()}"
 
 
 def _is_negative(before: str) -> bool:
     """Whether the text before a number ends in its sign, and not in a difference, a hyphen or a list marker."""
-    found = _SIGN.search(before)
-    if found is None:
+    match = _SIGN.search(before)
+    if match is None:
         return False
-    left, gap, sign, space = found.groups()
+    left, gap, sign, space = match.groups()
     if len(sign) > 1:
         return not re.search(r"[\d)}]\s*$", left)
     if not left.strip():  # at the start of a line

@@ -29,22 +29,22 @@ _SPELLED: tuple[tuple[re.Pattern[str], str | Callable[[re.Match[str]], str]], ..
     (re.compile(r"\\(?:text|mathrm)\s*\{\s*([A-Za-z])\s*\}"), r"\1"),
     (re.compile(r"\\(?:text|mathrm)\s*\{\s*([A-Za-z]{1,3})\s*\}"), r" \1 "),
     (re.compile(r"\\mathrm(?=\s*\{)"), r"\\text"),
-    (re.compile(r"(?<![a-zA-Z\\{])([A-Za-z]{4,})(?![a-zA-Z])"), lambda found: _word(found[0])),
+    (re.compile(r"(?<![a-zA-Z\\{])([A-Za-z]{4,})(?![a-zA-Z])"), lambda match: _word(match[0])),
     # The parser takes a letter before a bracket for a function, also in n (n)^{1/2}. With a space between them it is a
     # factor.
     (re.compile(r"(?<![a-zA-Z\\])([a-eijk-tw-zA-EI-OQ-Z])\s+\("), r"\1 \\cdot ("),
     (re.compile(r"\\lg(?![a-z])"), r"\\log_{10} "),
-    (re.compile(r"\\(?:sin|cos|tan|cot|sec|csc)\s*\{"), lambda found: found[0][:-1] + " {"),
+    (re.compile(r"\\(?:sin|cos|tan|cot|sec|csc)\s*\{"), lambda match: match[0][:-1] + " {"),
     (re.compile(r"_\s*(\\[a-zA-Z]+|[a-zA-Z0-9])"), r"_{\1}"),
     (re.compile(r"_\{\s*\\(?:text|mathrm)\s*\{([^{}]*)\}\s*\}"), r"_{\1}"),
     (re.compile(r"_\{\s*\\([a-z]+)\s*\}"), r"_{\1}"),
     (re.compile(r"\^\s*(-\s*(?:\d+|[a-zA-Z]))(?![\d.])"), r"^{\1}"),
     (re.compile(r"\\(ln|log)\s*\|([^|]*)\|"), r"\\\1 (|\2|)"),
     (re.compile(r"\\d(d?)ot\s*\{?\s*(\\?[A-Za-z]+)\s*\}?\s*_\s*\{?(\w+)\}?"),
-     lambda found: f"{found[2]}_{{{found[3]}{'p' * (1 + len(found[1]))}}}"),
-    (re.compile(r"\\d(d?)ot\s*\{?\s*(\\?[A-Za-z]+)\s*\}?"), lambda found: found[2] + "'" * (1 + len(found[1]))),
+     lambda match: f"{match[2]}_{{{match[3]}{'p' * (1 + len(match[1]))}}}"),
+    (re.compile(r"\\d(d?)ot\s*\{?\s*(\\?[A-Za-z]+)\s*\}?"), lambda match: match[2] + "'" * (1 + len(match[1]))),
     (re.compile(r"\\frac\{ ?d ?([a-zA-Z]) ?\}\{ ?d ?[a-z] ?\}"), r"\1'"),
-    (re.compile(r"([A-Za-z])('+)"), lambda found: f"{found[1]}_{{{'p' * len(found[2])}}}"),
+    (re.compile(r"([A-Za-z])('+)"), lambda match: f"{match[1]}_{{{'p' * len(match[2])}}}"),
     (re.compile(r"\^\\circ(?![a-z])"), r" \\cdot \\frac{\\pi}{180}"),
     (re.compile(r"(\d)\s*%"), r"\1 \\cdot \\frac{1}{100}"),
     (re.compile(r"[\[(]?\s*\\begin\{array\}\s*\{[lcr| ]*\}(.*?)\\end\{array\}\s*[\])]?", re.DOTALL), _MATRIX),
@@ -74,16 +74,16 @@ _only_common = ContextVar("only_common", default=False)
 @contextmanager
 def only_common_formulas() -> Iterator[None]:
     """Makes `parsed` raise `UncommonError` instead of calling the general parser, which can take a second."""
-    before = _only_common.set(True)
+    token = _only_common.set(True)
     try:
         yield
     finally:
-        _only_common.reset(before)
+        _only_common.reset(token)
 
 
 @dataclass(frozen=True, slots=True)
 class Parsed:
-    """A parsed formula. `decimal`: a number in it has a decimal point, so it may stand for one without a last digit."""
+    """A SymPy expression. `decimal` is true if a number in it has a decimal point, and so may be rounded."""
 
     formula: sympy.Basic
     decimal: bool
@@ -97,20 +97,20 @@ def parsed(latex: str) -> Parsed:
     if _TOO_MUCH.search(latex):
         raise UnreadableError(latex)
     try:
-        found = common_latex.read(latex)
-        if found is None and _only_common.get():
+        expression = common_latex.read(latex)
+        if expression is None and _only_common.get():
             raise UncommonError(latex)
-        if found is None:
-            found = latex2sympy(latex, normalization_config=None, conversion_config=_CONFIG)
+        if expression is None:
+            expression = latex2sympy(latex, normalization_config=None, conversion_config=_CONFIG)
     except (MemoryError, RecursionError, UncommonError):
         raise
     except Exception as error:  # the parser may raise anything
         raise UnreadableError(latex) from error
-    if any(isinstance(part, sympy.MatrixBase | sympy.MatrixExpr) for part in sympy.preorder_traversal(found)):
-        found = _worked_out(found)
-    elif not isinstance(found, sympy.Expr) or found.has(sympy.zoo, sympy.nan):
+    if any(isinstance(part, sympy.MatrixBase | sympy.MatrixExpr) for part in sympy.preorder_traversal(expression)):
+        expression = _worked_out(expression)
+    elif not isinstance(expression, sympy.Expr) or expression.has(sympy.zoo, sympy.nan):
         raise UnreadableError(latex)
-    return Parsed(_plain(found), bool(found.atoms(sympy.Float)))
+    return Parsed(_plain(expression), bool(expression.atoms(sympy.Float)))
 
 
 def _word(letters: str) -> str:
@@ -118,21 +118,21 @@ def _word(letters: str) -> str:
     return rf"\text{{{letters}}}" if is_word(letters) else letters
 
 
-def _worked_out(found: sympy.Basic) -> sympy.ImmutableMatrix:
+def _worked_out(expression: sympy.Basic) -> sympy.ImmutableMatrix:
     """Sums and multiples of matrices as one matrix.
 
     Raises `UnreadableError` if SymPy cannot calculate it, like an inverse.
     """
-    done = found.doit()
-    if not isinstance(done, sympy.MatrixBase):
-        raise UnreadableError(str(found))
-    return sympy.ImmutableMatrix(done)
+    matrix = expression.doit()
+    if not isinstance(matrix, sympy.MatrixBase):
+        raise UnreadableError(str(expression))
+    return sympy.ImmutableMatrix(matrix)
 
 
-def _plain(found: sympy.Expr) -> sympy.Expr:
+def _plain(expression: sympy.Expr) -> sympy.Expr:
     """The expression with i as the imaginary unit, decimals as exact fractions, and unknown functions as symbols."""
-    found = found.replace(lambda part: isinstance(part, sympy.Float), lambda part: sympy.Rational(str(part)))
-    unknown = found.atoms(AppliedUndef, sympy.Derivative)
-    found = found.xreplace({part: sympy.Symbol(str(part)) for part in unknown})
-    imaginary = [symbol for symbol in found.free_symbols if str(symbol) == "i"]
-    return found.xreplace(dict.fromkeys(imaginary, sympy.I))
+    expression = expression.replace(lambda part: isinstance(part, sympy.Float), lambda part: sympy.Rational(str(part)))
+    unknown = expression.atoms(AppliedUndef, sympy.Derivative)
+    expression = expression.xreplace({part: sympy.Symbol(str(part)) for part in unknown})
+    imaginary = [symbol for symbol in expression.free_symbols if str(symbol) == "i"]
+    return expression.xreplace(dict.fromkeys(imaginary, sympy.I))

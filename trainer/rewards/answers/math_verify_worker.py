@@ -19,13 +19,13 @@ def check(reference: Sequence[str], answer: str | None) -> str:
     from math_verify import parse, verify  # here, because the worker reports it if the package is missing
 
     # Its own limits use wall-clock time, so a busy machine would grade differently from an idle one.
-    right = parse(rf"\boxed{{{reference[0]}}}", parsing_timeout=None)
+    parsed_reference = parse(rf"\boxed{{{reference[0]}}}", parsing_timeout=None)
     if answer is None:
-        return "correct" if right else "unparsable"
-    given = parse(rf"\boxed{{{answer}}}", parsing_timeout=None)
-    if not given:
+        return "correct" if parsed_reference else "unparsable"
+    parsed_answer = parse(rf"\boxed{{{answer}}}", parsing_timeout=None)
+    if not parsed_answer:
         return "unparsable"
-    return "correct" if verify(right, given, timeout_seconds=None) else "wrong"
+    return "correct" if verify(parsed_reference, parsed_answer, timeout_seconds=None) else "wrong"
 
 
 if __name__ == "__main__":

@@ -26,7 +26,7 @@ def is_name(text: str) -> bool:
 
 def name_of(text: str) -> str:
     """The name in one spelling, for comparisons: dx/dt, x' and x with a dot are equal."""
-    text = re.sub(r"\\d(d?)ot\s*\{?\s*([a-zA-Z])\s*\}?", lambda found: found[2] + "'" * (1 + len(found[1])), text)
+    text = re.sub(r"\\d(d?)ot\s*\{?\s*([a-zA-Z])\s*\}?", lambda match: match[2] + "'" * (1 + len(match[1])), text)
     if derivative := _DERIVATIVE.fullmatch(text.strip()):
         return derivative[2] + "'" * int(derivative[1] or 1)
     return re.sub(r"\\text|\\mathrm|[\s{}]", "", text)

@@ -1,4 +1,4 @@
-r"""Rewrites mathematics to one spelling: LaTeX with few commands, and no spacing or decoration. Pure.
+r"""Normalizes mathematical notation to LaTeX with few commands, and no spacing or decoration. Pure.
 
 The result is for the other modules here and for Math-Verify's parser, which knows no sizing commands, no fractions
 without braces and no characters beyond ASCII. The meaning of a text never changes.
@@ -24,14 +24,14 @@ _CHARACTERS = {
     "⟨": r"\langle ", "⟩": r"\rangle ", "\u00a0": " ", "\u2009": " ", "\u202f": " ",
     "\u2008": " ", "\u2005": " ", "\u2006": " ", "\u200a": " ", "\u200b": "", "\ufeff": "", "\u2061": "", "\u2062": "",
     **{chr(ord("０") + digit): str(digit) for digit in range(10)},
-    **{chr(0x1D7CE + at): str(at % 10) for at in range(50)},  # digits in five mathematical fonts
+    **{chr(0x1D7CE + index): str(index % 10) for index in range(50)},  # digits in five mathematical fonts
 }  # fmt: skip
 _GREEK = (
     "alpha beta gamma delta epsilon zeta eta theta iota kappa lambda mu nu xi omicron pi rho  sigma tau upsilon phi "
     "chi psi omega"
 )  # in the order of their characters, with a gap for the final sigma
 _CHARACTERS |= {
-    chr(0x3B1 + at): rf"\{name} " for at, name in enumerate(_GREEK.split(" ")) if name and name != "omicron"
+    chr(0x3B1 + index): rf"\{name} " for index, name in enumerate(_GREEK.split(" ")) if name and name != "omicron"
 }
 _VULGAR = re.compile(r"(?<!\d)(\d*)\s*([¼½¾⅐-⅞])")
 _ROOT = re.compile(r"([√∛])\s*(\(|\d+(?:\.\d+)?|[A-Za-z])?")
@@ -48,9 +48,9 @@ _REPLACED: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
     (r"\{([^{}]*?)\\over(?![a-z])([^{}]*)\}", r"\\frac{\1}{\2}"),
     (r"(?<![^{}\s])\{?([^{}\s]+)\s*\\choose(?![a-z])\s*([^{}\s]+)\}?", r"\\binom{\1}{\2}"),
     (r"_\s*\{\s*\(\s*(\d+)\s*\)\s*\}|_\s*\{\s*\\text\s*\{\s*(?:base)?\s*(\d+)\s*\}\s*\}",
-     lambda found: f"_{{{found[1] or found[2]}}}"),
+     lambda match: f"_{{{match[1] or match[2]}}}"),
     (r"\\(text|mathrm)\s*\{((?:[^{}]|\{[^{}]*\})*)\}",
-     lambda found: rf"\{found[1]}{{{re.sub('[{}]', '', found[2])}}}" if "{-" in found[2] else found[0]),
+     lambda match: rf"\{match[1]}{{{re.sub('[{}]', '', match[2])}}}" if "{-" in match[2] else match[0]),
     (r"\\pounds(?![a-z])", "£"),
     (r"\\euro(?![a-z])", "€"),
     (r"\\!|\\limits(?![a-zA-Z])|\\nolimits(?![a-zA-Z])|\\displaystyle(?![a-zA-Z])|\\textstyle(?![a-zA-Z])", ""),
@@ -75,11 +75,11 @@ _REPLACED: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
     (r"\\(?:rbrace|\})", r"\\}"),
     (r"\\[lr]vert(?![a-z])|\\vert(?![a-z])", "|"),
     (r"\\mid(?![a-z])", "|"),
-    (r"\\[lr]brack(?![a-z])", lambda found: "[" if "lbrack" in found[0] else "]"),
+    (r"\\[lr]brack(?![a-z])", lambda match: "[" if "lbrack" in match[0] else "]"),
     (r"\\varnothing(?![a-z])", r"\\emptyset "),
     (r"\\mathbb\{?\s*R\s*\}?|\\R(?![a-zA-Z])|\\Reals?(?![a-zA-Z])", r"\\mathbb{R}"),
     (r"\^\s*\{\s*\\circ\s*\}|\^\s*\\circ(?![a-z])|\\degrees?(?![a-z])|\\textdegree(?![a-z])", r"^\\circ "),
-    (r"\^\s*\{\s*((?:\\prime\s*)+)\}", lambda found: "'" * found[1].count("prime")),
+    (r"\^\s*\{\s*((?:\\prime\s*)+)\}", lambda match: "'" * match[1].count("prime")),
     (r"\^\s*\\prime(?![a-z])", "'"),
     (r"\\%", "%"),
     (r"\\#", "#"),
@@ -91,16 +91,16 @@ _REPLACED: tuple[tuple[str, str | Callable[[re.Match[str]], str]], ...] = (
     (r"\*", r"\\cdot "),
     (r"\\var(?=(?:epsilon|theta|phi|rho|sigma)(?![a-z]))", r"\\"),
     (r"\\arc(sin|cos|tan|cot|sec|csc)h(?![a-z])|\\operatorname\{ar[c]?(sin|cos|tan|cot|sec|csc)h\}",
-     lambda found: rf"\ar{found[1] or found[2]}h "),
+     lambda match: rf"\ar{match[1] or match[2]}h "),
     (r"\\operatorname\*?\{(arc(?:sin|cos|tan|cot|sec|csc)|log|ln|exp|max|min|sin|cos|tan|cot|sec|csc)\}", r"\\\1 "),
-    (r"(?<![a-zA-Z\\])(?:a(sin|cos|tan)|arc(sin|cos|tan))(?=\s*[({])", lambda found: rf"\arc{found[1] or found[2]} "),
+    (r"(?<![a-zA-Z\\])(?:a(sin|cos|tan)|arc(sin|cos|tan))(?=\s*[({])", lambda match: rf"\arc{match[1] or match[2]} "),
     (r"(?<![a-zA-Z\\])(sin|cos|tan|ln|log|exp|sqrt|pi|infty|theta|alpha|beta)(?![a-zA-Z])", r"\\\1 "),
     (r"(?<![a-zA-Z\\])(cot|sec|csc)(?=\s*[(^])", r"\\\1 "),
     (r"(?<![a-zA-Z\\])(?:infinity|inf|oo)(?![a-zA-Z])", r"\\infty "),
     (r"\\(text|textbf|textit|textrm|textsf|texttt|mbox|hbox|mathrm|mathsf|rm|operatorname\*?)\s*\{",
-     lambda found: "\\mathrm{" if found[1] in ("mathrm", "mathsf", "rm") else "\\text{"),
+     lambda match: "\\mathrm{" if match[1] in ("mathrm", "mathsf", "rm") else "\\text{"),
     (r"\\text\{\s*([^{}]*\d[^{}]*?)\s*\}\s*$|^\s*\\text\{\s*([^{}]*\d[^{}]*?)\s*\}(?=\s*_)",
-     lambda found: found[0] if found.start() else found[1] or found[2]),
+     lambda match: match[0] if match.start() else match[1] or match[2]),
     (r"(?<=[0-9A-F])\s*(?:\\text\{\s*)?\(?\s*(?:in )?base\s*\}?[- ]?(\d+)\s*\)?\s*\}?", r"_{\1}"),
 )  # fmt: skip
 _PATTERNS = [(re.compile(pattern), replacement) for pattern, replacement in _REPLACED]
@@ -125,7 +125,7 @@ _AROUND = (("$$", "$$"), ("$", "$"), (r"\(", r"\)"), (r"\[", r"\]"))
 
 @lru_cache(maxsize=4096)  # the same text is read as an answer, as a number and as words
 def clean(text: str) -> str:
-    r"""`text` in one spelling: no spacing or sizing commands, plain ASCII, ``\frac{a}{b}``, ``\text{}``, ``\$``."""
+    r"""Normalizes to plain ASCII without spacing or sizing commands, with ``\frac{a}{b}``, ``\text{}`` and ``\$``."""
     text = _without_layout(_without_frame(_ascii(text).strip()))
     for pattern, replacement in _PATTERNS:
         text = pattern.sub(replacement, text)
@@ -142,15 +142,15 @@ def without_text(text: str) -> str:
 
 def group_end(text: str, start: int) -> int | None:
     r"""The index after the brace that closes the one at `start`; None if it is not closed. ``\{`` does not count."""
-    depth, at = 0, start
-    while at < len(text):
-        if text[at] == "\\":
-            at += 2
+    depth, index = 0, start
+    while index < len(text):
+        if text[index] == "\\":
+            index += 2
             continue
-        depth += (text[at] == "{") - (text[at] == "}")
-        at += 1
+        depth += (text[index] == "{") - (text[index] == "}")
+        index += 1
         if depth == 0:
-            return at
+            return index
     return None
 
 
@@ -158,20 +158,22 @@ def split_top(text: str, separator: re.Pattern[str]) -> list[str]:
     """`text` split where `separator` matches outside of all brackets. The parts are stripped."""
     if separator.search(text) is None:
         return [text.strip()]
-    parts, begin, at, depth = list[str](), 0, 0, 0
-    while at < len(text):
-        if depth == 0 and (found := separator.match(text, at)) and found.end() > at:
-            parts.append(text[begin:at].strip())
-            begin = at = found.end()
+    parts, begin, index, depth = list[str](), 0, 0, 0
+    while index < len(text):
+        if depth == 0 and (match := separator.match(text, index)) and match.end() > index:
+            parts.append(text[begin:index].strip())
+            begin = index = match.end()
             continue
-        if text[at] == "\\" and at + 1 < len(text):
-            named = re.match(r"\\(?:langle|rangle|lfloor|rfloor|lceil|rceil|begin|end)(?![a-zA-Z])|\\[{}]", text[at:])
-            word = named[0] if named else text[at : at + 2]
+        if text[index] == "\\" and index + 1 < len(text):
+            command = re.match(
+                r"\\(?:langle|rangle|lfloor|rfloor|lceil|rceil|begin|end)(?![a-zA-Z])|\\[{}]", text[index:]
+            )
+            word = command[0] if command else text[index : index + 2]
             depth += (word in _OPENING) - (word in _CLOSING)
-            at += len(word)
+            index += len(word)
             continue
-        depth = max(0, depth + (text[at] in "([{") - (text[at] in ")]}"))
-        at += 1
+        depth = max(0, depth + (text[index] in "([{") - (text[index] in ")]}"))
+        index += 1
     return [*parts, text[begin:].strip()]
 
 
@@ -183,17 +185,17 @@ def _ascii(text: str) -> str:
     """`text` in ASCII. Superscripts are replaced first, because their digits would join the others: 5² is not 52."""
     text = re.sub("[" + "".join(_SUPERSCRIPTS) + "]+", _superscript, text)
     text = _VULGAR.sub(_vulgar, text)
-    text = _ROOT.sub(lambda found: ("\\sqrt" if found[1] == "√" else "\\sqrt[3]") + _argument(found[2]), text)
+    text = _ROOT.sub(lambda match: ("\\sqrt" if match[1] == "√" else "\\sqrt[3]") + _argument(match[2]), text)
     return "".join(_CHARACTERS.get(character, character) for character in unicodedata.normalize("NFC", text))
 
 
-def _superscript(found: re.Match[str]) -> str:
-    return "^{" + "".join(_SUPERSCRIPTS[character] for character in found[0]) + "}"
+def _superscript(match: re.Match[str]) -> str:
+    return "^{" + "".join(_SUPERSCRIPTS[character] for character in match[0]) + "}"
 
 
-def _vulgar(found: re.Match[str]) -> str:
-    over, _, under = unicodedata.normalize("NFKC", found[2]).partition("\u2044")
-    return rf"{found[1]}\frac{{{over}}}{{{under}}}"
+def _vulgar(match: re.Match[str]) -> str:
+    numerator, _, denominator = unicodedata.normalize("NFKC", match[2]).partition("\u2044")
+    return rf"{match[1]}\frac{{{numerator}}}{{{denominator}}}"
 
 
 def _argument(text: str | None) -> str:
@@ -224,51 +226,51 @@ def _without_frame(text: str) -> str:
 
 def _without_layout(text: str) -> str:
     """The content of an environment that only arranges one value or some equations. Matrices and cases stay."""
-    found = _LAYOUT.fullmatch(text)
-    if found is None:
+    match = _LAYOUT.fullmatch(text)
+    if match is None:
         return text
-    rows = [re.sub(r"&?\s*=\s*&?", " = ", row).strip(" \n,") for row in found[2].split("\\\\")]
+    rows = [re.sub(r"&?\s*=\s*&?", " = ", row).strip(" \n,") for row in match[2].split("\\\\")]
     rows = [row for row in rows if row]
     if any("&" in row or (len(rows) > 1 and "=" not in row) for row in rows):
         return text
-    return "".join(row if place == 0 or row.startswith("=") else f", {row}" for place, row in enumerate(rows))
+    return "".join(row if index == 0 or row.startswith("=") else f", {row}" for index, row in enumerate(rows))
 
 
 def _unwrapped(text: str) -> str:
     r"""`text` with ``\mathbf{x}`` and similar commands replaced by their content."""
-    while found := _UNWRAPPED.search(text):
-        end = group_end(text, found.end() - 1)
+    while match := _UNWRAPPED.search(text):
+        end = group_end(text, match.end() - 1)
         if end is None:
             return text
-        text = f"{text[: found.start()]} {text[found.end() : end - 1]} {text[end:]}"
+        text = f"{text[: match.start()]} {text[match.end() : end - 1]} {text[end:]}"
     return text
 
 
 def _braced(text: str) -> str:
     r"""`text` with braces around the arguments of ``\frac`` and ``\sqrt``, and with 4.5e33 as a power of ten."""
-    at = 0
-    while found := _FRACTION.search(text, at):
-        begin = text.index("c", found.start()) + 1
+    index = 0
+    while match := _FRACTION.search(text, index):
+        begin = text.index("c", match.start()) + 1
         first, rest = _taken(text[begin:])
         second, rest = _taken(rest)
         if not first or not second:
-            at = found.end()
+            index = match.end()
             continue
-        text = f"{text[: found.start()]}\\frac{{{first}}}{{{second}}}{rest}"
-        at = found.start() + len(r"\frac")
-    text = _SQRT.sub(lambda found: rf"\sqrt{found[1] or ''}{{{found[2]}}}", text)
-    while found := _SQRT_OF_BRACKET.search(text):
-        end = _round_end(text, found.end() - 1)
+        text = f"{text[: match.start()]}\\frac{{{first}}}{{{second}}}{rest}"
+        index = match.start() + len(r"\frac")
+    text = _SQRT.sub(lambda match: rf"\sqrt{match[1] or ''}{{{match[2]}}}", text)
+    while match := _SQRT_OF_BRACKET.search(text):
+        end = _round_end(text, match.end() - 1)
         if end is None:
             break
-        text = rf"{text[: found.start()]}\sqrt{{{text[found.end() : end - 1]}}}{text[end:]}"
-    at = 0
-    while found := _POWER_OF_BRACKET.search(text, at):
-        end = _round_end(text, found.end() - 1)
+        text = rf"{text[: match.start()]}\sqrt{{{text[match.end() : end - 1]}}}{text[end:]}"
+    index = 0
+    while match := _POWER_OF_BRACKET.search(text, index):
+        end = _round_end(text, match.end() - 1)
         if end is None:
             break
-        text = f"{text[: found.start()]}^{{{text[found.end() : end - 1]}}}{text[end:]}"
-        at = found.start() + 1
+        text = f"{text[: match.start()]}^{{{text[match.end() : end - 1]}}}{text[end:]}"
+        index = match.start() + 1
     # Needed until tests/upstream/test_math_verify.py::test_e_notation fails.
     return _E_NOTATION.sub(r"\1 \\times 10^{\2}", text)
 
@@ -279,14 +281,14 @@ def _taken(text: str) -> tuple[str, str]:
     if text.startswith("{"):
         end = group_end(text, 0)
         return ("", text) if end is None else (text[1 : end - 1], text[end:])
-    found = re.match(_BARE_ARGUMENT, text)
-    return (found[0], text[found.end() :]) if found else ("", text)
+    match = re.match(_BARE_ARGUMENT, text)
+    return (match[0], text[match.end() :]) if match else ("", text)
 
 
 def _round_end(text: str, start: int) -> int | None:
     depth = 0
-    for at in range(start, len(text)):
-        depth += (text[at] == "(") - (text[at] == ")")
+    for index in range(start, len(text)):
+        depth += (text[index] == "(") - (text[index] == ")")
         if depth == 0:
-            return at + 1
+            return index + 1
     return None

@@ -41,7 +41,7 @@ _BASES = {"two": 2, "three": 3, "four": 4, "five": 5, "six": 6, "seven": 7, "eig
 class Numeral:
     """A number as it was written.
 
-    `decimal`: it has a decimal point, so it may stand for a number without a last digit. `base` and `digits` are set
+    `decimal`: it has a decimal point, so it may stand for a non-terminating number. `base` and `digits` are set
     only for a numeral with a subscript: its base, and the digits before the subscript.
     """
 
@@ -53,13 +53,15 @@ class Numeral:
 
 def numeral(text: str) -> Numeral | None:
     """The number in `text`, which may be in brackets; None if it is anything else."""
-    bare = _without_brackets(text.strip())
-    if not NUMERAL.fullmatch(bare) and (parts := _IN_PARTS.fullmatch(bare) or _IN_PARTS.fullmatch(text.strip())):
+    stripped = _without_brackets(text.strip())
+    if not NUMERAL.fullmatch(stripped) and (
+        parts := _IN_PARTS.fullmatch(stripped) or _IN_PARTS.fullmatch(text.strip())
+    ):
         return _quotient(parts)
-    if bare.startswith(("-(", "- (")) and bare.endswith(")"):
-        bare = f"-{_without_brackets(bare.lstrip('- '))}"
-    found = NUMERAL.fullmatch(bare)
-    return _read(found) if found else None
+    if stripped.startswith(("-(", "- (")) and stripped.endswith(")"):
+        stripped = f"-{_without_brackets(stripped.lstrip('- '))}"
+    match = NUMERAL.fullmatch(stripped)
+    return _read(match) if match else None
 
 
 def leading(text: str) -> tuple[Numeral, str] | None:
@@ -67,13 +69,13 @@ def leading(text: str) -> tuple[Numeral, str] | None:
 
     None if there is none, or if the number is part of a formula.
     """
-    found = NUMERAL.match(text)
-    if found is None or re.match(
-        r"[\d_!]|[.,]\d|[ ]?(?:/ ?\d|\\(?:times|cdot|div|frac|sqrt|pm)|\^(?!\\circ))", text[found.end() :]
+    match = NUMERAL.match(text)
+    if match is None or re.match(
+        r"[\d_!]|[.,]\d|[ ]?(?:/ ?\d|\\(?:times|cdot|div|frac|sqrt|pm)|\^(?!\\circ))", text[match.end() :]
     ):
         return None
-    read = _read(found)
-    return None if read is None else (read, text[found.end() :])
+    number = _read(match)
+    return None if number is None else (number, text[match.end() :])
 
 
 def has_last_digit(value: Fraction) -> bool:
@@ -85,12 +87,12 @@ def has_last_digit(value: Fraction) -> bool:
     return rest == 1
 
 
-def _quotient(found: re.Match[str]) -> Numeral | None:
+def _quotient(match: re.Match[str]) -> Numeral | None:
     """A fraction with brackets or signs in its parts: (-3)/4, 3/-4."""
-    over, under = (numeral(part) for part in found.groups()[1:] if part)
-    if over is None or under is None or under.value == 0:
+    numerator, denominator = (numeral(part) for part in match.groups()[1:] if part)
+    if numerator is None or denominator is None or denominator.value == 0:
         return None
-    return Numeral(over.value / under.value * (-1 if found[1] == "-" else 1))
+    return Numeral(numerator.value / denominator.value * (-1 if match[1] == "-" else 1))
 
 
 def _without_brackets(text: str) -> str:
@@ -102,35 +104,35 @@ def _without_brackets(text: str) -> str:
     return text
 
 
-def _read(found: re.Match[str]) -> Numeral | None:
+def _read(match: re.Match[str]) -> Numeral | None:
     try:
-        read = _value(found)
+        number = _value(match)
     except (ZeroDivisionError, ValueError):  # 1/0, a digit that the base does not have, or too many digits
         return None
-    if not (found["sign"] or "").startswith("-"):
-        return read
-    return Numeral(-read.value, read.decimal, read.base, f"-{read.digits}" if read.digits else "")
+    if not (match["sign"] or "").startswith("-"):
+        return number
+    return Numeral(-number.value, number.decimal, number.base, f"-{number.digits}" if number.digits else "")
 
 
-def _value(found: re.Match[str]) -> Numeral:
-    if based := found["based"]:
+def _value(match: re.Match[str]) -> Numeral:
+    if based := match["based"]:
         return _based(based)
-    if mixed := found["mixed"]:
-        whole, over, under = re.fullmatch(
+    if mixed := match["mixed"]:
+        whole, numerator, denominator = re.fullmatch(
             rf"({_INTEGER}) ?(?:\\frac\{{)? ?(\d+) ?(?:\}}\{{|/) ?(\d+) ?\}}?", mixed
         ).groups()  # type: ignore[union-attr]
-        return Numeral(Fraction(_digits(whole)) + Fraction(int(over), int(under)))
-    if fraction := found["fraction"]:
-        over, under = (part.strip(" {}") for part in _halves(fraction))
-        first, second = _plain(over), _plain(under)
+        return Numeral(Fraction(_digits(whole)) + Fraction(int(numerator), int(denominator)))
+    if fraction := match["fraction"]:
+        numerator, denominator = (part.strip(" {}") for part in _halves(fraction))
+        first, second = _plain(numerator), _plain(denominator)
         return Numeral(first.value / second.value)  # a fraction is meant exactly, also 1./3 and 2.5/7
-    return _plain(found["plain"])
+    return _plain(match["plain"])
 
 
 def _halves(fraction: str) -> tuple[str, str]:
     if not fraction.startswith("\\frac"):
-        over, _, under = fraction.partition("/")
-        return over, under
+        numerator, _, denominator = fraction.partition("/")
+        return numerator, denominator
     end = group_end(fraction, len(r"\frac"))
     if end is None:
         raise ValueError(fraction)
@@ -156,19 +158,19 @@ def _digits(text: str) -> Fraction:
     return Fraction(text.replace(",", "").replace(" ", "").rstrip(".") or "0")
 
 
-def _repeating(found: re.Match[str]) -> Fraction:
+def _repeating(match: re.Match[str]) -> Fraction:
     r"""The value of a repeating decimal: 0.1\overline{6} is 1/6.
 
     Before dots, digits repeat only if they are written three times: 0.1666..., but not 3.14...
     """
-    whole = found[1]
-    fixed = found[2]
-    period = found[3] or found[4]
+    whole = match[1]
+    fixed = match[2]
+    period = match[3] or match[4]
     if period is None:
-        again = re.fullmatch(r"(\d*?)(\d+?)\2{2,}", fixed)
-        if again is None:
+        repetition = re.fullmatch(r"(\d*?)(\d+?)\2{2,}", fixed)
+        if repetition is None:
             return _digits(f"{whole or '0'}.{fixed}")
-        fixed, period = again[1], again[2]
+        fixed, period = repetition[1], repetition[2]
     scale = Fraction(10) ** len(fixed)
     return (
         _digits(whole or "0")
@@ -180,8 +182,8 @@ def _repeating(found: re.Match[str]) -> Fraction:
 def _based(text: str) -> Numeral:
     digits, _, subscript = text.rpartition("_")
     digits = digits.strip(" ()")
-    named = re.sub(r"\\text|[{} ]", "", subscript)
-    base = _BASES.get(named) or int(named)
+    base_name = re.sub(r"\\text|[{} ]", "", subscript)
+    base = _BASES.get(base_name) or int(base_name)
     if not 2 <= base <= 36:
         raise ValueError(text)
     return Numeral(Fraction(int(digits, base)), base=base, digits=digits.lstrip("0").upper() or "0")

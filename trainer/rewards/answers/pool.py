@@ -38,7 +38,7 @@ class CheckerPool:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self.close()
 
     def check(self, pairs: Sequence[Pair]) -> list[Verdict]:
@@ -47,23 +47,23 @@ class CheckerPool:
         An answer of None asks whether the reference itself can be used: correct or unparsable. Answers of more than
         `MAX_ANSWER_CHARACTERS` are unparsable.
         """
-        known = {pair: Verdict.unparsable for pair in pairs if pair[1] and len(pair[1]) > MAX_ANSWER_CHARACTERS}
-        known |= {pair: Verdict.correct for pair in pairs if pair[0].text == pair[1]}
-        asked = [pair for pair in dict.fromkeys(pairs) if pair not in known]
-        replies = self._pool.ask([_request(*pair) for pair in asked])
-        known |= {
+        verdicts = {pair: Verdict.unparsable for pair in pairs if pair[1] and len(pair[1]) > MAX_ANSWER_CHARACTERS}
+        verdicts |= {pair: Verdict.correct for pair in pairs if pair[0].text == pair[1]}
+        pending = [pair for pair in dict.fromkeys(pairs) if pair not in verdicts]
+        replies = self._pool.ask([_request(*pair) for pair in pending])
+        verdicts |= {
             pair: Verdict.timed_out if reply is None else Verdict(reply)
-            for pair, reply in zip(asked, replies, strict=True)
+            for pair, reply in zip(pending, replies, strict=True)
         }
-        return [known[pair] for pair in pairs]
+        return [verdicts[pair] for pair in pairs]
 
     def try_quickly(self, references: Sequence[Reference]) -> list[Verdict]:
-        """`trainer.rewards.answers.checker.try_quickly` for each reference."""
+        """Tests each reference with the fast parser. The verdict is timed_out if it needs the slow one."""
         replies = self._pool.ask([_request(reference, None, "try_quickly") for reference in references])
         return [Verdict.timed_out if reply is None else Verdict(reply) for reply in replies]
 
     def write_tests(self, references: Sequence[Reference]) -> list[list[tuple[str, bool]] | None]:
-        """`trainer.rewards.answers.forms.tests_of` for each reference; None if that fails or exceeds a limit."""
+        """Builds (answer, is correct) pairs for each reference; None if that fails or exceeds a limit."""
         tests: list[list[tuple[str, bool]] | None] = []
         for reply in self._pool.ask([_request(reference, None, "tests_of") for reference in references]):
             if reply is None or reply == Verdict.unparsable:

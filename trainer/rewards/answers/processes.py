@@ -59,40 +59,40 @@ class ProcessPool:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self.close()
 
     def ask(self, requests: Sequence[str]) -> list[str | None]:
         """The reply to each request, each a single line; None if the process died."""
-        known: dict[str, str | None] = {}
+        replies: dict[str, str | None] = {}
         try:
-            self._answer(deque(dict.fromkeys(requests)), known)
+            self._process_requests(deque(dict.fromkeys(requests)), replies)
         except BaseException:  # a reply that nobody reads would be taken for that of the next request
             self.close()
             raise
-        return [known[request] for request in requests]
+        return [replies[request] for request in requests]
 
     def close(self) -> None:
         for process in self._running:
             process.kill()
         self._running.clear()
 
-    def _answer(self, waiting: deque[str], known: dict[str, str | None]) -> None:
-        """Moves every request from `waiting` to `known`."""
+    def _process_requests(self, waiting: deque[str], replies: dict[str, str | None]) -> None:
+        """Sends all waiting requests to the processes, and stores the results in `replies`."""
         self._running = [process for process in self._running if not process.ended]  # killed for memory while idle
         while len(self._running) < min(self._processes, len(waiting)):
             self._running.append(_Process(self._worker, *self._limits))
         while waiting or any(process.request is not None for process in self._running):
-            for at, process in enumerate(self._running):
+            for index, process in enumerate(self._running):
                 if waiting and process.idle:
                     # From both ends: requests for the same reference are next to each other, and each process caches
                     # references.
-                    process.begin(waiting.pop() if at % 2 else waiting.popleft())
+                    process.begin(waiting.pop() if index % 2 else waiting.popleft())
             for process in _with_news(self._running):
                 request, started = process.request, process.started
                 reply = process.reply()
                 if request is not None and started:
-                    known[request] = reply
+                    replies[request] = reply
                 if process.dead:
                     self._running.remove(process)
                     self._running.append(_Process(self._worker, *self._limits))
@@ -143,9 +143,9 @@ class _Process:
 
     def reply(self) -> str | None:
         """The reply to `request`; None if the process died or is starting. Call it after output or the deadline."""
-        line = self._line() if self._has_output() else b""
+        line = self._read_line() if self._has_output() else b""
         if not self.started:
-            self._start(line.decode().strip())
+            self._handle_greeting(line.decode().strip())
             return None
         if not line:
             self.kill()
@@ -159,7 +159,7 @@ class _Process:
         self._process.kill()
         self._process.communicate()
 
-    def _line(self) -> bytes:
+    def _read_line(self) -> bytes:
         """The line that the process has begun to write. Empty if it ends before the line does."""
         parts = [os.read(self.fileno(), 65536)]
         while parts[-1] and not parts[-1].endswith(b"\n"):
@@ -171,26 +171,26 @@ class _Process:
             selector.register(self, selectors.EVENT_READ)
             return bool(selector.select(0))
 
-    def _start(self, greeting: str) -> None:
+    def _handle_greeting(self, greeting: str) -> None:
         if greeting == "ready":
             self.started = True
             return
         self.kill()
         if greeting.startswith("error: "):
             raise WorkerError(f"{self._worker.needs} does not work here: {greeting.removeprefix('error: ')}")
-        why = f"exit code {self._process.returncode}" if self._process.returncode != -9 else "no answer in time"
+        reason = f"exit code {self._process.returncode}" if self._process.returncode != -9 else "no answer in time"
         raise WorkerError(
-            f"a checking process did not start ({why}); run it by hand to see more: python {self._worker.script} 3 0"
+            f"a checking process did not start ({reason}); run it by hand to see more: python {self._worker.script} 3 0"
         )
 
 
 def _with_news(processes: Iterable[_Process]) -> list[_Process]:
     """Waits for output or a deadline of the processes that are starting or busy, and returns all that have either."""
-    at_work = [process for process in processes if not process.idle]
+    busy = [process for process in processes if not process.idle]
     with selectors.DefaultSelector() as selector:
-        for process in at_work:
+        for process in busy:
             selector.register(process, selectors.EVENT_READ, process)
-        nearest = min(process.deadline for process in at_work)
-        spoken = [key.data for key, _ in selector.select(max(0.0, nearest - time.monotonic()))]
+        next_deadline = min(process.deadline for process in busy)
+        with_output = [key.data for key, _ in selector.select(max(0.0, next_deadline - time.monotonic()))]
     now = time.monotonic()
-    return [process for process in at_work if process in spoken or process.deadline <= now]
+    return [process for process in busy if process in with_output or process.deadline <= now]

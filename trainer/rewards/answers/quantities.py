@@ -36,34 +36,34 @@ _ORDINAL = re.compile(r"^(?:\^ ?\{?)? ?(?:\\(?:text|mathrm)\{ ?)?(?:st|nd|rd|th)
 
 def quantity(text: str, lenient: bool = False) -> Quantity | None:
     r"""A number with or without a unit: ``\$1,251.50``, ``864 \text{ inches}^2``, ``18 apples``, ``3.5 million``."""
-    money = _SIGN_OF_MONEY.match(text)
-    if money:
-        sign = re.sub(r"^(?:US|A|C)|\.$", "", money[2])
-        paid = quantity(money[1] + text[money.end() :])
-        if paid is None or (paid.unit is not None and paid.unit != units.unit(sign)):
+    currency = _SIGN_OF_MONEY.match(text)
+    if currency:
+        sign = re.sub(r"^(?:US|A|C)|\.$", "", currency[2])
+        amount = quantity(currency[1] + text[currency.end() :])
+        if amount is None or (amount.unit is not None and amount.unit != units.unit(sign)):
             return None
-        return replace(paid, unit=units.unit(sign))
+        return replace(amount, unit=units.unit(sign))
     whole = numeral(text)
     if whole is not None:
         return Quantity(whole)
     spelled = SPELLED.get(re.sub(r"\\text|[{}\s]", "", text).lower())
     if spelled is not None:
         return Quantity(Numeral(Fraction(spelled)))
-    found = leading(text)
-    if found is None:
+    prefix = leading(text)
+    if prefix is None:
         return None
-    read, rest = found
-    return _with_unit(read, rest, lenient)
+    number, rest = prefix
+    return _with_unit(number, rest, lenient)
 
 
-def _with_unit(read: Numeral, rest: str, lenient: bool) -> Quantity | None:
+def _with_unit(number: Numeral, rest: str, lenient: bool) -> Quantity | None:
     if re.fullmatch(r"[\s-]+", rest):  # some programs write -5 as 5-, and other times a line was cut off
         return None
     rest = _ORDINAL.sub("", rest)
     plain = without_text(rest)
     magnitude = re.match(r"\s*([a-zA-Z]+)\b\s*(.*)", plain, re.DOTALL)
-    if magnitude and (times := _MAGNITUDES.get(magnitude[1].lower().removesuffix("s"))):
-        scaled = Numeral(read.value * times, read.decimal)
+    if magnitude and (factor := _MAGNITUDES.get(magnitude[1].lower().removesuffix("s"))):
+        scaled = Numeral(number.value * factor, number.decimal)
         return Quantity(scaled) if not magnitude[2] else _with_unit(scaled, " " + magnitude[2], lenient)
     words = re.findall(r"[A-Za-z]+", re.sub(r"\\(?:text|mathrm|circ|cdot|times|mu|Omega)(?![a-z])", " ", rest))
     if any(word.lower() in _CHANGING for word in words) or re.search(
@@ -75,7 +75,7 @@ def _with_unit(read: Numeral, rest: str, lenient: bool) -> Quantity | None:
     unit = units.unit(rest)
     if unit is None:
         return None
-    return Quantity(read, unit if unit.dimensions else None)
+    return Quantity(number, unit if unit.dimensions else None)
 
 
 def in_a_sentence(text: str) -> Quantity | None:
@@ -85,11 +85,11 @@ def in_a_sentence(text: str) -> Quantity | None:
     words = re.findall(r"[a-z]+", plain.lower())
     if sum(len(word) > 2 for word in words) < 2 or any(len(word) < 3 and word not in _SHORT for word in words):
         return None
-    changed = (_CHANGING - {"is"} | _DENYING) & set(words) or re.search(r"[=+*^_<>\\|]|\d\s*[-:]", plain)
-    if len(numbers) != 1 or changed:
+    is_modified = (_CHANGING - {"is"} | _DENYING) & set(words) or re.search(r"[=+*^_<>\\|]|\d\s*[-:]", plain)
+    if len(numbers) != 1 or is_modified:
         return None
-    found = numeral(numbers[0].rstrip(","))
-    return None if found is None else Quantity(found)
+    number = numeral(numbers[0].rstrip(","))
+    return None if number is None else Quantity(number)
 
 
 def _may_be_symbols(rest: str) -> bool:
@@ -116,8 +116,8 @@ def _is_product(words: Sequence[str]) -> bool:
 
 
 def clock(text: str) -> Clock | None:
-    found = _CLOCK.fullmatch(re.sub(r"(\d) (?:\\text\{ ?)?to ?\}? (\d)", r"\1:\2", text))
-    if found is None:
+    match = _CLOCK.fullmatch(re.sub(r"(\d) (?:\\text\{ ?)?to ?\}? (\d)", r"\1:\2", text))
+    if match is None:
         return None
-    parts = [found[1], *re.findall(r"\d+(?:\.\d+)?", found[2])]
-    return Clock(tuple(Fraction(part) for part in parts), re.sub(r"[^apm]", "", (found[3] or "").lower()))
+    parts = [match[1], *re.findall(r"\d+(?:\.\d+)?", match[2])]
+    return Clock(tuple(Fraction(part) for part in parts), re.sub(r"[^apm]", "", (match[3] or "").lower()))

@@ -1,4 +1,4 @@
-r"""Reads what an answer means: first its structure, then the numbers and words in it.
+r"""Parses an answer: first its structure, then the numbers and words in it.
 
 Formulas stay text: `trainer.rewards.answers.formulas` parses them, in a process that can be killed. Pure.
 """
@@ -49,7 +49,7 @@ _SET_BUILDER = re.compile(r"\\\{\s*\(?[\w, ]+\)?\s*(?:\\in\s*\\mathbb\{R\}\s*)?[
 
 
 def read(text: str, lenient: bool = False) -> list[Reading]:
-    r"""The possible readings of a raw answer, the most likely first; empty if there is none.
+    r"""Returns the possible parses of a raw answer, the most likely first; empty if there is none.
 
     There are several only for ambiguous notation: ``1,251`` may be a number or a list. With `lenient`, a number before
     a letter (5 m) is one with a unit. Use it if the question asks for a number.
@@ -58,12 +58,12 @@ def read(text: str, lenient: bool = False) -> list[Reading]:
     if not text or text in ("?", "-"):
         return []
     plain = without_thousands(text)
-    found = [_one(plain, lenient)]
+    parses = [_one(plain, lenient)]
     if plain != text and not re.search(r",0\d\d|,\d{3},", text) and re.search(r"(?<![\d,.])\d{1,3}(?![\d,.]*\d)", text):
-        found += [_one(text, lenient)]  # 100, 200,300 may be three numbers
+        parses += [_one(text, lenient)]  # 100, 200,300 may be three numbers
     if re.fullmatch(r"[\d,]+", text) and "," in text:
-        found += [_several([_one(part, lenient) for part in text.split(",")])]
-    return found
+        parses += [_several([_one(part, lenient) for part in text.split(",")])]
+    return parses
 
 
 def without_thousands(text: str) -> str:
@@ -72,12 +72,12 @@ def without_thousands(text: str) -> str:
 
 
 def read_reference(text: str, lenient: bool = False) -> list[Reading]:
-    r"""The readings of a reference.
+    r"""Returns the possible parses of a reference.
 
     If it gives two forms, like ``x<2:(-\infty,2)`` or ``12\pi \approx 37.7``, those of both. In an answer, two forms
     would be two guesses.
     """
-    return [reading for form in (text, *two_forms(text)) for reading in read(form, lenient)]
+    return [parsed for form in (text, *two_forms(text)) for parsed in read(form, lenient)]
 
 
 def _one(text: str, lenient: bool) -> Reading:
@@ -87,10 +87,10 @@ def _one(text: str, lenient: bool) -> Reading:
     number = quantity(text, lenient)
     if number is not None and (lenient or not _is_tuple(text)):
         return number
-    for reader in (clock, choice, everything, words, _union, _list, _matrix, _relation, _bracketed, _plus_minus):
-        found = reader(text)
-        if found is not None:
-            return found
+    for parse in (clock, choice, everything, words, _union, _list, _matrix, _relation, _bracketed, _plus_minus):
+        parsed = parse(text)
+        if parsed is not None:
+            return parsed
     return _formula(text)
 
 
@@ -104,13 +104,13 @@ def _is_tuple(text: str) -> bool:
 
 def _formula(text: str) -> Formula:
     r"""The formula, with its unit if it has one: ``12\pi \text{ cm}^2``, ``70\sqrt{2} feet``."""
-    found = _MEASURED.fullmatch(text)
-    unit = units.unit(found[2]) if found else None
-    if found is None or unit is None or not unit.dimensions or not _is_measure(found[2]):
+    match = _MEASURED.fullmatch(text)
+    unit = units.unit(match[2]) if match else None
+    if match is None or unit is None or not unit.dimensions or not _is_measure(match[2]):
         return Formula(text)
-    if "\\text" in found[1] or not re.search(r"[\d\\^+]", found[1]):  # words before the unit are not a formula
+    if "\\text" in match[1] or not re.search(r"[\d\\^+]", match[1]):  # words before the unit are not a formula
         return Formula(text)
-    return Formula(found[1].strip(), unit)
+    return Formula(match[1].strip(), unit)
 
 
 def _is_measure(text: str) -> bool:
@@ -125,24 +125,24 @@ def _inner(text: str) -> Reading:
 
 def _union(text: str) -> Reading | None:
     parts = [part for part in split_top(text, _CUP) if part.strip(", ")]
-    named = re.match(r"(\w|\([\w, ]+\))\s*\\in\s*(.*)", text, re.DOTALL)
-    if named and not any(mark in named[2] for mark in (r"\mathbb{Z}", "=")):
-        return _inner(named[2])
+    membership = re.match(r"(\w|\([\w, ]+\))\s*\\in\s*(.*)", text, re.DOTALL)
+    if membership and not any(mark in membership[2] for mark in (r"\mathbb{Z}", "=")):
+        return _inner(membership[2])
     return Union(tuple(_open(_inner(part.strip(", "))) for part in parts)) if len(parts) > 1 else None
 
 
-def _open(reading: Reading) -> Reading:
+def _open(parsed: Reading) -> Reading:
     """A pair in a union becomes an interval."""
-    if isinstance(reading, Point) and len(reading.items) == 2:
-        return Interval(*reading.items, (False, False))
-    return reading
+    if isinstance(parsed, Point) and len(parsed.items) == 2:
+        return Interval(*parsed.items, (False, False))
+    return parsed
 
 
 def _list(text: str) -> Reading | None:
     parts = [part for part in split_top(text, _COMMA) if part]
     if len(parts) < 2:
         return None
-    halves = [_inner(part) for part in cut] if len(cut := split_top(text, _AND)) > 1 else []
+    halves = [_inner(part) for part in conjuncts] if len(conjuncts := split_top(text, _AND)) > 1 else []
     if halves and all(_is_bound(half) for half in halves):
         return Both(tuple(halves))
     if any(re.search(r"\\text\{\s*(?!and|or)(?:where|for|if|when)", part) for part in parts):
@@ -162,25 +162,25 @@ def _together(items: Sequence[Reading], text: str) -> Reading:
     alternatives = re.search(r"(?<![a-zA-Z])or(?![a-zA-Z])|\\(?:lor|vee)(?![a-z])", text)
     low = [item.low for item in items if isinstance(item, Interval) and item.high is None]
     high = [item.high for item in items if isinstance(item, Interval) and item.low is None]
-    apart = len(low) == len(high) == 1 and _below(high[0], low[0])
-    joined = bool(alternatives) or apart or any(isinstance(item, Named) for item in items)
-    return Union(tuple(items)) if joined else Both(tuple(items))
+    are_disjoint = len(low) == len(high) == 1 and _below(high[0], low[0])
+    is_union = bool(alternatives) or are_disjoint or any(isinstance(item, Named) for item in items)
+    return Union(tuple(items)) if is_union else Both(tuple(items))
 
 
-def _names(reading: Reading) -> list[str]:
-    parts = reading.parts if isinstance(reading, Union) else (reading,)
+def _names(parsed: Reading) -> list[str]:
+    parts = parsed.parts if isinstance(parsed, Union) else (parsed,)
     return [part.name for part in parts if isinstance(part, Interval | Named)]
 
 
-def _below(one: Reading | None, other: Reading | None) -> bool:
-    return isinstance(one, Quantity) and isinstance(other, Quantity) and one.numeral.value <= other.numeral.value
+def _below(first: Reading | None, second: Reading | None) -> bool:
+    return isinstance(first, Quantity) and isinstance(second, Quantity) and first.numeral.value <= second.numeral.value
 
 
-def _is_bound(reading: Reading) -> bool:
-    """Whether the reading is an inequality, or excludes a value (x is not 3)."""
-    if isinstance(reading, Union):
-        return all(_is_bound(part) for part in reading.parts)
-    return isinstance(reading, Interval) and bool(reading.name)
+def _is_bound(parsed: Reading) -> bool:
+    """Whether the answer is an inequality, or excludes a value (x is not 3)."""
+    if isinstance(parsed, Union):
+        return all(_is_bound(part) for part in parsed.parts)
+    return isinstance(parsed, Interval) and bool(parsed.name)
 
 
 def _several(items: Sequence[Reading]) -> Several:
@@ -194,11 +194,11 @@ def _several(items: Sequence[Reading]) -> Several:
 
 
 def _matrix(text: str) -> Reading | None:
-    found = _ENVIRONMENT.fullmatch(text.strip("()[] ") if text[:1] in "([" and "\\begin" in text[:10] else text)
-    if found is None:
+    match = _ENVIRONMENT.fullmatch(text.strip("()[] ") if text[:1] in "([" and "\\begin" in text[:10] else text)
+    if match is None:
         angled = re.fullmatch(r"(?:\\langle|<)(.*)(?:\\rangle|>)", text, re.DOTALL)
         return Point(tuple(_inner(part) for part in split_top(angled[1], re.compile(",")))) if angled else None
-    rows = [row for row in re.split(r"\\\\(?:\[[^\]]*\])?|\\cr", found[2].replace(r"\hline", "")) if row.strip()]
+    rows = [row for row in re.split(r"\\\\(?:\[[^\]]*\])?|\\cr", match[2].replace(r"\hline", "")) if row.strip()]
     return Matrix(tuple(tuple(_inner(cell) for cell in row.split("&")) for row in rows))
 
 
@@ -230,10 +230,10 @@ def _bracketed(text: str) -> Reading | None:
 def _closes_last(text: str) -> bool:
     """Whether the last character of `text` closes its first bracket. Intervals mix both kinds of brackets."""
     depth = 0
-    for at, character in enumerate(text):
+    for index, character in enumerate(text):
         depth += (character in "([") - (character in ")]")
         if depth == 0:
-            return at == len(text) - 1
+            return index == len(text) - 1
     return False
 
 

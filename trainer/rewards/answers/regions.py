@@ -11,39 +11,39 @@ from minrl.trainer.rewards.answers.readings import Both, Formula, Interval, Name
 from minrl.trainer.rewards.answers.spelled import latex_of
 
 
-def same_region(one: Reading, other: Reading) -> bool:
+def same_region(reference: Reading, answer: Reading) -> bool:
     """Whether two unions or intersections of intervals contain the same numbers. False if an end is not a number."""
-    first, second = _region(one), _region(other)
+    first, second = _region(reference), _region(answer)
     return first is not None and second is not None and first.symmetric_difference(second) is sympy.S.EmptySet
 
 
-def _region(reading: Reading) -> sympy.Set | None:
-    match reading:
+def _region(answer: Reading) -> sympy.Set | None:
+    match answer:
         case Interval():
-            low = _end(reading.low, -sympy.oo)
-            high = _end(reading.high, sympy.oo)
+            low = _end(answer.low, -sympy.oo)
+            high = _end(answer.high, sympy.oo)
             if low is None or high is None:
                 return None
-            return sympy.Interval(low, high, not reading.closed[0], not reading.closed[1])
+            return sympy.Interval(low, high, not answer.closed[0], not answer.closed[1])
         case Union(parts) | Several(parts):
             return _joined(sympy.Union, parts)
         case Both(parts):
             return _joined(sympy.Intersection, parts)
         case Named():
-            return _region(reading.value)
-    value = _end(reading, None)
+            return _region(answer.value)
+    value = _end(answer, None)
     return None if value is None else sympy.FiniteSet(value)
 
 
-def _joined(join: Any, parts: tuple[Reading, ...]) -> sympy.Set | None:
+def _joined(operation: Any, parts: tuple[Reading, ...]) -> sympy.Set | None:
     sets = [_region(part) for part in parts]
-    return None if any(each is None for each in sets) else join(*sets)
+    return None if any(subset is None for subset in sets) else operation(*sets)
 
 
-def _end(reading: Reading | None, otherwise: sympy.Expr | None) -> sympy.Expr | None:
-    if reading is None:
-        return otherwise
-    if not isinstance(reading, Quantity | Formula):
+def _end(answer: Reading | None, default: sympy.Expr | None) -> sympy.Expr | None:
+    if answer is None:
+        return default
+    if not isinstance(answer, Quantity | Formula):
         return None
-    value = parsed(latex_of(reading)).formula.doit()
+    value = parsed(latex_of(answer)).formula.doit()
     return value if value.is_extended_real else None

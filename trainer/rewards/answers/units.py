@@ -123,7 +123,7 @@ def known(word: str) -> bool:
 
 @lru_cache(maxsize=4096)
 def unit(text: str) -> Unit | None:
-    r"""The unit in `text`, which `notation.clean` has prepared.
+    r"""Parses the unit in a text from `notation.normalize_latex`.
 
     None if it is not a unit but a formula or a sentence.
     """
@@ -131,16 +131,16 @@ def unit(text: str) -> Unit | None:
     text = text.replace(r"\$", "$").replace(r"^\circ", "°").replace(r"\cdot", " ").replace(r"\times", " ")
     text = re.sub(r"\\mu\s*", "μ", text).replace(r"\Omega", "Ω").replace("%", " % ").replace("°", " ° ")
     text = re.sub(r"\bper\b", "/", text).strip(" .()")
-    over, *under = text.split("/")
+    numerator, *denominators = text.split("/")
     powers: dict[str, int] = {}
     factor = Fraction(1)
-    for sign, part in [(1, over), *((-1, part) for part in under)]:
-        read = _product(part)
-        if read is None or (sign < 0 and not read):
+    for sign, part in [(1, numerator), *((-1, part) for part in denominators)]:
+        terms = _product(part)
+        if terms is None or (sign < 0 and not terms):
             return None
-        for dimension, each, power in read:
+        for dimension, term_factor, power in terms:
             powers[dimension] = powers.get(dimension, 0) + sign * power
-            factor *= each ** (sign * power)
+            factor *= term_factor ** (sign * power)
     if abs(powers.get("part", 0)) > 1:  # 5%% has no meaning
         return None
     dimensions = tuple(sorted((name, power) for name, power in _base(powers).items() if power))
@@ -155,27 +155,27 @@ def _base(powers: dict[str, int]) -> dict[str, int]:
 
 def _product(text: str) -> list[tuple[str, Fraction, int]] | None:
     """Dimension, factor and power of each word. Powers may come after (cm^2, feet squared) or before (square feet)."""
-    read = list[tuple[str, Fraction, int]]()
-    before = 1
+    terms = list[tuple[str, Fraction, int]]()
+    prefix_power = 1
     for word in re.findall(r"[^\s^-]+(?:\^-?\d)?|\^\S*", re.sub(r"\s*\^\s*\{?\s*(-?\d)\s*\}?", r"^\1", text)):
         name, _, power = word.strip(".,;:()").partition("^")
         if (not name and not power) or name.lower() == "of":
             continue
-        if (spoken := _POWERS.get(name.lower())) and not power:
-            if name.lower().endswith("ed") and read:
-                read[-1] = (*read[-1][:2], spoken)
+        if (word_power := _POWERS.get(name.lower())) and not power:
+            if name.lower().endswith("ed") and terms:
+                terms[-1] = (*terms[-1][:2], word_power)
             else:
-                before = spoken
+                prefix_power = word_power
             continue
-        if name.lower() in ("degree", "degrees", "°") and read:
+        if name.lower() in ("degree", "degrees", "°") and terms:
             return None
         if not re.fullmatch(r"[^\W\d_]+|[$€£¥₹%°¢]", name) or (power and not re.fullmatch(r"-?\d", power)):
             return None
-        found = _SPELLINGS.get(name) or _SPELLINGS.get(_singular(name))
-        for dimension, factor, times in found or [(_singular(name), Fraction(1), 1)]:
-            read.append((dimension, factor, times * (int(power) if power else before)))
-        before = 1
-    return read
+        definition = _SPELLINGS.get(name) or _SPELLINGS.get(_singular(name))
+        for dimension, factor, exponent in definition or [(_singular(name), Fraction(1), 1)]:
+            terms.append((dimension, factor, exponent * (int(power) if power else prefix_power)))
+        prefix_power = 1
+    return terms
 
 
 def _singular(word: str) -> str:
@@ -189,7 +189,7 @@ def _singular(word: str) -> str:
 
 
 def _spellings() -> dict[str, list[tuple[str, Fraction, int]]]:
-    read: dict[str, list[tuple[str, Fraction, int]]] = {}
+    spellings: dict[str, list[tuple[str, Fraction, int]]] = {}
     for line in _TABLE.strip().splitlines():
         meaning, _, words = line.partition(": ")
         parts = list[tuple[str, Fraction, int]]()
@@ -197,10 +197,10 @@ def _spellings() -> dict[str, list[tuple[str, Fraction, int]]]:
             dimension, factor = part.split(" ")
             parts.append((dimension, Fraction(factor), power))
         for word in words.split(" "):
-            read[word] = parts
+            spellings[word] = parts
             if not _SHORT.match(word):
-                read[word.lower()] = parts
-    return read
+                spellings[word.lower()] = parts
+    return spellings
 
 
 _SPELLINGS = _spellings()

@@ -36,23 +36,23 @@ _VOWELS = re.compile(r"[aeiouy]")
 
 def choice(text: str) -> Choice | None:
     plain = without_text(text).strip()
-    if called := _CALLED.fullmatch(plain[:1].lower() + plain[1:]):
-        text = f"({called[1]}) {called[2] or ''}".strip()
+    if named_choice := _CALLED.fullmatch(plain[:1].lower() + plain[1:]):
+        text = f"({named_choice[1]}) {named_choice[2] or ''}".strip()
     elif with_text := _WITH_TEXT.fullmatch(text):
         text = f"({with_text[1]}) {with_text[2]}"
-    found = _CHOICE.fullmatch(text)
-    if found is None:
+    match = _CHOICE.fullmatch(text)
+    if match is None:
         return None
-    letter, rest = next((found[at], found[at + 1] or "") for at in (1, 3, 5, 7) if found[at])
+    letter, rest = next((match[group], match[group + 1] or "") for group in (1, 3, 5, 7) if match[group])
     if rest.strip() and (re.match(r"\s*[\^_+\-*/=(\[{,;]", rest) or _OTHER_CHOICE.search(rest)):
         return None
-    return Choice(letter, found[7] is None, rest)
+    return Choice(letter, match[7] is None, rest)
 
 
 def everything(text: str) -> Interval | None:
-    found = re.sub(r"\\text|[{}\s]", "", text).lower()
-    said = text.replace(" ", "") if "\\" in text else found
-    return Interval(None, None, (False, False)) if said in _EVERYTHING or found in _EVERYTHING else None
+    plain = re.sub(r"\\text|[{}\s]", "", text).lower()
+    compact = text.replace(" ", "") if "\\" in text else plain
+    return Interval(None, None, (False, False)) if compact in _EVERYTHING or plain in _EVERYTHING else None
 
 
 def words(text: str) -> Words | None:
@@ -71,21 +71,21 @@ def words(text: str) -> Words | None:
     words = re.findall(r"[A-Za-z][A-Za-z'.]*", plain)
     if not (r"\text" in text and len("".join(words)) > 1) and not any(is_word(word.strip(".'")) for word in words):
         return None
-    said = spoken(plain)
-    return Words(_SAID.get(said, said)) if said else None
+    normalized = spoken(plain)
+    return Words(_SAID.get(normalized, normalized)) if normalized else None
 
 
 def same_words(reference: str, answer: str) -> bool:
     """Whether two texts mean the same. The answer may be a short sentence: the series converges, yes he does."""
     if reference == answer:
         return True
-    said = answer.split()
-    if not said or _DENIED & set(said) - set(reference.split()):
+    answer_words = answer.split()
+    if not answer_words or _DENIED & set(answer_words) - set(reference.split()):
         return False
     if reference in ("yes", "no"):
-        return said[0] == reference
+        return answer_words[0] == reference
     before = set(answer.removesuffix(f" {reference}").split())
-    if not answer.endswith(f" {reference}") or len(said) > 8 or before & set(reference.split()):
+    if not answer.endswith(f" {reference}") or len(answer_words) > 8 or before & set(reference.split()):
         return False
     return bool(_SAYING & before)
 
@@ -101,8 +101,8 @@ def is_word(word: str) -> bool:
         return word.lower() in _WORDS_OF_TWO or (len(word) == 2 and word[0].isupper() and word[1] in "aeiouy")
     if word.isupper():  # names of quantities, like MR and SRAC
         return False
-    voiced = _VOWELS.search(word.lower()) is not None
+    has_vowel = _VOWELS.search(word.lower()) is not None
     return (
-        voiced
+        has_vowel
         and (len(word) > 3 or word in ("odd", "yes", "red", "one", "two", "six", "ten", "all", "day", "cat", "dog"))
-    ) or (voiced and word[0].isupper() and word[1:].islower())
+    ) or (has_vowel and word[0].isupper() and word[1:].islower())

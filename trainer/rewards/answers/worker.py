@@ -2,7 +2,7 @@ r"""The script of the process that compares answers with references. `trainer.re
 
 It imports only other files of this package, so it starts as fast as SymPy. For each line ``[[<text>, <expects>,
 <tolerance>], <answer>]`` it writes the verdict. An answer of null asks whether the reference itself can be used:
-``correct`` or ``unparsable``. A third value names another function to call: `try_quickly` or `tests_of`.
+``correct`` or ``unparsable``. A third value names another function to call: "try_quickly" or "tests_of".
 `trainer.rewards.answers.guard` enforces the limits.
 """
 
@@ -28,14 +28,14 @@ def check(reference: Sequence[str], answer: str | None, function: str | None = N
     from minrl.trainer.rewards.answers.forms import tests_of
 
     text, expects, tolerance = reference
-    wanted = Reference(text, Expects(expects), tolerance)
+    expected = Reference(text, Expects(expects), tolerance)
     if function == "tests_of":
-        return json.dumps(tests_of(wanted))
+        return json.dumps(tests_of(expected))
     if function == "try_quickly":
-        return str(try_quickly(wanted))
+        return str(try_quickly(expected))
     if answer is None:
-        return "correct" if can_judge(wanted) else "unparsable"
-    return str(judge(wanted, answer))
+        return "correct" if can_judge(expected) else "unparsable"
+    return str(judge(expected, answer))
 
 
 def main(check: Check = check) -> None:
@@ -43,18 +43,18 @@ def main(check: Check = check) -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
     from minrl.trainer.rewards.answers.guard import seal, serve  # here, because it can be found only now
 
-    def answer(line: str) -> str:
+    def handle_request(line: str) -> str:
         return check(*json.loads(line))
 
-    def fault() -> str | None:
-        """Why no answer can be checked, or None. If all is well, it also seals the process."""
+    def find_startup_error() -> str | None:
+        """Why no answer can be checked, or None. If all is well, it also forbids side effects."""
         if check(PI, EQUAL) == "correct" and check(PI, UNEQUAL) == "wrong":
             seal()
             return None
         # if the parser does not match its runtime, everything fails, and all rewards would be 0
         return "it does not find 2 pi/4 equal to pi/2; install it again with its extra antlr4_9_3"
 
-    serve(answer, fault, beyond="unparsable")
+    serve(handle_request, find_startup_error, over_limit_reply="unparsable")
 
 
 if __name__ == "__main__":

@@ -22,29 +22,30 @@ class Cache:
         dtype: torch.dtype,
         device: torch.device,
     ) -> None:
-        self._held = torch.zeros(layers, 2, rows, kv_heads, positions, head_dim, dtype=dtype, device=device)
-        lines = torch.arange(2 * rows * kv_heads, device=device).view(2, rows, kv_heads).transpose(0, 1)
-        self._lines = lines.flatten(1) * positions  # [rows, 2 Hkv]: where each line begins in a layer, as [..., d]
+        self._keys_values = torch.zeros(layers, 2, rows, kv_heads, positions, head_dim, dtype=dtype, device=device)
+        heads = torch.arange(2 * rows * kv_heads, device=device).view(2, rows, kv_heads).transpose(0, 1)
+        # [rows, 2 Hkv]: where each head's keys or values begin in a layer that is viewed as [-1, d]
+        self._head_offsets = heads.flatten(1) * positions
 
-    def fill(self, layer: int, rows: Tensor, both: Tensor) -> None:
+    def fill(self, layer: int, rows: Tensor, keys_values: Tensor) -> None:
         """Writes keys and values [R, L, 2 Hkv, d] of positions 0 to L - 1 of `rows` [R]."""
-        length, kv_heads = both.shape[1], self._held.shape[3]
-        self._held[layer, :, rows, :, :length] = both.unflatten(2, (2, kv_heads)).permute(2, 0, 3, 1, 4)
+        length, kv_heads = keys_values.shape[1], self._keys_values.shape[3]
+        self._keys_values[layer, :, rows, :, :length] = keys_values.unflatten(2, (2, kv_heads)).permute(2, 0, 3, 1, 4)
 
-    def at(self, places: Tensor) -> Tensor:
-        """Where `append` writes the values at `places` [R] of the first R rows. It is the same for all layers."""
-        return self._lines[: len(places)] + places[:, None]
+    def at(self, positions: Tensor) -> Tensor:
+        """The indices [R, 2 Hkv] for `append`, for `positions` [R] of the first R rows. All layers share them."""
+        return self._head_offsets[: len(positions)] + positions[:, None]
 
-    def append(self, layer: int, where: Tensor, both: Tensor, reach: int) -> tuple[Tensor, Tensor]:
-        """Writes keys and values [R, 2 Hkv, d] at `where`, from `at`.
+    def append(self, layer: int, indices: Tensor, keys_values: Tensor, length: int) -> tuple[Tensor, Tensor]:
+        """Writes one token's keys and values [R, 2 Hkv, d] at `indices` [R, 2 Hkv].
 
-        Returns all keys and all values, [R, Hkv, reach, d].
+        Returns all keys and all values, [R, Hkv, length, d] each.
         """
-        held = self._held[layer]
-        held.view(-1, held.shape[-1])[where] = both
-        keys, values = held[:, : len(where), :, :reach]
+        layer_cache = self._keys_values[layer]
+        layer_cache.view(-1, layer_cache.shape[-1])[indices] = keys_values
+        keys, values = layer_cache[:, : len(indices), :, :length]
         return keys, values
 
     def move(self, sources: Tensor, targets: Tensor, reach: int) -> None:
         """Copies the first `reach` positions of rows `sources` to rows `targets`, in all layers."""
-        self._held[:, :, targets, :, :reach] = self._held[:, :, sources, :, :reach]
+        self._keys_values[:, :, targets, :, :reach] = self._keys_values[:, :, sources, :, :reach]

@@ -79,20 +79,20 @@ class Network:
         head = model.get_output_embeddings()
         self.vocabulary_size = len(head.weight)
         self._head = Projection((head,), dtype)
-        places = torch.arange(positions, device=self.embedding.device)[None]
-        cos, sin = body.rotary_emb(self.norm[None].float(), places)
+        position_ids = torch.arange(positions, device=self.embedding.device)[None]
+        cos, sin = body.rotary_emb(self.norm[None].float(), position_ids)
         half = self.head_dim // 2
         rotated = (self.heads + self.kv_heads) * self.head_dim
         rows = torch.arange(rotated + self.kv_heads * self.head_dim, device=self.embedding.device)
         paired = rows[:rotated].view(-1, 2, half).transpose(1, 2).flatten()
         order = torch.cat((paired, rows[rotated:]))
         self.layers = [_layer(layer, dtype, order) for layer in body.layers]
-        self._turns = torch.complex(cos[0, :, :half], sin[0, :, :half])
+        self._rotations = torch.complex(cos[0, :, :half], sin[0, :, :half])
         self._scales = torch.ones(self.heads + self.kv_heads, 1, device=self.embedding.device)
         self._scales[: self.heads] = self.head_dim**-0.5  # scales the attention scores, by scaling the queries
 
     def prefill(self, prompts: Sequence[tuple[int, ...]], cache: Cache, rows: Tensor) -> Tensor:
-        """[P, H]: the last state of each prompt. Common beginnings, such as a system text, are computed once.
+        """[P, H]: the last state of each prompt. Common prefixes, such as a system text, are computed once.
 
         Writes the keys and values of prompt p to the cache's row `rows[p]`.
         """
@@ -100,83 +100,83 @@ class Network:
         layout = rows_of(tree, device)
         columns = np.arange(max(map(len, prompts)))
         padded = np.stack([path.take(columns, mode="clip") for path in tree.paths])  # `step` hides the padding
-        tokens, depths, nodes = (torch.from_numpy(each).to(device) for each in (tree.tokens, tree.depths, padded))
+        tokens, depths, nodes = (torch.from_numpy(array).to(device) for array in (tree.tokens, tree.depths, padded))
 
-        def attend(number: int, queries: Tensor, both: Tensor) -> Tensor:
-            cache.fill(number, rows, both[nodes])
-            keys, values = both.chunk(2, 1)
+        def attend(layer_index: int, queries: Tensor, keys_values: Tensor) -> Tensor:
+            cache.fill(layer_index, rows, keys_values[nodes])
+            keys, values = keys_values.chunk(2, 1)
             if keys.is_cuda and keys.dtype is torch.float32:  # no kernel has groups in float32
-                keys, values = (each.repeat_interleave(self.heads // self.kv_heads, 1) for each in (keys, values))
+                keys, values = (tensor.repeat_interleave(self.heads // self.kv_heads, 1) for tensor in (keys, values))
             return attend_to_ancestors(queries, keys, values, layout, scale=1.0)
 
-        return self._forward(tokens, self._turns[depths], attend)[nodes[:, -1]]
+        return self._forward(tokens, self._rotations[depths], attend)[nodes[:, -1]]
 
-    def step(self, tokens: Tensor, places: Tensor, cache: Cache, reach: int) -> Tensor:
+    def step(self, tokens: Tensor, position_ids: Tensor, cache: Cache, reach: int) -> Tensor:
         """[R, H]: the states after one more token per row.
 
-        `tokens` [R] are at positions `places` [R], all below `reach`.
+        `tokens` [R] are at positions `position_ids` [R], all below `reach`.
         """
         rows = len(tokens)
-        beyond = torch.arange(reach, device=places.device) > places[:, None]
-        hidden = torch.zeros(rows, 1, 1, reach, dtype=self.dtype, device=places.device)
-        hidden = hidden.masked_fill_(beyond[:, None, None], -torch.inf)
-        where = cache.at(places)
+        is_future = torch.arange(reach, device=position_ids.device) > position_ids[:, None]
+        mask = torch.zeros(rows, 1, 1, reach, dtype=self.dtype, device=position_ids.device)
+        mask = mask.masked_fill_(is_future[:, None, None], -torch.inf)
+        write_indices = cache.at(position_ids)
 
-        def attend(number: int, queries: Tensor, both: Tensor) -> Tensor:
+        def attend(layer_index: int, queries: Tensor, keys_values: Tensor) -> Tensor:
             """Treats the queries of a group like a sequence, because all of them use the same keys.
 
             So no keys are copied.
             """
-            keys, values = cache.append(number, where, both, reach)
-            return _attended(queries.unflatten(1, (self.kv_heads, -1)), keys, values, hidden).flatten(1, 2)
+            keys, values = cache.append(layer_index, write_indices, keys_values, reach)
+            return _attended(queries.unflatten(1, (self.kv_heads, -1)), keys, values, mask).flatten(1, 2)
 
-        return self._forward(tokens, self._turns[places], attend)
+        return self._forward(tokens, self._rotations[position_ids], attend)
 
     def logits(self, states: Tensor) -> Tensor:
         """float32 logits [R, V] for states [R, H]."""
         return self._head(states.to(self.dtype)).float()
 
-    def _forward(self, tokens: Tensor, turns: Tensor, attend: Callable[[int, Tensor, Tensor], Tensor]) -> Tensor:
-        """States [N, H] of `tokens` [N], whose positions are rotated by `turns` [N, d / 2].
+    def _forward(self, tokens: Tensor, rotations: Tensor, attend: Callable[[int, Tensor, Tensor], Tensor]) -> Tensor:
+        """States [N, H] of `tokens` [N], whose positions are rotated by `rotations` [N, d / 2].
 
         `attend` gets queries [N, Hq, d], and keys and values together as [N, 2 Hkv, d].
         """
         states = functional.embedding(tokens, self.embedding).float()
-        turns = turns[:, None] * self._scales
-        for number, layer in enumerate(self.layers):
-            qkv = layer.qkv(self._normed(states, layer.before_attention))
-            qkv = self._turned(qkv.view(*tokens.shape, -1, self.head_dim), turns)
-            seen = attend(number, qkv[..., : self.heads, :], qkv[..., self.heads :, :])
-            states = states + layer.out(seen.reshape(*tokens.shape, -1))
-            both = layer.gate_up(self._normed(states, layer.before_mlp))
-            gate, up = both.chunk(2, -1)
+        rotations = rotations[:, None] * self._scales
+        for layer_index, layer in enumerate(self.layers):
+            qkv = layer.qkv(self._rms_norm(states, layer.before_attention))
+            qkv = self._apply_rope(qkv.view(*tokens.shape, -1, self.head_dim), rotations)
+            attended = attend(layer_index, qkv[..., : self.heads, :], qkv[..., self.heads :, :])
+            states = states + layer.out(attended.reshape(*tokens.shape, -1))
+            gate_up = layer.gate_up(self._rms_norm(states, layer.before_mlp))
+            gate, up = gate_up.chunk(2, -1)
             states = states + layer.down(functional.silu(gate).mul_(up))
-        return self._normed(states, self.norm)
+        return self._rms_norm(states, self.norm)
 
-    def _turned(self, qkv: Tensor, turns: Tensor) -> Tensor:
+    def _apply_rope(self, qkv: Tensor, rotations: Tensor) -> Tensor:
         """Rotates the queries and keys in `qkv` in place. A rotation is a product of complex numbers, in float32."""
-        turning = qkv[..., : len(self._scales), :]
-        wide = turning.float()
-        torch.view_as_complex(wide.unflatten(-1, (-1, 2))).mul_(turns)
-        if wide.dtype is not qkv.dtype:
-            turning.copy_(wide)
+        queries_keys = qkv[..., : len(self._scales), :]
+        upcast = queries_keys.float()
+        torch.view_as_complex(upcast.unflatten(-1, (-1, 2))).mul_(rotations)
+        if upcast.dtype is not qkv.dtype:
+            queries_keys.copy_(upcast)
         return qkv
 
-    def _normed(self, states: Tensor, weight: Tensor) -> Tensor:
+    def _rms_norm(self, states: Tensor, weight: Tensor) -> Tensor:
         return functional.rms_norm(states, weight.shape, weight, self.eps).to(self.dtype)
 
 
-def _attended(queries: Tensor, keys: Tensor, values: Tensor, hidden: Tensor) -> Tensor:
-    """The attention result [R, Hkv, G, d] for scaled queries. `hidden` [R, 1, 1, reach] is added to their scores.
+def _attended(queries: Tensor, keys: Tensor, values: Tensor, mask: Tensor) -> Tensor:
+    """The attention result [R, Hkv, G, d] for scaled queries. `mask` [R, 1, 1, L] is added to their scores.
 
     For one or a few float32 queries on a CPU, two matrix products and a softmax are faster than torch's fused kernel:
     by 1.3 to 1.9 times with 35 to 60 keys, and equally fast with a thousand. Other types need the fused kernel, which
     computes scores in float32.
     """
     if queries.dtype is not torch.float32 or queries.is_cuda:
-        return functional.scaled_dot_product_attention(queries, keys, values, attn_mask=hidden, scale=1.0)
+        return functional.scaled_dot_product_attention(queries, keys, values, attn_mask=mask, scale=1.0)
     scores = torch.matmul(queries, keys.transpose(-1, -2))
-    return torch.matmul(torch.softmax(scores.add_(hidden), -1), values)
+    return torch.matmul(torch.softmax(scores.add_(mask), -1), values)
 
 
 def _layer(layer: Any, dtype: torch.dtype, order: Tensor) -> Layer:

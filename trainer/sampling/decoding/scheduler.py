@@ -52,7 +52,7 @@ class Decoding:
     def __init__(
         self,
         network: Network,
-        ends: Sequence[int],
+        eos_ids: Sequence[int],
         at_once: int,
         positions: int,
         length: int,
@@ -61,8 +61,8 @@ class Decoding:
         sampling: Sampling = PLAIN,
     ) -> None:
         self._network = network
-        self._ends = frozenset(ends)
-        self._at_once = at_once
+        self._eos_ids = frozenset(eos_ids)
+        self._max_responses = at_once
         self._length = length
         self._device = device
         self._entropies = entropies
@@ -78,55 +78,56 @@ class Decoding:
         )
         self._rows: list[Row] = []
         self._uniforms = torch.zeros(at_once, length, dtype=torch.float64, device=device)
-        self._free = list(range(at_once))  # slots of `_uniforms`
+        self._free_slots = list(range(at_once))  # slots of `_uniforms`
 
     def run(self, groups: Sequence[Row]) -> None:
         """Samples the tokens of all responses. Those of a group share a prompt, and start together if possible."""
-        size = self._at_once
+        size = self._max_responses
         waiting = [group[i : i + size] for group in groups for i in range(0, len(group), size)][::-1]
         while waiting or self._rows:
-            if waiting and self._room_for(waiting):
-                self._admit(waiting)
+            if waiting and self._should_admit(waiting):
+                self._admit_waiting(waiting)
             else:
-                last = self._tensor([row[0].tokens[-1] for row in self._rows])
+                last_tokens = self._to_tensor([row[0].tokens[-1] for row in self._rows])
                 lengths = [_length(row) for row in self._rows]
-                self._take(self._network.step(last, self._tensor(lengths) - 1, self._cache, max(lengths)), 0)
+                states = self._network.step(last_tokens, self._to_tensor(lengths) - 1, self._cache, max(lengths))
+                self._take(states, 0)
 
-    def _room_for(self, waiting: Sequence[Row]) -> bool:
+    def _should_admit(self, waiting: Sequence[Row]) -> bool:
         """Whether to start more responses: a quarter of the slots are free, or all that wait fit.
 
         One prompt per pass is slow.
         """
-        return len(self._free) >= min(sum(map(len, waiting)), max(len(waiting[-1]), self._at_once // 4))
+        return len(self._free_slots) >= min(sum(map(len, waiting)), max(len(waiting[-1]), self._max_responses // 4))
 
-    def _admit(self, waiting: list[Row]) -> None:
+    def _admit_waiting(self, waiting: list[Row]) -> None:
         """Runs prompts through the network, and samples the first token of each of their responses."""
-        old = len(self._rows)
-        while waiting and len(waiting[-1]) <= len(self._free):
+        first_new_row = len(self._rows)
+        while waiting and len(waiting[-1]) <= len(self._free_slots):
             self._rows.append(waiting.pop())
             for response in self._rows[-1]:
-                response.slot = self._free.pop()
-        fresh = [response for row in self._rows[old:] for response in row]
-        numbers = uniforms([response.seed for response in fresh], self._length)
-        self._uniforms[self._tensor([response.slot for response in fresh])] = numbers.to(self._device)
-        self._take(self._prefill(old), old)
+                response.slot = self._free_slots.pop()
+        admitted = [response for row in self._rows[first_new_row:] for response in row]
+        numbers = uniforms([response.seed for response in admitted], self._length)
+        self._uniforms[self._to_tensor([response.slot for response in admitted])] = numbers.to(self._device)
+        self._take(self._prefill(first_new_row), first_new_row)
 
     def _prefill(self, first: int) -> Tensor:
         """[P, H]: the last state of the prompt of each row from `first` on, in passes that fit in memory."""
         prompts = [row[0].prompt for row in self._rows[first:]]
         passes = pack([len(prompt) for prompt in prompts], PREFILL_TOKENS)
         states = [
-            self._network.prefill([prompts[i] for i in places], self._cache, first + self._tensor(places))
-            for places in passes
+            self._network.prefill([prompts[i] for i in indices], self._cache, first + self._to_tensor(indices))
+            for indices in passes
         ]
-        return torch.cat(states)[self._tensor([place for places in passes for place in places]).argsort()]
+        return torch.cat(states)[self._to_tensor([index for indices in passes for index in indices]).argsort()]
 
     def _take(self, states: Tensor, first: int) -> None:
         """Samples a token for each response in the rows from `first` on. Rows split where their tokens differ."""
         rows = self._rows[first:]
-        following = list(enumerate(self._rows[:first]))
-        drawn = zip(rows, *self._draw(states, rows), strict=True)
-        for number, (row, tokens, logprobs, *entropies) in enumerate(drawn, first):
+        next_rows = list(enumerate(self._rows[:first]))
+        drawn = zip(rows, *self._sample_from_states(states, rows), strict=True)
+        for row_index, (row, tokens, logprobs, *entropies) in enumerate(drawn, first):
             by_token: dict[int, list[Response]] = {}
             for response, token, logprob in zip(row, tokens, logprobs, strict=False):  # shorter rows are padded
                 response.tokens.append(token)
@@ -135,45 +136,47 @@ class Decoding:
                     response.entropies.append(entropies[0][0])
                 if response.stop_check is not None:
                     response.is_stopped = response.stop_check(response.tokens)
-                if token in self._ends or response.is_stopped or len(response.tokens) == response.limit:
-                    self._free.append(response.slot)
+                if token in self._eos_ids or response.is_stopped or len(response.tokens) == response.limit:
+                    self._free_slots.append(response.slot)
                 else:
                     by_token.setdefault(token, []).append(response)
-            following += [(number, each) for each in by_token.values()]
-        self._arrange(following)
+            next_rows += [(row_index, branch) for branch in by_token.values()]
+        self._compact_rows(next_rows)
 
-    def _draw(self, states: Tensor, rows: Sequence[Row]) -> list[list[list[Any]]]:
+    def _sample_from_states(self, states: Tensor, rows: Sequence[Row]) -> list[list[list[Any]]]:
         """The results of `draw` as lists. Each line is as long as the largest row."""
         widest = max(map(len, rows))
-        slots = self._tensor([[response.slot for response in row] + [0] * (widest - len(row)) for row in rows])
-        uniform = self._uniforms[slots, self._tensor([len(row[0].tokens) for row in rows])[:, None]]
-        together = max(1, LOGITS // self._network.vocabulary_size)
+        slots = self._to_tensor([[response.slot for response in row] + [0] * (widest - len(row)) for row in rows])
+        uniform = self._uniforms[slots, self._to_tensor([len(row[0].tokens) for row in rows])[:, None]]
+        rows_per_chunk = max(1, LOGITS // self._network.vocabulary_size)
         parts = [
-            draw(shaped(self._network.logits(some), self._sampling), numbers, self._entropies, self._sampling.is_greedy)
-            for some, numbers in zip(states.split(together), uniform.split(together), strict=True)
+            draw(
+                shaped(self._network.logits(chunk), self._sampling), numbers, self._entropies, self._sampling.is_greedy
+            )
+            for chunk, numbers in zip(states.split(rows_per_chunk), uniform.split(rows_per_chunk), strict=True)
         ]
-        return [torch.cat(each).tolist() for each in zip(*parts, strict=True)]
+        return [torch.cat(tensors).tolist() for tensors in zip(*parts, strict=True)]
 
-    def _arrange(self, following: Sequence[tuple[int, Row]]) -> None:
-        """Makes `following` the active rows. Each comes with the row that has its keys and values.
+    def _compact_rows(self, next_rows: Sequence[tuple[int, Row]]) -> None:
+        """Makes `next_rows` the active rows. Each comes with the row that has its keys and values.
 
         A row stays where it is if it can. The others are copied to the gaps.
         """
         placed: dict[int, Row] = {}
         moving = []
-        for source, row in following:
-            if source < len(following) and source not in placed:
+        for source, row in next_rows:
+            if source < len(next_rows) and source not in placed:
                 placed[source] = row
             else:
                 moving.append((source, row))
         if moving:
-            gaps = [number for number in range(len(following)) if number not in placed]
+            gaps = [row_index for row_index in range(len(next_rows)) if row_index not in placed]
             sources, rows = zip(*moving, strict=True)
-            self._cache.move(self._tensor(sources), self._tensor(gaps), max(map(_length, rows)))
+            self._cache.move(self._to_tensor(sources), self._to_tensor(gaps), max(map(_length, rows)))
             placed.update(zip(gaps, rows, strict=True))
-        self._rows = [placed[number] for number in range(len(following))]
+        self._rows = [placed[row_index] for row_index in range(len(next_rows))]
 
-    def _tensor(self, numbers: Sequence[int] | Sequence[Sequence[int]]) -> Tensor:
+    def _to_tensor(self, numbers: Sequence[int] | Sequence[Sequence[int]]) -> Tensor:
         return torch.from_numpy(np.array(numbers, np.int64)).to(self._device)  # several times faster than torch.tensor
 
 
@@ -193,12 +196,13 @@ def uniforms(seeds: Sequence[int], length: int) -> Tensor:
     each would first ask the system for entropy.
     """
     bits = Philox(key=0)
-    generator, beginning = Generator(bits), bits.state
+    generator = Generator(bits)
+    initial_state = bits.state
     drawn = np.empty((len(seeds), length))
-    for line, seed in zip(drawn, seeds, strict=True):
-        beginning["state"]["key"][0] = seed
-        bits.state = beginning
-        generator.random(out=line)
+    for row, seed in zip(drawn, seeds, strict=True):
+        initial_state["state"]["key"][0] = seed
+        bits.state = initial_state
+        generator.random(out=row)
     return torch.from_numpy(drawn)
 
 
@@ -228,5 +232,5 @@ def draw(logits: Tensor, uniform: Tensor, entropies: bool, greedy: bool = False)
         cumulated = probabilities.cumsum(-1, dtype=torch.float64)
         target = uniform * cumulated[:, -1:]
         tokens = torch.searchsorted(cumulated, target, right=True).clamp_(max=logits.shape[-1] - 1)
-    found = tokens, logprobs.gather(-1, tokens)
-    return (*found, -(probabilities * logprobs).sum(-1, keepdim=True).expand_as(tokens)) if entropies else found
+    outputs = tokens, logprobs.gather(-1, tokens)
+    return (*outputs, -(probabilities * logprobs).sum(-1, keepdim=True).expand_as(tokens)) if entropies else outputs

@@ -20,13 +20,13 @@ def find_parent(
 ) -> EpisodeHistory | None:
     """The episode that shares the most tokens with `prefix`. In a tie, it is the one that `problem` comes from."""
     parent = None
-    most_shared = 0
+    max_shared = 0
     for history in (problem.episode_history, *others):
         if isinstance(history, EpisodeHistory) and history.environment == environment_key(problem):
             shared = _count_shared_tokens(prefix, history)
-            if shared > most_shared:
+            if shared > max_shared:
                 parent = history
-                most_shared = shared
+                max_shared = shared
     return parent
 
 

@@ -40,25 +40,33 @@ Message = Mapping[str, Any]
 
 
 class Dialogue:
-    """tokenizer: `offer_tools` has given it the `schemas`. ends: the tokens that end a turn.
+    """Parses a model's tool calls, and encodes what it reads between its turns.
 
-    response_template: the task's own, in place of the tokenizer's.
+    Args:
+        tokenizer: Must already have the `schemas` (`set_tool_schemas`).
+        eos_ids: The tokens that end a turn.
+        schemas: The JSON schemas of the task's tools.
+        response_template: The task's template, which replaces the tokenizer's.
     """
 
     def __init__(
         self,
         tokenizer: PreTrainedTokenizerBase,
-        ends: Sequence[int],
+        eos_ids: Sequence[int],
         schemas: Sequence[Schema],
         response_template: ResponseTemplate | None = None,
     ) -> None:
         self._tokenizer = tokenizer
         self._schemas = schemas
         self._reader = CallReader(schemas)
-        self._own_template = response_template
+        self._task_template = response_template
         self._model = tokenizer.name_or_path or "the model"
-        self._ends = _any_of({self._text([token]) for token in (*ends, *find_template_end_token(tokenizer))} | CLOSING)
-        self._specials = _any_of({token.content for token in tokenizer.added_tokens_decoder.values() if token.special})
+        self._turn_end_pattern = _any_of(
+            {self._decode([token]) for token in (*eos_ids, *find_template_end_token(tokenizer))} | CLOSING
+        )
+        self._special_token_pattern = _any_of(
+            {token.content for token in tokenizer.added_tokens_decoder.values() if token.special}
+        )
 
     def is_chat(self, problem: Problem) -> bool:
         return problem.chat is not False and has_chat_template(self._tokenizer)
@@ -71,29 +79,34 @@ class Dialogue:
             return ()
         if not self.is_chat(problem):
             return tuple(self._reader.in_plain_text(tag + text))
-        calls = self._reader.in_chat(self._tokenizer, self._response_template, tag + self._text(tokens))
-        if len(calls) > 1 and not self._takes_several_calls:
+        calls = self._reader.in_chat(self._tokenizer, self._response_template, tag + self._decode(tokens))
+        if len(calls) > 1 and not self._supports_parallel_calls:
             return (malformed("call one tool at a time"),)
         return tuple(calls)
 
     @cached_property
     def _response_template(self) -> ResponseTemplate:
-        """The task's, the tokenizer's, or else a known one that reads back a call as the chat template writes it."""
+        """The template for parsing tool calls: the task's, the tokenizer's, or else a known one.
+
+        A known template fits if it parses a call as the chat template writes it.
+        """
         if not hasattr(self._tokenizer, "get_response_parser"):
             raise MissingError("tools in a chat need transformers 5.13 or later: upgrade it")
-        if given := self._own_template or getattr(self._tokenizer, "response_template", None):
-            return dict(given)
+        if declared := self._task_template or getattr(self._tokenizer, "response_template", None):
+            return dict(declared)
         if not template_takes_tools(self._tokenizer):
             return JSON_IN_TAGS
         name = self._schemas[0]["function"]["name"]
-        text = self._render([*QUESTION.messages, *self._messages(PlayedTurn("", (ToolCall(name, result="1"),)))])
+        text = self._render(
+            [*QUESTION.messages, *self._build_turn_messages(PlayedTurn("", (ToolCall(name, result="1"),)))]
+        )
         prompt = self._render(QUESTION.messages)
-        end = self._ends.search(text, text.find(MARK))
+        end = self._turn_end_pattern.search(text, text.find(MARK))
         shared = commonprefix([prompt.removesuffix("<think>\n"), text])  # noqa: RUF071
-        written = text[len(shared) : end.end() if end else None]
+        call_text = text[len(shared) : end.end() if end else None]
         for template in KNOWN_TEMPLATES:
             try:
-                if parse_calls(self._tokenizer, template, written) == [(name, {"text": MARK})]:
+                if parse_calls(self._tokenizer, template, call_text) == [(name, {"text": MARK})]:
                     return template
             except ValueError:
                 continue
@@ -103,10 +116,10 @@ class Dialogue:
         )
 
     @cached_property
-    def _takes_several_calls(self) -> bool:
+    def _supports_parallel_calls(self) -> bool:
         call = ToolCall(self._schemas[0]["function"]["name"], result="1")
         try:
-            self._render([*QUESTION.messages, *self._messages(PlayedTurn("", (call, call)))])
+            self._render([*QUESTION.messages, *self._build_turn_messages(PlayedTurn("", (call, call)))])
         except ConfigError:
             return False
         return True
@@ -119,16 +132,16 @@ class Dialogue:
         end: the token with which it has ended the turn; None after a stop string. A reply then continues the model's
         message, but the results of a chat's tool calls always come as the template writes them.
         """
-        sampled = "" if end is None else self._text([end])
+        sampled = "" if end is None else self._decode([end])
         if self.is_chat(problem) and (end is not None or turn.calls):
-            return self._encode(sampled, self._after_turn(problem, turn, sampled))
+            return self._encode_after_token(sampled, self._render_after_turn(problem, turn, sampled))
         text = "".join(f"[{call.result}]" for call in turn.calls) if turn.calls else turn.reply
-        return self._encode(sampled, self._as_text(text))
+        return self._encode_after_token(sampled, self._escape_special_tokens(text))
 
-    def _after_turn(self, problem: Problem, turn: PlayedTurn, sampled: str) -> str:
+    def _render_after_turn(self, problem: Problem, turn: PlayedTurn, sampled: str) -> str:
         """The template's text after the model's message, without a closing token that the model has `sampled`."""
-        _, mark, rest = self._render([*problem.messages, *self._messages(turn)]).rpartition(MARK)
-        closing = self._ends.search(rest)
+        _, mark, rest = self._render([*problem.messages, *self._build_turn_messages(turn)]).rpartition(MARK)
+        closing = self._turn_end_pattern.search(rest)
         is_closed = closing is not None and self._closes_turns
         if not mark or (not is_closed and turn.calls and template_takes_tools(self._tokenizer)):
             raise ConfigError(f"the chat template of {self._model} has no end for the model's turn: use another model")
@@ -141,37 +154,43 @@ class Dialogue:
     @cached_property
     def _closes_turns(self) -> bool:
         """Whether the template writes an end token between the model's message and the next one."""
-        text = self._render([*QUESTION.messages, *self._messages(PlayedTurn("", reply=REPLY))])
-        return self._ends.search(text, text.find(MARK), text.find(REPLY)) is not None
+        text = self._render([*QUESTION.messages, *self._build_turn_messages(PlayedTurn("", reply=REPLY))])
+        return self._turn_end_pattern.search(text, text.find(MARK), text.find(REPLY)) is not None
 
-    def _messages(self, turn: PlayedTurn) -> list[Message]:
+    def _build_turn_messages(self, turn: PlayedTurn) -> list[Message]:
         """The model's message, which ends with `MARK`, and the messages that answer it."""
         if not turn.calls:
-            return [{"role": "assistant", "content": MARK}, {"role": "user", "content": self._as_text(turn.reply)}]
-        results = [self._as_text(call.result) for call in turn.calls]
+            return [
+                {"role": "assistant", "content": MARK},
+                {"role": "user", "content": self._escape_special_tokens(turn.reply)},
+            ]
+        results = [self._escape_special_tokens(call.result) for call in turn.calls]
         if not template_takes_tools(self._tokenizer):
             content = "\n".join(f"<tool_response>\n{result}\n</tool_response>" for result in results)
             return [{"role": "assistant", "content": MARK}, {"role": "user", "content": content}]
         calls, answers = [], []
-        for place, (call, result) in enumerate(zip(turn.calls, results, strict=True)):
-            number = f"call{place:05}"  # Mistral's templates need nine characters
+        for index, (call, result) in enumerate(zip(turn.calls, results, strict=True)):
+            call_id = f"call{index:05}"  # Mistral's templates need nine characters
             name = call.name or "unknown"
-            calls.append({"id": number, "type": "function", "function": {"name": name, "arguments": {"text": MARK}}})
-            answers.append({"role": "tool", "tool_call_id": number, "name": name, "content": result})
+            calls.append({"id": call_id, "type": "function", "function": {"name": name, "arguments": {"text": MARK}}})
+            answers.append({"role": "tool", "tool_call_id": call_id, "name": name, "content": result})
         return [{"role": "assistant", "content": "", "tool_calls": calls}, *answers]
 
-    def _as_text(self, content: str | None) -> str:
-        """A result or reply may repeat what the model wrote. It must not end a message or begin another."""
+    def _escape_special_tokens(self, content: str | None) -> str:
+        """Escapes special tokens in a result or reply, which may repeat what the model wrote.
+
+        Otherwise the text could end a message or begin another.
+        """
         text = (content or "").encode(errors="replace").decode()  # JSON can have half of a character
         text = text.replace(MARK, MARK[0] + BREAK + MARK[1:])
-        return self._specials.sub(lambda found: found[0][0] + BREAK + found[0][1:], text)
+        return self._special_token_pattern.sub(lambda match: match[0][0] + BREAK + match[0][1:], text)
 
-    def _encode(self, before: str, text: str) -> tuple[int, ...]:
+    def _encode_after_token(self, before: str, text: str) -> tuple[int, ...]:
         """The tokens of `text` after the special token `before`, on which some tokenizers make spaces depend."""
         pieces = [before, *(before + text).split(BREAK)]
-        known, *encoded = self._tokenizer(pieces, add_special_tokens=False)["input_ids"]
+        before_ids, *encoded = self._tokenizer(pieces, add_special_tokens=False)["input_ids"]
         tokens = [token for piece in encoded for token in piece]
-        return tuple(tokens[len(known) :])
+        return tuple(tokens[len(before_ids) :])
 
     def _render(self, messages: Sequence[Message]) -> str:
         from jinja2 import TemplateError  # here, because plain text does not need it
@@ -179,12 +198,12 @@ class Dialogue:
         try:
             return render_chat(self._tokenizer, messages)
         except (TemplateError, TypeError) as error:
-            said = " ".join(str(error).split())
+            reason = " ".join(str(error).split())
             raise ConfigError(
-                f"the chat template of {self._model} rejects the turns of this task ({said}): use another model"
+                f"the chat template of {self._model} rejects the turns of this task ({reason}): use another model"
             ) from error
 
-    def _text(self, tokens: Sequence[int]) -> str:
+    def _decode(self, tokens: Sequence[int]) -> str:
         return str(self._tokenizer.decode(tokens, skip_special_tokens=False))
 
     # --- before training ----------------------------------------------------------------------------------------------
@@ -200,15 +219,15 @@ class Dialogue:
             if not template_takes_tools(self._tokenizer):
                 yield "the model's chat template has no tools, so minrl describes them in the first message of the user"
         for turn in turns:
-            if REPLY not in self._after_turn(problem, turn, ""):
+            if REPLY not in self._render_after_turn(problem, turn, ""):
                 raise ConfigError(f"the chat template of {self._model} leaves replies out: use another model")
-        if self._rewrites(problem):
+        if self._rewrites_earlier_turns(problem):
             yield (
                 "the model's chat template rewrites earlier turns, for example without their thinking. In episodes, "
                 "the model reads them as it wrote them"
             )
 
-    def _rewrites(self, problem: Problem) -> bool:
+    def _rewrites_earlier_turns(self, problem: Problem) -> bool:
         """Whether a later prompt does not begin with an earlier one and the answer to it."""
         prompt = self._render(problem.messages)
         opening = "" if prompt.rstrip().endswith(("<think>", "</think>")) else "<think>\n"

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 
 def notes_on_task(task: object, config: TaskConfig) -> Iterator[str]:
-    """What looks like a part of an episode, but has no effect. Raises `ConfigError` for a faulty tool or `stops`."""
+    """Yields warnings about episode hooks and settings without effect.
+
+    Raises `ConfigError` for an invalid tool or invalid stop strings.
+    """
     name = type(task).__qualname__
     if callable(getattr(task, "reply", None)) and reply_of(task) is None:
         yield f"{name}.reply is never called, because it has no parameter episode: write reply(self, problem, episode)"
@@ -44,39 +47,41 @@ def stops_of(task: object, config: TaskConfig) -> tuple[str, ...]:
 
     A single-turn task may use the attribute `stops` for something else.
     """
-    own = getattr(task, "stops", ())
-    if not _is_list_of_strings(own):
+    task_stops = getattr(task, "stops", ())
+    if not _is_list_of_strings(task_stops):
         if has_turns(task, config):
             raise ConfigError(f'{type(task).__qualname__}.stops must be a list of texts, such as ["</search>"]')
-        own = ()
+        task_stops = ()
     if not _is_list_of_strings(config.stops or ()):
         raise ConfigError(f'task.stops={config.stops} must have strings that are not empty, such as ["</answer>"]')
-    return tuple(dict.fromkeys([*own, *(config.stops or ())]))
+    return tuple(dict.fromkeys([*task_stops, *(config.stops or ())]))
 
 
 def _is_list_of_strings(value: object) -> bool:
     return isinstance(value, list | tuple) and all(isinstance(item, str) and item for item in value)
 
 
-def dialogue_of(task: object, config: TaskConfig, tokenizer: PreTrainedTokenizerBase, ends: Sequence[int]) -> Dialogue:
-    """Also offers the task's tools in the tokenizer's prompts."""
+def dialogue_of(
+    task: object, config: TaskConfig, tokenizer: PreTrainedTokenizerBase, eos_ids: Sequence[int]
+) -> Dialogue:
+    """Builds the chat format of a task, and adds the task's tools to the tokenizer's prompts."""
     from minrl.trainer.sampling.multi_turn.chat_format import (
         Dialogue,  # only here, because tasks with one turn do not need it
     )
 
     schemas = schemas_of(task, config)
     offer_tools(tokenizer, schemas)
-    return Dialogue(tokenizer, ends, schemas, getattr(task, "response_template", None))
+    return Dialogue(tokenizer, eos_ids, schemas, getattr(task, "response_template", None))
 
 
-def notes_on_model(dialogue: Dialogue, problems: Sequence[Problem]) -> list[str]:
-    """Raises `ConfigError` if the chat template cannot take the turns of these problems."""
-    notes = [note for problem in one_of_each_kind(problems) for note in dialogue.notes(problem)]
+def notes_on_model(chat_format: Dialogue, problems: Sequence[Problem]) -> list[str]:
+    """Returns notes on the chat template. Raises `ConfigError` if it cannot render these problems' turns."""
+    notes = [note for problem in one_of_each_kind(problems) for note in chat_format.notes(problem)]
     return list(dict.fromkeys(notes))
 
 
 def check_prefixes(config: TrialConfig, tokenizer: PreTrainedTokenizerBase | None, problems: Sequence[Problem]) -> None:
-    """Raises `ConfigError` for a forced beginning that leaves no room. tokenizer: None for the toy model."""
+    """Raises `ConfigError` for a response prefix that leaves no room. tokenizer: None for the toy model."""
     limit = config.evaluation.max_response_length or config.rollout.max_response_length
     for problem in problems:
         if problem.prefix:

@@ -72,9 +72,9 @@ class EpisodeContext:
         self.unread_prefix = self.unread_prefix[len(turn) :]
         if length is None:
             return False
-        number = len(self.episode.turns)
-        if self.parent is not None and self.parent.turn_tokens[number : number + 1] == (turn,):
-            self._reseed(self.parent.turn_seeds[number])
+        turn_index = len(self.episode.turns)
+        if self.parent is not None and self.parent.turn_tokens[turn_index : turn_index + 1] == (turn,):
+            self._reseed(self.parent.turn_seeds[turn_index])
         else:
             self._leave_parent()
         self._record_turn(num_sampled=0, can_call=True)
@@ -147,8 +147,8 @@ class EpisodeContext:
         forced = rules.decode_turn(tokens[: len(tokens) - num_sampled]) if num_sampled < len(tokens) else ""
         calls: tuple[ToolCall, ...] = ()
         if rules.has_turns and can_call:
-            own_tokens = first_turn_tokens(rules.tokenizer, tokens)  # not a user's message that the model has invented
-            calls = rules.dialogue.calls(self.episode.problem, self._thinking_tag, text, tokens[: len(own_tokens) + 1])
+            turn_tokens = first_turn_tokens(rules.tokenizer, tokens)  # not a user's message that the model has invented
+            calls = rules.dialogue.calls(self.episode.problem, self._thinking_tag, text, tokens[: len(turn_tokens) + 1])
         self.episode.turns = (*self.episode.turns, PlayedTurn(text, calls, forced=forced))
         self._turn_tokens.append(tokens)
         self._turn_seeds.append(self.episode.seed)

@@ -1,4 +1,4 @@
-"""Gives responses that are not sampled now the context that a sampled one would have, for scoring and fine-tuning."""
+"""Builds rollouts from existing responses or texts, with the context of a sampled one, for scoring and SFT."""
 
 from __future__ import annotations
 

@@ -28,7 +28,7 @@ def episode_metrics(groups: Sequence[Group]) -> dict[str, float]:
     totals = {
         keys.EPISODE_TURNS: len(turns),
         keys.EPISODE_OUT_OF_TURNS: sum(rollout.finish_reason == "turns" for rollout in rollouts),
-        keys.EPISODE_REPLY_TOKENS: sum(len(each.tokens) for rollout in rollouts for each in rollout.inserted),
+        keys.EPISODE_REPLY_TOKENS: sum(len(insertion.tokens) for rollout in rollouts for insertion in rollout.inserted),
         keys.EPISODE_TOOL_CALLS: errors.total(),
         **{key: errors[error] for error, key in OF_ERRORS.items()},
     }
@@ -36,7 +36,7 @@ def episode_metrics(groups: Sequence[Group]) -> dict[str, float]:
 
 
 def recorded_turns(rollout: Rollout) -> str | None:
-    """The turns as a JSON list, for files of samples; None for a single turn without a forced beginning.
+    """The turns as a JSON list, for files of samples; None for a single turn without a response prefix.
 
     Each has text, forced, tokens (how many of the rollout's it has sampled), calls and reply.
     """
@@ -44,12 +44,12 @@ def recorded_turns(rollout: Rollout) -> str | None:
         return None
     tokens = Counter(rollout.token_turns)
     turns = []
-    for number, turn in enumerate(rollout.episode.turns):
+    for index, turn in enumerate(rollout.episode.turns):
         calls = [
             {"name": call.name, "arguments": call.arguments, "result": call.result, "error": call.error}
             for call in turn.calls
         ]
-        own = {"text": turn.text, "forced": turn.forced, "tokens": tokens[number]}
-        turns.append({**own, "calls": calls, "reply": turn.reply})
+        fields = {"text": turn.text, "forced": turn.forced, "tokens": tokens[index]}
+        turns.append({**fields, "calls": calls, "reply": turn.reply})
     text = json.dumps(turns, ensure_ascii=False, default=repr, skipkeys=True)
     return text.encode(errors="replace").decode()  # the model's JSON can have half of a character

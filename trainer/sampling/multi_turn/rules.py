@@ -39,27 +39,27 @@ class Rules:
     ) -> None:
         self._config = config
         self._model = model
-        self._longest = longest
+        self._max_prompt_tokens = longest
         self._warn = warn
         self.max_turns = config.task.max_turns
         self.max_response_length = config.rollout.max_response_length
         self.has_turns = has_turns(task, config.task)
         self.stops = stops_of(task, config.task)
-        self.replies = Replies(task, config.task, self._report)
+        self.replies = Replies(task, config.task, self._report_warning)
         self.has_environment = self.has_turns or self.replies.has_hooks
         if self.has_turns:
             self.dialogue = dialogue_of(task, config.task, self.tokenizer, self.ends)
 
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
-        """Its prompts describe the task's tools."""
+        """The model's tokenizer, whose prompts describe the task's tools."""
         return load_tokenizer(self._model, self._config.model.chat_template_kwargs)
 
     @cached_property
     def ends(self) -> tuple[int, ...]:
         """The model's EOS tokens."""
-        shape = load_shape(self._model)
-        return ends_of(read_generation(self._model, shape), shape, self.tokenizer)
+        hf_config = load_shape(self._model)
+        return ends_of(read_generation(self._model, hf_config), hf_config, self.tokenizer)
 
     @cached_property
     def stop_tokens(self) -> tuple[int, ...]:
@@ -78,20 +78,20 @@ class Rules:
 
     @cached_property
     def room(self) -> PromptRoom:
-        """The room for prompts that the sampler has."""
-        return self._make_room(self._longest)
+        """The length limits for sampling."""
+        return self._compute_length_limits(self._max_prompt_tokens)
 
     @cached_property
     def scoring_room(self) -> PromptRoom:
-        """The room for prompts that are only scored."""
-        return self._make_room(0)
+        """The length limits for prompts that are only scored."""
+        return self._compute_length_limits(0)
 
-    def _make_room(self, longest: int) -> PromptRoom:
+    def _compute_length_limits(self, longest: int) -> PromptRoom:
         return prompt_room(self._config.rollout, positions_of(load_shape(self._model)), str(self._model), longest)
 
     def decode_turn(self, tokens: Sequence[int]) -> str:
         return decode_response(self.tokenizer, tokens, self.turn_end_tokens)
 
-    def _report(self, line: str) -> None:
+    def _report_warning(self, line: str) -> None:
         log.warning("warning: %s", line)
         self._warn(line)

@@ -1,4 +1,4 @@
-"""Reads calls of tools from what the model wrote, and checks their arguments.
+"""Reads tool calls from what the model wrote, and checks their arguments.
 
 In a chat, transformers parses the text with a response template. Plain text has a form of its own: ``[add(12, 7)]``.
 Any text gives a result here. What cannot be run becomes a malformed call, whose result says why.
@@ -51,8 +51,8 @@ JSON_ALONE = _template(  # Llama 3
 KNOWN_TEMPLATES = (JSON_IN_TAGS, XML_IN_TAGS, JSON_ALONE)
 
 
-def malformed(why: str, name: str = "") -> ToolCall:
-    return ToolCall(name, result=f"Error: {why}", error=CallError.malformed)
+def malformed(reason: str, name: str = "") -> ToolCall:
+    return ToolCall(name, result=f"Error: {reason}", error=CallError.malformed)
 
 
 def parse_calls(tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str) -> list[tuple[Any, Any]]:
@@ -66,39 +66,39 @@ def parse_calls(tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, 
 
 
 class CallReader:
-    """Knows the tools, so that it can tell a correct call from a malformed one."""
+    """Parses tool calls, and validates them against the tools' schemas."""
 
     def __init__(self, schemas: Sequence[Schema]) -> None:
-        self._parameters = {each["function"]["name"]: each["function"]["parameters"] for each in schemas}
-        self._validators = {name: Draft202012Validator(each) for name, each in self._parameters.items()}
+        self._parameters = {schema["function"]["name"]: schema["function"]["parameters"] for schema in schemas}
+        self._validators = {name: Draft202012Validator(schema) for name, schema in self._parameters.items()}
 
     def in_chat(self, tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str) -> list[ToolCall]:
         is_xml = template.get("fields", {}).get("tool_calls", {}).get("content") == "xml-inline"
         try:
             calls = parse_calls(tokenizer, template, text)
-            return [self._checked(name, arguments, is_xml) for name, arguments in calls]
+            return [self._validate_call(name, arguments, is_xml) for name, arguments in calls]
         except ValueError:
             return [malformed("the call cannot be read. It needs the name of a tool and its arguments")]
 
     def in_plain_text(self, text: str) -> list[ToolCall]:
-        """A turn has at most one call, at its end."""
-        said = (after_thinking(text) or "").rstrip()
-        starts = list(_PLAIN_CALL.finditer(said))
+        """Parses the tool call at the end of a plain-text turn, which has at most one."""
+        visible = (after_thinking(text) or "").rstrip()
+        starts = list(_PLAIN_CALL.finditer(visible))
         known = [start for start in starts if start[1] in self._parameters]
-        if not known and not (starts and said.endswith(")]")):
+        if not known and not (starts and visible.endswith(")]")):
             return []
         start = (known or starts)[0]
         try:
-            in_order, by_name = _literal_arguments(said[start.start() :])
+            positional, keywords = _literal_arguments(visible[start.start() :])
         except (SyntaxError, ValueError, TypeError, RecursionError, MemoryError):
             return [malformed("the call cannot be read")]
         names = list(self._parameters.get(start[1], {}).get("properties", ()))
-        arguments = dict(zip(names, in_order, strict=False)) | by_name
-        if known and len(arguments) < len(in_order) + len(by_name):
+        arguments = dict(zip(names, positional, strict=False)) | keywords
+        if known and len(arguments) < len(positional) + len(keywords):
             return [malformed("too many arguments", start[1])]
-        return [self._checked(start[1], arguments)]
+        return [self._validate_call(start[1], arguments)]
 
-    def _checked(self, name: Any, arguments: Any, is_xml: bool = False) -> ToolCall:
+    def _validate_call(self, name: Any, arguments: Any, is_xml: bool = False) -> ToolCall:
         if not isinstance(name, str) or name not in self._parameters:
             return malformed(f"unknown tool {shortened(str(name))}. The tools are {', '.join(self._parameters)}")
         properties = self._parameters[name].get("properties", {})
@@ -111,32 +111,36 @@ class CallReader:
         values = {key: _converted(value, properties[key], is_xml) for key, value in arguments.items()}
         validator = self._validators[name]
         # transformers marks optional values with "nullable", which JSON Schema does not know.
-        errors = [it for it in validator.iter_errors(values) if it.instance is not None or "nullable" not in it.schema]
+        errors = [
+            error
+            for error in validator.iter_errors(values)
+            if error.instance is not None or "nullable" not in error.schema
+        ]
         if (error := best_match(errors)) is not None:
-            where = f"{error.path[0]}: " if error.path else ""
-            return malformed(where + shortened(error.message), name)
+            location = f"{error.path[0]}: " if error.path else ""
+            return malformed(location + shortened(error.message), name)
         return ToolCall(name, values)
 
 
 def _literal_arguments(text: str) -> tuple[list[Any], dict[str, Any]]:
-    """Those of ``[add(12, b=7)]``. Nothing is run."""
+    """The positional and keyword arguments of a call such as ``[add(12, b=7)]``. Nothing is run."""
     match ast.parse(text, mode="eval").body:
-        case ast.List(elts=[ast.Call(func=ast.Name(), args=in_order, keywords=by_name)]):
-            values = [ast.literal_eval(each) for each in in_order]
-            return values, {str(each.arg): ast.literal_eval(each.value) for each in by_name}
+        case ast.List(elts=[ast.Call(func=ast.Name(), args=positional, keywords=keywords)]):
+            values = [ast.literal_eval(node) for node in positional]
+            return values, {str(node.arg): ast.literal_eval(node.value) for node in keywords}
     raise ValueError("not a single call")
 
 
 def _converted(value: Any, schema: Mapping[str, Any], is_xml: bool = False) -> Any:
     """The value in the type that the schema asks for, if possible. In XML, all values are text."""
-    kinds = schema.get("type") or [each.get("type") for each in schema.get("anyOf", ())]
-    if isinstance(kinds, str):
-        kinds = [kinds]
-    if is_xml and value in ("null", "None") and (schema.get("nullable") or "null" in kinds):
+    types = schema.get("type") or [option.get("type") for option in schema.get("anyOf", ())]
+    if isinstance(types, str):
+        types = [types]
+    if is_xml and value in ("null", "None") and (schema.get("nullable") or "null" in types):
         return None
-    if isinstance(value, str) and kinds and "string" not in kinds:
+    if isinstance(value, str) and types and "string" not in types:
         with suppress(ValueError, RecursionError):
             value = json.loads({"True": "true", "False": "false", "None": "null"}.get(value, value))
-    if isinstance(value, float) and value.is_integer() and "integer" in kinds and "number" not in kinds:
+    if isinstance(value, float) and value.is_integer() and "integer" in types and "number" not in types:
         return int(value)
     return value

@@ -97,7 +97,7 @@ class Replies:
             for episode, parent_turn in parent_turns.items():
                 self._reuse_stateless_results(episode, parent_turn)
             waiting = [episode for episode in episodes if episode.turns[-1].calls or self._reply is not None]
-            self._run_for_all(self._answer, waiting)
+            self._run_for_all(self._answer_last_turn, waiting)
         for episode, parent_turn in parent_turns.items():
             self._restore_parent_turn(episode, parent_turn)
         self.seconds += time.perf_counter() - started_at
@@ -116,7 +116,7 @@ class Replies:
                 answers([partial(work, episode) for episode in episodes], self._config, limited=False)
         except FailedCallError as failed:
             episode = None if failed.place is None else episodes[failed.place]
-            raise self._describe_failure(episode, failed.error) from failed.error
+            raise self._make_failure_error(episode, failed.error) from failed.error
 
     # --- one episode --------------------------------------------------------------------------------------------------
 
@@ -145,8 +145,11 @@ class Replies:
                     advice = "closing must also work if the episode was cut off"
                     errors.append(failure("closing an episode", error, advice, f"problem {episode.problem.id!r}"))
 
-    async def _answer(self, episode: Episode) -> None:
-        """After a network error this runs again. It then skips the calls that have their result."""
+    async def _answer_last_turn(self, episode: Episode) -> None:
+        """Runs the tool calls of the last turn, or else the task's `reply`.
+
+        After a network error this runs again. It then skips the calls that have their result.
+        """
         calls = list(episode.turns[-1].calls)
         if not calls:
             _update_last_turn(episode, reply=await self._call_reply(episode))
@@ -161,30 +164,30 @@ class Replies:
         reply = await self._run_method("reply", call, episode, self._is_threaded(self._reply))
         if reply is not None and not isinstance(reply, str):
             raise ConfigError(
-                f"{self._name_method('reply')} returned {shortened(repr(reply))} for problem {episode.problem.id!r}: "
+                f"{self._method_label('reply')} returned {shortened(repr(reply))} for problem {episode.problem.id!r}: "
                 "return a text, or None to end the episode"
             )
-        self._warn_of_thread_error(self._name_method("reply"), reply or "")
+        self._warn_of_thread_error(self._method_label("reply"), reply or "")
         return reply
 
     async def _call_tool(self, tool: Tool, call: ToolCall, episode: Episode) -> ToolCall:
         if episode.is_over:
             return replace(call, result="Error: the episode is over", error=CallError.rejected)
-        own_limit = self._config.tool_timeout_s
+        tool_limit = self._config.tool_timeout_s
         arguments = {**call.arguments, **tool.params}
         if takes(tool.function, EPISODE):
             arguments[EPISODE] = episode
-        limit_s = own_limit or self._config.timeout_s
+        limit_s = tool_limit or self._config.timeout_s
         try:
             result = await self._run(
                 partial(tool.function, **arguments), episode, self._is_threaded(tool.function), limit_s
             )
         except _HungError:
-            if own_limit is None:
+            if tool_limit is None:
                 remedy = "raise task.timeout_s, or set task.tool_timeout_s to let episodes continue"
-                raise self._describe_hang(f"the tool {_format_call(call)}", episode, remedy) from None
-            self._warn_of_tool(tool.name, f"took more than {own_limit:g} s", "tool_timeouts")
-            return replace(call, result=f"Error: no result within {own_limit:g} s", error=CallError.timed_out)
+                raise self._make_hang_error(f"the tool {_format_call(call)}", episode, remedy) from None
+            self._warn_of_tool(tool.name, f"took more than {tool_limit:g} s", "tool_timeouts")
+            return replace(call, result=f"Error: no result within {tool_limit:g} s", error=CallError.timed_out)
         except (Exception, SystemExit) as error:
             return self._handle_tool_error(call, episode, error)
         self._warn_of_thread_error(f"the tool {tool.name}", str(result))
@@ -195,12 +198,12 @@ class Replies:
         if is_thread_error(error):
             if OPEN_EPISODES[episode].has_lost_thread:
                 return replace(call, result="Error: an earlier call is still running", error=CallError.timed_out)
-            raise self._describe_failure(episode, error) from error
+            raise self._make_failure_error(episode, error) from error
         if isinstance(error, ToolError):
             return replace(call, result=f"Error: {error}", error=CallError.rejected)
         if self._config.tool_errors is ToolErrors.stop or not is_failure(error):
             if _is_own_timeout(error):  # it must not be repeated like a network error
-                raise self._describe_failure(episode, error) from error
+                raise self._make_failure_error(episode, error) from error
             raise error
         kind = type(error).__name__
         self._warn_of_tool(call.name, f"raised {kind} at {place_of(error)}", "tool_crashes")
@@ -210,7 +213,7 @@ class Replies:
         try:
             return await self._run(call, episode, is_threaded, self._config.timeout_s)
         except _HungError:
-            raise self._describe_hang(self._name_method(name), episode, "raise task.timeout_s") from None
+            raise self._make_hang_error(self._method_label(name), episode, "raise task.timeout_s") from None
 
     async def _run(self, call: Callable[[], Any], episode: Episode, is_threaded: bool, limit_s: float) -> Any:
         """The result of `call`, from the episode's thread or the main one. Raises `_HungError`."""
@@ -235,7 +238,7 @@ class Replies:
     # --- branches -----------------------------------------------------------------------------------------------------
 
     def _reuse_stateless_results(self, episode: Episode, parent_turn: PlayedTurn) -> None:
-        """A tool that does not get the episode cannot change its state, so it need not run again."""
+        """Copies the parent's results of tools that do not get the episode, and so cannot change its state."""
         calls = list(episode.turns[-1].calls)
         for index, parent_call in enumerate(parent_turn.calls[: len(calls)]):
             if parent_call.name in self._tools and not takes(self._tools[parent_call.name].function, EPISODE):
@@ -255,27 +258,27 @@ class Replies:
 
     # --- errors and warnings ------------------------------------------------------------------------------------------
 
-    def _name_method(self, name: str) -> str:
+    def _method_label(self, name: str) -> str:
         return f"task {type(self.task).__qualname__}.{name}"
 
-    def _describe_hang(self, who: str, episode: Episode, remedy: str) -> ServiceError:
+    def _make_hang_error(self, label: str, episode: Episode, remedy: str) -> ServiceError:
         return ServiceError(
-            f"{who} has not returned within {self._config.timeout_s:g} s for problem {episode.problem.id!r}: correct "
+            f"{label} has not returned within {self._config.timeout_s:g} s for problem {episode.problem.id!r}: correct "
             f"it, or {remedy}"
         )
 
-    def _describe_failure(self, episode: Episode | None, error: BaseException) -> ConfigError:
+    def _make_failure_error(self, episode: Episode | None, error: BaseException) -> ConfigError:
         if episode is None:
             return failure("a tool or reply", error, "correct the code")
-        where = f"problem {episode.problem.id!r}"
+        context = f"problem {episode.problem.id!r}"
         if not episode.turns:
-            return failure(self._name_method("start_episode"), error, "correct the code", where)
+            return failure(self._method_label("start_episode"), error, "correct the code", context)
         turn = episode.turns[-1]
         for call in turn.calls:
             if call.result is None:
-                return failure(f"the tool {_format_call(call)}", error, AFTER_A_CRASH, where)
+                return failure(f"the tool {_format_call(call)}", error, AFTER_A_CRASH, context)
         advice = f"return a text or None whatever the model wrote; it wrote {shortened(turn.text)!r}"
-        return failure(self._name_method("reply"), error, advice, where)
+        return failure(self._method_label("reply"), error, advice, context)
 
     def _check_remote_calls(self, episodes: Sequence[Episode]) -> None:
         for episode in episodes:
@@ -289,13 +292,13 @@ class Replies:
                     )
                 self._warn_of_tool(call.name, "raised an error", "tool_crashes")
 
-    def _warn_of_thread_error(self, who: str, text: str) -> None:
+    def _warn_of_thread_error(self, source: str, text: str) -> None:
         """Only warns, because the text may quote the model or a document."""
         if match := THREAD_ERROR.search(text):
-            self._warn_once((who, "thread"), f"{who} returned {match[0]!r} to the model: {THREAD_ADVICE}")
+            self._warn_once((source, "thread"), f"{source} returned {match[0]!r} to the model: {THREAD_ADVICE}")
 
-    def _warn_of_tool(self, tool: str, what: str, metric: str) -> None:
-        line = f"the tool {tool} {what}, and the model read that as its result. episode/{metric} counts these"
+    def _warn_of_tool(self, tool: str, event: str, metric: str) -> None:
+        line = f"the tool {tool} {event}, and the model read that as its result. episode/{metric} counts these"
         self._warn_once((tool, metric), line)
 
     def _warn_once(self, kind: object, line: str) -> None:
@@ -305,7 +308,7 @@ class Replies:
 
 
 def _bind_episode(method: Callable[..., Any], episode: Episode) -> partial[Any]:
-    """A task's method takes the episode alone, or the problem and the episode."""
+    """Binds the arguments of a task's method: the episode alone, or the problem and the episode."""
     if next(iter(inspect.signature(method).parameters)) == EPISODE:
         return partial(method, episode=episode)
     return partial(method, episode.problem, episode=episode)

@@ -1,4 +1,4 @@
-"""The results of an audit of all data sets in reasoning-gym, and checks of a user's settings for them.
+"""The results of an audit of all datasets in reasoning-gym, and checks of a user's settings for them.
 
 `benchmarks/gym_audit.py` writes the results.
 """
@@ -19,12 +19,15 @@ from minrl.core.errors import ConfigError, MissingError, nearest
 from minrl.core.installation import install_command
 
 AUDIT = Path(__file__).with_name("gym_audit.json")
-OWN = ("seed", "size")  # settings of a data set that the task sets itself
+OWN = ("seed", "size")  # settings of a dataset that the task sets itself
 
 
 @cache
 def audit() -> dict[str, Any]:
-    """``{"version", "usable": [...], "unusable": {<name>: <reason>}, ...}``. Every data set is in one of the two."""
+    """Loads the results, which list every dataset as usable or unusable.
+
+    Their form is ``{"version", "usable": [...], "unusable": {<name>: <reason>}, ...}``.
+    """
     content = json.loads(AUDIT.read_text())
     assert isinstance(content, dict)
     return content
@@ -36,34 +39,36 @@ def installed_version() -> str:
     install = install_command("reasoning-gym")
     if importlib.util.find_spec("reasoning_gym") is None:
         raise MissingError(f"this task needs reasoning-gym, which is not installed: {install}")
-    found = version("reasoning-gym")
-    if found != audited:
-        raise MissingError(f"reasoning-gym {found} is installed, and its data sets were tried in {audited}: {install}")
-    return found
+    installed = version("reasoning-gym")
+    if installed != audited:
+        raise MissingError(
+            f"reasoning-gym {installed} is installed, and its datasets were tried in {audited}: {install}"
+        )
+    return installed
 
 
 def check_name(name: object, key: str) -> str:
-    """Raises `ConfigError` for a data set that does not exist or is not usable."""
+    """Raises `ConfigError` for a dataset that does not exist or is not usable."""
     usable, unusable = audit()["usable"], audit()["unusable"]
     # tests/upstream/test_reasoning_gym.py shows why some are not usable. If it fails, repeat the audit.
     if name in unusable:
         raise ConfigError(f"{key}: {name} of reasoning-gym is not usable: {unusable[name]}")
     if name not in usable:
-        near = nearest(str(name), usable)
+        suggestion = nearest(str(name), usable)
         page = "docs/reference/environments.md"
-        raise ConfigError(f"{key}: reasoning-gym has no data set {name!r}{near}; {page} lists them")
+        raise ConfigError(f"{key}: reasoning-gym has no dataset {name!r}{suggestion}; {page} lists them")
     return str(name)
 
 
 def check_config(name: str, config: object, key: str) -> dict[str, Any]:
-    """The settings, checked with the data set's dataclass.
+    """The settings, checked with the dataset's dataclass.
 
     Raises `ConfigError` for unknown settings and invalid values.
     """
     if not isinstance(config, Mapping):
         raise ConfigError(f"{key}={config!r} are no settings: write {{<setting>: <value>}}")
-    _, kind = _data_sets()[name]
-    known = sorted({field.name for field in dataclasses.fields(kind)} - set(OWN))
+    _, config_class = _data_sets()[name]
+    known = sorted({field.name for field in dataclasses.fields(config_class)} - set(OWN))
     for setting in config:
         if setting in OWN:
             raise ConfigError(f"{key}.{setting}: the task gives it: set task.params.seed, or numbers of problems")
@@ -71,7 +76,7 @@ def check_config(name: str, config: object, key: str) -> dict[str, Any]:
             hint = nearest(str(setting), known)
             raise ConfigError(f"{key}.{setting}: {name} has no such setting{hint}; it has {', '.join(known)}")
     try:
-        settings = kind(**config)
+        settings = config_class(**config)
         if hasattr(settings, "validate"):  # some have none, and check when they are created
             settings.validate()
     except Exception as error:  # foreign code: may be an assertion, or a comparison of text with numbers
@@ -80,9 +85,9 @@ def check_config(name: str, config: object, key: str) -> dict[str, Any]:
 
 
 def _data_sets() -> Mapping[str, tuple[Any, Any]]:
-    """The library's own table of data sets. Hides Python's warnings about the code of its dependencies."""
+    """The library's own table of datasets. Hides Python's warnings about the code of its dependencies."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", SyntaxWarning)
         from reasoning_gym.factory import DATASETS  # here, because it takes a second and no other task needs it
-    found: Mapping[str, tuple[Any, Any]] = DATASETS
-    return found
+    registry: Mapping[str, tuple[Any, Any]] = DATASETS
+    return registry

@@ -1,6 +1,6 @@
 """Problems of reasoning-gym as plain data. They are made in a separate process, and cached if that takes long.
 
-The same request gives the same problems in the same order, in every process and on every machine, because the data sets
+The same request gives the same problems in the same order, in every process and on every machine, because the datasets
 draw from nothing that differs there (`gym_audit`).
 """
 
@@ -33,7 +33,7 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True)
 class Part:
-    """A request for `problems` of one data set with `config`, without the questions in `refused`."""
+    """A request for `problems` of one dataset with `config`, without the questions in `refused`."""
 
     name: str
     config: Mapping[str, Any]
@@ -56,7 +56,7 @@ class Item:
 def make(parts: Sequence[Part], version: str, limit_s: float) -> list[Item]:
     """The items of all parts, in order. `version` is the library's, and is part of the cache's key.
 
-    `limit_s` is the limit of processor time in seconds. Raises `ConfigError` if a data set has fewer problems, or makes
+    `limit_s` is the limit of processor time in seconds. Raises `ConfigError` if a dataset has fewer problems, or makes
     fewer in that time.
     """
     request = json.dumps({"parts": [asdict(part) for part in parts], "seconds": limit_s}, sort_keys=True)
@@ -65,15 +65,15 @@ def make(parts: Sequence[Part], version: str, limit_s: float) -> list[Item]:
 
 @cache  # a task is created several times during a trial
 def _made(request: str, version: str) -> tuple[Item, ...]:
-    place = _kept_at(request, version)
-    lines = _read(place)
+    path = _kept_at(request, version)
+    lines = _read(path)
     if lines is None:
-        began = time.monotonic()
+        started_at = time.monotonic()
         lines = _run(request)
-        if place is not None and time.monotonic() - began > WORTH_KEEPING_S:
-            _keep(place, lines)
+        if path is not None and time.monotonic() - started_at > WORTH_KEEPING_S:
+            _keep(path, lines)
     parts = json.loads(request)["parts"]
-    return tuple(Item(parts[number]["name"], *told) for number, *told in map(json.loads, lines))
+    return tuple(Item(parts[index]["name"], *fields) for index, *fields in map(json.loads, lines))
 
 
 def _run(request: str) -> list[str]:
@@ -97,22 +97,24 @@ def _run(request: str) -> list[str]:
         except BaseException:
             process.kill()
             raise
-    end = json.loads(lines.pop()) if lines and lines[-1].startswith("{") else {"made": [], "ended": "lost"}
-    if end["ended"] is not None:
-        raise _too_few(parts, **end)
+    status = json.loads(lines.pop()) if lines and lines[-1].startswith("{") else {"made": [], "ended": "lost"}
+    if status["ended"] is not None:
+        raise _too_few(parts, **status)
     return lines
 
 
 def _told(lines: Iterable[str], total: int) -> list[str]:
     """All lines. Logs the progress if it takes long."""
-    read, began = list[str](), time.monotonic()
-    told = began
+    received, started_at = list[str](), time.monotonic()
+    logged_at = started_at
     for line in lines:
-        read.append(line)
-        if time.monotonic() - told > TELL_EVERY_S:
-            told = time.monotonic()
-            log.warning("reasoning-gym: %d of %d problems made after %.0f s", len(read), total, told - began)
-    return read
+        received.append(line)
+        if time.monotonic() - logged_at > TELL_EVERY_S:
+            logged_at = time.monotonic()
+            log.warning(
+                "reasoning-gym: %d of %d problems made after %.0f s", len(received), total, logged_at - started_at
+            )
+    return received
 
 
 def _too_few(parts: Sequence[Mapping[str, Any]], made: Sequence[int], ended: str) -> ConfigError:
@@ -122,18 +124,18 @@ def _too_few(parts: Sequence[Mapping[str, Any]], made: Sequence[int], ended: str
             "ask for fewer problems, or raise task.params.making_limit_s"
         )
     part = parts[len(made) - 1]
-    wanted, few = f"{part['problems']:,} problems", f"{made[-1]:,}"
-    beside = f" beside the {len(part['refused']):,} held-out ones" if part["refused"] else ""
+    wanted, generated = f"{part['problems']:,} problems", f"{made[-1]:,}"
+    heldout_note = f" beside the {len(part['refused']):,} held-out ones" if part["refused"] else ""
     if ended not in ("late", "exhausted"):
         return ConfigError(f"{part['name']} cannot make problems with these settings: {ended}")
     if ended == "late":
         return ConfigError(
-            f"{part['name']} made {few} of {wanted} in the time of task.params.making_limit_s: "
+            f"{part['name']} made {generated} of {wanted} in the time of task.params.making_limit_s: "
             "ask for fewer, or raise it"
         )
     return ConfigError(
-        f"{part['name']} has {few} different problems with these settings{beside}, not {part['problems']:,}: ask for "
-        "fewer, or widen its task.params.config"
+        f"{part['name']} has {generated} different problems with these settings{heldout_note}, "
+        f"not {part['problems']:,}: ask for fewer, or widen its task.params.config"
     )
 
 
@@ -142,26 +144,26 @@ def _too_few(parts: Sequence[Mapping[str, Any]], made: Sequence[int], ended: str
 
 def _kept_at(request: str, version: str) -> Path | None:
     folder = cache_folder()
-    known_by = [request, version, sys.version.split()[0].rpartition(".")[0], MAKER.read_text()]
-    name = hashlib.sha256("\x1f".join(known_by).encode()).hexdigest()[:24]
+    key_parts = [request, version, sys.version.split()[0].rpartition(".")[0], MAKER.read_text()]
+    name = hashlib.sha256("\x1f".join(key_parts).encode()).hexdigest()[:24]
     return None if folder is None else folder / "reasoning_gym" / f"{name}.json.gz"
 
 
-def _read(place: Path | None) -> list[str] | None:
+def _read(path: Path | None) -> list[str] | None:
     """The cached lines; None if there are none or they are damaged. The last line is a hash of the others."""
-    if place is None:
+    if path is None:
         return None
     try:
-        *lines, digest = gzip.decompress(place.read_bytes()).decode().splitlines()
+        *lines, digest = gzip.decompress(path.read_bytes()).decode().splitlines()
     except (OSError, EOFError, ValueError):
         return None
     return lines if digest == _digest(lines) else None
 
 
-def _keep(place: Path, lines: Sequence[str]) -> None:
+def _keep(path: Path, lines: Sequence[str]) -> None:
     stripped = [line.rstrip("\n") for line in lines]
     try:
-        write_atomically(place, gzip.compress("\n".join([*stripped, _digest(stripped)]).encode(), 6))
+        write_atomically(path, gzip.compress("\n".join([*stripped, _digest(stripped)]).encode(), 6))
     except OSError:  # a full or read-only home folder only makes the next command slower
         return
 

@@ -1,6 +1,6 @@
 """The script that makes the problems of reasoning-gym. `trainer.tasks.environments.gym_items` starts it.
 
-It runs with PYTHONHASHSEED=0, because some data sets iterate over sets of texts. It reads one JSON object: ``{"parts":
+It runs with PYTHONHASHSEED=0, because some datasets iterate over sets of texts. It reads one JSON object: ``{"parts":
 [{"name", "config", "seed", "problems", "refused": [<question>, ...]}, ...], "seconds"}``. For each problem it writes a
 JSON list ``[<part's number>, <question>, <answer>, <difficulty>, <item>]``, where the item is a Python literal. The
 last line is ``{"made": [<problems of each part>], "ended": null, "exhausted", "late" or an error}``.
@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any
 
 ROOT = str(Path(__file__).absolute().parents[4])
-BLOCK = 500  # items per seed; also the library's default size of a data set
-FEWEST_NEW = 0.01  # smallest share of new items in a block; with fewer, the data set counts as exhausted
+BLOCK = 500  # items per seed; also the library's default size of a dataset
+FEWEST_NEW = 0.01  # smallest share of new items in a block; with fewer, the dataset counts as exhausted
 MOST_LEVELS = 10
 
 
@@ -34,41 +34,41 @@ def main() -> None:
     request = json.load(sys.stdin)
     replies = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # so that what a library prints is not taken for a reply
-    late = time.process_time() + request["seconds"]
+    deadline = time.process_time() + request["seconds"]
     resource.setrlimit(resource.RLIMIT_CPU, (int(2 * request["seconds"]) + 60,) * 2)  # stops an item that never ends
-    seal()  # a data set runs programs that it has collected
-    made, ended = list[int](), None
+    seal()  # a dataset runs programs that it has collected
+    counts, stop_reason = list[int](), None
     for number, part in enumerate(request["parts"]):
-        made.append(0)
+        counts.append(0)
         try:
-            for told in _told_until(late, part):
-                print(json.dumps([number, *told]), file=replies)
-                made[-1] += 1
-            ended = None if made[-1] == part["problems"] else "exhausted"
+            for fields in _told_until(deadline, part):
+                print(json.dumps([number, *fields]), file=replies)
+                counts[-1] += 1
+            stop_reason = None if counts[-1] == part["problems"] else "exhausted"
         except TimeoutError:
-            ended = "late"
+            stop_reason = "late"
         except Exception as error:
-            ended = f"{type(error).__name__}: {error}"
-        if ended is not None:
+            stop_reason = f"{type(error).__name__}: {error}"
+        if stop_reason is not None:
             break
-    print(json.dumps({"made": made, "ended": ended}), file=replies, flush=True)
+    print(json.dumps({"made": counts, "ended": stop_reason}), file=replies, flush=True)
 
 
-def _told_until(late: float, part: Mapping[str, Any]) -> Iterator[tuple[str, str, str, str]]:
+def _told_until(deadline: float, part: Mapping[str, Any]) -> Iterator[tuple[str, str, str, str]]:
     """As many problems as requested, or all that exist.
 
-    Raises `TimeoutError` when the processor time exceeds `late`.
+    Raises `TimeoutError` when the processor time exceeds `deadline`.
     """
-    left = part["problems"]
-    if not left:
+    remaining = part["problems"]
+    if not remaining:
         return
     for item in _different(part):
-        if time.process_time() > late:
+        if time.process_time() > deadline:
             raise TimeoutError
         if item is not None:
             yield item["question"], item["answer"], difficulty(item["metadata"]), repr(plain(item))
-            left -= 1
-        if not left:
+            remaining -= 1
+        if not remaining:
             return
 
 
@@ -82,35 +82,35 @@ def _different(part: Mapping[str, Any]) -> Iterator[dict[str, Any] | None]:
 
     from minrl.core.seeds import derive  # here, because `main` must set the path first
 
-    asked, block, new = set(part["refused"]), 0, BLOCK
-    while new >= BLOCK * FEWEST_NEW:
+    seen_questions, block, num_new = set(part["refused"]), 0, BLOCK
+    while num_new >= BLOCK * FEWEST_NEW:
         seed = derive(part["seed"], part["name"], block) % 2**31
-        data_set = create_dataset(part["name"], **part["config"], seed=seed, size=BLOCK)
-        new = 0
+        dataset = create_dataset(part["name"], **part["config"], seed=seed, size=BLOCK)
+        num_new = 0
         for index in range(BLOCK):
             # Some programs that codeio runs use the global random generators.
             random.seed(seed + index)
             np.random.seed(seed + index)
-            item = _item(data_set, index)
-            if item is None or item["question"] in asked:
+            item = _item(dataset, index)
+            if item is None or item["question"] in seen_questions:
                 yield None
                 continue
-            asked.add(item["question"])
-            new += 1
+            seen_questions.add(item["question"])
+            num_new += 1
             yield item
         block += 1
 
 
-def _item(data_set: Any, index: int) -> dict[str, Any] | None:
+def _item(dataset: Any, index: int) -> dict[str, Any] | None:
     """One item; None if it has no reliable reference answer.
 
     This is so if the generator fails, as some do for some random numbers, if no reference is stored, or if the data
     set's own scorer does not give it 1.
     """
     try:
-        item = dict(data_set[index])
+        item = dict(dataset[index])
         answer = item["answer"].strip()
-        return item if answer and data_set.score_answer(answer, item) >= 1 else None
+        return item if answer and dataset.score_answer(answer, item) >= 1 else None
     except Exception:
         return None
 
@@ -149,8 +149,8 @@ def plain(value: Any) -> Any:
         return {plain(item) for item in value}
     if hasattr(value, "tolist"):  # NumPy arrays and numbers
         return plain(value.tolist()) if not isinstance(value, str) else str(value)
-    known = value is None or type(value) in (bool, int) or (type(value) is float and math.isfinite(value))
-    return value if known else str(value)
+    has_literal = value is None or type(value) in (bool, int) or (type(value) is float and math.isfinite(value))
+    return value if has_literal else str(value)
 
 
 if __name__ == "__main__":

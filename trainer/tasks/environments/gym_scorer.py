@@ -1,6 +1,6 @@
 """The script that scores answers with reasoning-gym. `trainer.tasks.environments.reasoning_gym` starts and ends it.
 
-For each line ``[<data set>, <settings>, <item>, <answer>]`` it writes the score, a number, or 0 if the scorer raises.
+For each line ``[<dataset>, <settings>, <item>, <answer>]`` it writes the score, a number, or 0 if the scorer raises.
 `trainer.rewards.answers.guard` enforces the limits.
 
 Several scorers turn an answer into Python values, with `eval` or with SymPy's parser, which also uses `eval`. Here they
@@ -52,9 +52,9 @@ def _data_set(name: str, config: str) -> Any:
 
 def fault() -> str | None:
     """Why no answer can be scored, or None. If all is well, it also secures the process."""
-    data_set = _data_set(KNOWN[0], json.dumps(KNOWN[1]))
-    item = data_set[0]
-    if [data_set.score_answer(text, item) for text in (item["answer"], "no number")] != [1.0, 0.0]:
+    dataset = _data_set(KNOWN[0], json.dumps(KNOWN[1]))
+    item = dataset[0]
+    if [dataset.score_answer(text, item) for text in (item["answer"], "no number")] != [1.0, 0.0]:
         return "it does not score a sum as right, and a word as wrong"
     from minrl.trainer.rewards.answers.guard import seal  # here, because `main` must set the path first
 
@@ -88,7 +88,7 @@ def main() -> None:
     sys.path.append(ROOT)  # last, because the project's folder must not hide other packages
     from minrl.trainer.rewards.answers.guard import serve  # here, because it can be found only now
 
-    serve(answer, fault, beyond="0.0")
+    serve(answer, fault, over_limit_reply="0.0")
 
 
 if __name__ == "__main__":

@@ -1,10 +1,10 @@
-"""Problems that reasoning-gym generates and scores: one of its data sets, or a weighted mix of several.
+"""Problems that reasoning-gym generates and scores: one of its datasets, or a weighted mix of several.
 
     prompt    State the final answer to the following arithmetic problem: 4 + 37 =
               Think step by step, then write the final answer between <answer> and </answer>.
     response  ... <answer>41</answer>
 
-The data set itself scores each answer, with 1 for a right one. `gym_audit` lists the data sets for which this is
+The dataset itself scores each answer, with 1 for a right one. `gym_audit` lists the datasets for which this is
 reliable. `gym_items` makes the problems, and `gym_scorer` scores answers in separate processes.
 """
 
@@ -62,7 +62,7 @@ class ReasoningGymTask:
         making_limit_s: float = 600.0,
         processes: int = 2,
     ) -> None:
-        """Give either `dataset` with its settings `config`, or `mix`, which maps data sets to ``{weight, config}``.
+        """Give either `dataset` with its settings `config`, or `mix`, which maps datasets to ``{weight, config}``.
 
         - `threshold`: smallest score of a correct answer
         - `take`: where the answer is in a response, a `trainer.rewards.answers.Take`
@@ -91,11 +91,11 @@ class ReasoningGymTask:
         self._pool = ProcessPool(SCORER, processes, time_limit_s, memory_limit_gib=2.0)
 
     def train(self) -> Sequence[Problem]:
-        """The training problems, mixed. Raises `ConfigError` if a data set has too few besides the held-out ones."""
+        """The training problems, mixed. Raises `ConfigError` if a dataset has too few besides the held-out ones."""
         return self._problems("train")
 
     def heldout(self) -> Sequence[Problem]:
-        """The held-out problems, mixed. The difficulty names the data set."""
+        """The held-out problems, mixed. The difficulty names the dataset."""
         return self._problems("heldout")
 
     def verify(self, problem: Problem, response: str) -> Graded:
@@ -104,8 +104,10 @@ class ReasoningGymTask:
     def verify_all(self, pairs: Sequence[tuple[Problem, str]]) -> list[Graded]:
         """The scores. A response without an answer in the form of `take` is unparsable and scores 0."""
         answers = [self.answer(problem.thinking_tag + response) for problem, response in pairs]
-        asked = [self._request(problem, answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer]
-        replies = iter(self._pool.ask(asked))
+        requests = [
+            self._request(problem, answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer
+        ]
+        replies = iter(self._pool.ask(requests))
         return [self._graded(next(replies)) if answer else Graded(Verdict.unparsable, 0.0) for answer in answers]
 
     def answer(self, response: str) -> str | None:
@@ -118,7 +120,7 @@ class ReasoningGymTask:
     def supervision(self, seed: int) -> Iterator[tuple[Problem, str]]:
         """Training problems with only the reference answer.
 
-        The data sets have no solutions, so all responses are direct.
+        The datasets have no solutions, so all responses are direct.
         """
         problems = self.train()
         rng = random.Random(derive(seed, "demonstrations"))
@@ -153,14 +155,14 @@ class ReasoningGymTask:
         return [self._problem(item) for item in items]
 
     def _made(self, split: str) -> list[Item]:
-        refused = self._made("heldout") if split == "train" else []
+        excluded = self._made("heldout") if split == "train" else []
         parts = [
             Part(
                 name,
                 self._configs[name],
                 derive(self._seed, "reasoning_gym", split),
                 share,
-                tuple(item.question for item in refused if item.name == name),
+                tuple(item.question for item in excluded if item.name == name),
             )
             for name, share in self._shares[split].items()
         ]
@@ -187,7 +189,7 @@ class ReasoningGymTask:
 
 
 def apportioned(total: int, weights: Mapping[str, float]) -> dict[str, int]:
-    """`total` in integer parts, as close to the weights as possible (largest remainders): 10 by 2 and 1 is 7 and 3.
+    """Splits `total` into integers by the largest remainder method: 10 with weights 2 and 1 gives 7 and 3.
 
     Raises `ConfigError` if a part is 0.
     """
@@ -209,29 +211,29 @@ def _id(item: Item) -> str:
 def _parts(
     dataset: str | None, config: Mapping[str, Any] | None, mix: Mapping[str, Mapping[str, Any]] | None
 ) -> tuple[dict[str, float], dict[str, dict[str, Any]]]:
-    """The weight and the settings of each data set."""
+    """The weight and the settings of each dataset."""
     if bool(dataset) == bool(mix):
-        said = "both dataset and mix" if dataset else "neither dataset nor mix"
-        raise ConfigError(f"{said} given: write dataset=chain_sum, or mix={{chain_sum: {{weight: 2}}, ...}}")
+        mistake = "both dataset and mix" if dataset else "neither dataset nor mix"
+        raise ConfigError(f"{mistake} given: write dataset=chain_sum, or mix={{chain_sum: {{weight: 2}}, ...}}")
     if dataset:
         name = check_name(dataset, "dataset")
         return {name: 1.0}, {name: check_config(name, config or {}, "config")}
     if config:
-        raise ConfigError("config is of one data set: of a mix each has its own, mix.<name>.config")
+        raise ConfigError("config is of one dataset: of a mix each has its own, mix.<name>.config")
     if not isinstance(mix, Mapping):
         raise ConfigError(f"mix={mix!r} is no mix: write mix={{chain_sum: {{weight: 2}}, ...}}")
     weights, configs = dict[str, float](), dict[str, dict[str, Any]]()
-    for each, settings in mix.items():
-        name = check_name(each, "mix")
+    for key, settings in mix.items():
+        name = check_name(key, "mix")
         weights[name] = _weight(settings, f"mix.{name}")
         configs[name] = check_config(name, settings.get("config") or {}, f"mix.{name}.config")
     return weights, configs
 
 
-def _weight(said: object, key: str) -> float:
-    if not isinstance(said, Mapping) or not {"weight"} <= set(said) <= {"weight", "config"}:
-        raise ConfigError(f"{key}={said!r}: write {{weight: 1}}, or {{weight: 1, config: {{...}}}}")
-    weight = said["weight"]
+def _weight(entry: object, key: str) -> float:
+    if not isinstance(entry, Mapping) or not {"weight"} <= set(entry) <= {"weight", "config"}:
+        raise ConfigError(f"{key}={entry!r}: write {{weight: 1}}, or {{weight: 1, config: {{...}}}}")
+    weight = entry["weight"]
     if isinstance(weight, bool) or not isinstance(weight, int | float) or not 0 < weight < math.inf:
         raise ConfigError(f"{key}.weight={weight!r} is not a valid weight: write a number above 0")
     return float(weight)

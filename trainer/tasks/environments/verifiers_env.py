@@ -76,7 +76,7 @@ class VerifiersTask:
         Raises `MissingError` for missing packages, and `ConfigError` for invalid parameters.
         """
         require_environment(environment)
-        self._asked = RowRequest(
+        self._request = RowRequest(
             environment,
             _fields("arguments", arguments or {}),
             None if eval_arguments is None else _fields("eval_arguments", eval_arguments),
@@ -95,8 +95,8 @@ class VerifiersTask:
         if ANSWER not in demonstration:
             raise ConfigError(f"demonstration={demonstration!r} has no place for the answer: write {ANSWER} there")
         self._chat, self._demonstration = chat, demonstration
-        surroundings = {**SAME_EVERYWHERE, ASKED: self._asked.as_json()}
-        worker = Worker(SCORE, needs=f"environment {environment}", environment=surroundings)
+        env_vars = {**SAME_EVERYWHERE, ASKED: self._request.as_json()}
+        worker = Worker(SCORE, needs=f"environment {environment}", environment=env_vars)
         self._pool = ProcessPool(worker, processes, time_limit_s, memory_limit_gib)
 
     @staticmethod
@@ -117,7 +117,7 @@ class VerifiersTask:
 
         Their set is ``eval`` with `eval_arguments`, and ``split`` if they are a part of all.
         """
-        problems = [self._problem(row, "split" if self._asked.splits else "eval") for row in self._rows[1]]
+        problems = [self._problem(row, "split" if self._request.splits else "eval") for row in self._rows[1]]
         random.Random(derive(0, "verifiers", "heldout")).shuffle(problems)
         return problems
 
@@ -127,19 +127,19 @@ class VerifiersTask:
     def verify_all(self, pairs: Sequence[tuple[Problem, str]], episodes: Sequence[Episode] = ()) -> list[Graded]:
         """Raises `ConfigError` for a score that is not finite, and if a reward raises or needs the network."""
         if not self.has_turns:
-            answers = self._ask(pairs)
-            return [self._graded(problem, said) for (problem, _), said in zip(pairs, answers, strict=True)]
+            results = self._ask(pairs)
+            return [self._graded(problem, result) for (problem, _), result in zip(pairs, results, strict=True)]
         episodes = episodes or [Episode(problem, (PlayedTurn(text),)) for problem, text in pairs]
         self._play([episode for episode in episodes if GRADED not in episode.state], is_over=True)
         return [episode.state[GRADED] for episode in episodes]
 
     @property
     def has_turns(self) -> bool:
-        return load_tools(self._asked) is not None
+        return load_tools(self._request) is not None
 
     @property
     def tool_schemas(self) -> Schemas:
-        return load_tools(self._asked) or ()
+        return load_tools(self._request) or ()
 
     def continue_all(self, episodes: Sequence[Episode]) -> None:
         """Adds the environment's reply, or the results of its tools, to the last turn of each episode."""
@@ -148,25 +148,25 @@ class VerifiersTask:
     def _play(self, episodes: Sequence[Episode], is_over: bool) -> None:
         """Episodes that end get their grade. is_over: all of them end, because the model has no more turns."""
         replies = [{"turns": list(map(asdict, episode.turns)), "is_over": is_over} for episode in episodes]
-        answers = self._ask([(episode.problem, reply) for episode, reply in zip(episodes, replies, strict=True)])
-        for episode, said in zip(episodes, answers, strict=True):
-            if "beyond" in said and self._failed_score is None:
+        results = self._ask([(episode.problem, reply) for episode, reply in zip(episodes, replies, strict=True)])
+        for episode, result in zip(episodes, results, strict=True):
+            if "beyond" in result and self._failed_score is None:
                 raise ConfigError(
-                    f"{self._asked.told} exceeded its limit on time or memory in problem {episode.problem.id}: raise "
+                    f"{self._request.told} exceeded its limit on time or memory in problem {episode.problem.id}: raise "
                     "task.params.time_limit_s or memory_limit_gib, or set task.params.failed_score=<number>"
                 )
-            if "turn" in said and not is_over:
-                calls = tuple(map(_as_call, said["turn"]["calls"]))
-                last = replace(episode.turns[-1], calls=calls, reply=said["turn"]["reply"])
+            if "turn" in result and not is_over:
+                calls = tuple(map(_as_call, result["turn"]["calls"]))
+                last = replace(episode.turns[-1], calls=calls, reply=result["turn"]["reply"])
                 episode.turns = (*episode.turns[:-1], last)
-            if "turn" not in said or said["score"] is not None:
-                episode.state[GRADED] = self._graded(episode.problem, said)
+            if "turn" not in result or result["score"] is not None:
+                episode.state[GRADED] = self._graded(episode.problem, result)
                 episode.end()
 
     def _ask(self, replies: Sequence[tuple[Problem, object]]) -> list[dict[str, Any]]:
         """What `verifiers_score` answers for each problem and reply."""
         rows = [self._by_id[problem.id] for problem, _ in replies]
-        requests = [json.dumps([row.number, row.data, each[1]]) for row, each in zip(rows, replies, strict=True)]
+        requests = [json.dumps([row.number, row.data, reply]) for row, (_, reply) in zip(rows, replies, strict=True)]
         return [{"beyond": True} if line is None else json.loads(line) for line in self._pool.ask(requests)]
 
     def demonstrations(self, seed: int, direct_share: float) -> Iterator[tuple[str, str]]:
@@ -181,7 +181,7 @@ class VerifiersTask:
         problems = [problem for problem in self.train() if problem.answer]
         if not problems:
             raise ConfigError(
-                f"{self._asked.told} has no field 'answer' in its rows, so there is no right reply to show: "
+                f"{self._request.told} has no field 'answer' in its rows, so there is no right reply to show: "
                 "give model.path"
             )
         rng = random.Random(derive(seed, "demonstrations"))
@@ -194,17 +194,17 @@ class VerifiersTask:
 
     @cached_property
     def _rows(self) -> tuple[list[Row], list[Row]]:
-        return load_rows(self._asked)
+        return load_rows(self._request)
 
     @cached_property
     def _by_id(self) -> dict[str, Row]:
         return {row.id: row for rows in self._rows for row in rows}
 
     def _problem(self, row: Row, split_set: str) -> Problem:
-        folded = "" if self._chat or row.system is None else f"{row.system}\n\n"  # as verifiers does, if no system role
+        prefix = "" if self._chat or row.system is None else f"{row.system}\n\n"  # as verifiers does, if no system role
         return Problem(
             id=row.id,
-            prompt=folded + row.prompt,
+            prompt=prefix + row.prompt,
             answer=row.answer,
             split_set=split_set,
             difficulty=row.difficulty or split_set,
@@ -214,25 +214,25 @@ class VerifiersTask:
             hidden=row.hidden,
         )
 
-    def _graded(self, problem: Problem, said: Mapping[str, Any]) -> Graded:
+    def _graded(self, problem: Problem, result: Mapping[str, Any]) -> Graded:
         """The graded reply. It counts as timed out if its process died or it exceeded a limit."""
-        if "refused" in said:
-            raise ConfigError(f"{self._asked.told} {said['refused']}")
-        if "beyond" in said:
+        if "refused" in result:
+            raise ConfigError(f"{self._request.told} {result['refused']}")
+        if "beyond" in result:
             return Graded(Verdict.timed_out, self._lost_score)
-        if "network" in said:
-            raise ConfigError(f"{self._asked.told} needs the network to score: it connects to {said['network']}")
-        if "raised" in said:
+        if "network" in result:
+            raise ConfigError(f"{self._request.told} needs the network to score: it connects to {result['network']}")
+        if "raised" in result:
             if self._failed_score is not None:
                 return Graded(Verdict.unparsable, self._failed_score)
             raise ConfigError(
-                f"{self._asked.told}: its code raised over a reply to problem {problem.id} ({said['raised']}): "
+                f"{self._request.told}: its code raised over a reply to problem {problem.id} ({result['raised']}): "
                 "fix it, or set task.params.failed_score=<number> to score such replies"
             )
-        score = float(said["score"])
+        score = float(result["score"])
         if not math.isfinite(score):
             raise ConfigError(
-                f"{self._asked.told} scored a reply to problem {problem.id} as {score}: it must be finite"
+                f"{self._request.told} scored a reply to problem {problem.id} as {score}: it must be finite"
             )
         return Graded(Verdict.correct if score >= self.threshold else Verdict.wrong, score)
 
@@ -303,26 +303,26 @@ def environment_file(name: str) -> Path | None:
     module = environment_module(name)
     verifiers = importlib.util.find_spec("verifiers")
     if verifiers:
-        for place in verifiers.submodule_search_locations or ():
-            if (own := Path(place, "v1", "tasksets", module, "__init__.py")).is_file():
-                return own
-    package, _, inside = module.partition(".")
+        for folder in verifiers.submodule_search_locations or ():
+            if (builtin_file := Path(folder, "v1", "tasksets", module, "__init__.py")).is_file():
+                return builtin_file
+    package, _, submodule = module.partition(".")
     try:
         spec = importlib.util.find_spec(package)  # imports nothing, but would for a name with dots
     except (ImportError, ValueError):
         return None
     if spec is None:
         return None
-    if inside:
-        places = map(Path, spec.submodule_search_locations or ())
-        return next((file for place in places if (file := module_file(inside, place)) is not None), None)
+    if submodule:
+        folders = map(Path, spec.submodule_search_locations or ())
+        return next((file for folder in folders if (file := module_file(submodule, folder)) is not None), None)
     return Path(spec.origin) if spec.origin is not None and spec.has_location else None
 
 
 def installed_environments() -> list[str]:
     """The names of installed packages that require verifiers, because it has no list of environments."""
-    return sorted({each.metadata["Name"] for each in distributions() if _requires_verifiers(each)} - {"minrl"})
+    return sorted({package.metadata["Name"] for package in distributions() if _requires_verifiers(package)} - {"minrl"})
 
 
 def _requires_verifiers(package: Distribution) -> bool:
-    return any(re.match(r"verifiers\b(?![-_.])", each) for each in package.requires or ())
+    return any(re.match(r"verifiers\b(?![-_.])", requirement) for requirement in package.requires or ())

@@ -30,43 +30,43 @@ ROOT = str(Path(__file__).absolute().parents[4])
 Row = dict[str, Any]
 
 
-def load(asked: Mapping[str, Any]) -> dict[str, Any]:
+def load(request: Mapping[str, Any]) -> dict[str, Any]:
     """The rows of every requested set, or why the environment is rejected."""
     from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, find_environment, one_line
 
     try:
-        found = [find_environment(asked["environment"], each["arguments"]) for each in asked["sets"]]
-        most = [each["most"] for each in asked["sets"]]
+        environments = [find_environment(request["environment"], entry["arguments"]) for entry in request["sets"]]
+        row_limits = [entry["most"] for entry in request["sets"]]
         try:
-            expected = _digest_of_a_copy(found, most)
-            sets = _sets(found, most)
+            expected = _digest_of_a_copy(environments, row_limits)
+            sets = _sets(environments, row_limits)
         except RefusedError:
             raise
         except Exception as error:
             raise RefusedError(f"does not load: {one_line(error)}") from error
         if expected not in (None, _digest(sets)):
             raise RefusedError("gives other problems each time that it is loaded")
-        tools = [_probe(environment, rows) for environment, rows in zip(found, sets, strict=True)]
-        if any(each != tools[0] for each in tools):
+        tools = [_probe(environment, rows) for environment, rows in zip(environments, sets, strict=True)]
+        if any(schemas != tools[0] for schemas in tools):
             raise RefusedError("has other tools for its held-out problems")
     except RefusedError as error:
         return {"refused": str(error)}
     return {"sets": sets, "tools": tools[0]}
 
 
-def _sets(found: Sequence[Environment], most: Sequence[int | None]) -> list[list[Row]]:
+def _sets(environments: Sequence[Environment], row_limits: Sequence[int | None]) -> list[list[Row]]:
     """The rows of all sets. Fixes the global random seeds, for environments that draw without their own."""
     random.seed(0)
     np.random.seed(0)
-    return [_rows(environment, limit) for environment, limit in zip(found, most, strict=True)]
+    return [_rows(environment, limit) for environment, limit in zip(environments, row_limits, strict=True)]
 
 
-def _rows(environment: Environment, most: int | None) -> list[Row]:
+def _rows(environment: Environment, max_rows: int | None) -> list[Row]:
     from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, checked_opening, refuse_misfit, text_of
 
     taskset = environment.taskset(environment.config)
-    if most is not None:
-        taskset = taskset.take(most)
+    if max_rows is not None:
+        taskset = taskset.take(max_rows)
     elif not taskset.bounded:
         raise RefusedError("has no end: set how many of its problems to use")
     tasks = list(taskset)
@@ -97,17 +97,17 @@ async def _openings(environment: Environment, tasks: Sequence[Any]) -> list[Any]
     """The messages before the model's first turn, for each task. An `Env` may write them itself."""
     from minrl.trainer.tasks.environments.verifiers_plugin import messages
 
-    given = [messages(task.data) for task in tasks]
+    row_messages = [messages(task.data) for task in tasks]
     if environment.episodes is None or not tasks:
-        return given
+        return row_messages
     replayer = await _started(environment)
 
-    async def opening(task: Any) -> Any:
+    async def play_opening(task: Any) -> Any:
         return (await replayer.play(task.data.model_dump(mode="json"), [], is_over=False)).opening
 
-    if await opening(tasks[0]) == given[0]:  # starting a game for each row can take minutes
-        return given
-    return [await opening(task) for task in tasks]
+    if await play_opening(tasks[0]) == row_messages[0]:  # starting a game for each row can take minutes
+        return row_messages
+    return [await play_opening(task) for task in tasks]
 
 
 async def _started(environment: Environment) -> Replayer:
@@ -124,20 +124,20 @@ def _hidden(data: Mapping[str, Any]) -> str:
     return _digest([[content]])[:16]
 
 
-def _digest_of_a_copy(found: Sequence[Environment], most: Sequence[int | None]) -> str | None:
+def _digest_of_a_copy(environments: Sequence[Environment], row_limits: Sequence[int | None]) -> str | None:
     """The digest of the rows that a copy of this process loads; None if that fails. This process then reports why."""
     reader, writer = os.pipe()
     child = os.fork()
     if child == 0:
         try:
-            os.write(writer, _digest(_sets(found, most)).encode())
+            os.write(writer, _digest(_sets(environments, row_limits)).encode())
         finally:
             os._exit(0)
     os.close(writer)
     with open(reader) as digest:
-        said = digest.read()
+        child_digest = digest.read()
     os.waitpid(child, 0)
-    return said or None
+    return child_digest or None
 
 
 def _probe(environment: Environment, rows: Sequence[Row]) -> list[dict[str, Any]] | None:
@@ -162,15 +162,15 @@ def _probe(environment: Environment, rows: Sequence[Row]) -> list[dict[str, Any]
             scoring: Any = replayer.play(data, [{"text": "", "calls": [], "reply": None}], is_over=True)
         else:
             scoring = score(environment, data, "")
-        with offline() as reached:
+        with offline() as blocked_hosts:
             try:
                 runner.run(scoring)
             except RefusedError:
                 raise
             except Exception as error:
                 logging.debug("the empty reply has no score: %s", error)
-    if reached:
-        raise RefusedError(f"needs the network to score: it connects to {reached[0]}")
+    if blocked_hosts:
+        raise RefusedError(f"needs the network to score: it connects to {blocked_hosts[0]}")
     return tools
 
 

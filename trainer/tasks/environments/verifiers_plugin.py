@@ -3,7 +3,7 @@
 This uses the package's v1 interface. An environment is a `Taskset`, which yields a `Task` for each row. The task has
 the data, and its reward functions read the trace of an episode. Here an episode is a plain conversation without a
 runtime, as in verifiers' "null" harness. Environments that need more are rejected: `Task.score` silently skips rewards
-that need a runtime, and the others would look like the full score. `verifiers_replay` plays those with several turns.
+that need a runtime, and the others would look like the full score. `verifiers_replay` plays those with multiple turns.
 
 This module imports verifiers and nothing of the trainer, because only scripts import it.
 """
@@ -69,43 +69,43 @@ def find_environment(name: str, arguments: Mapping[str, Any]) -> Environment:
         module = importlib.import_module(module_name) if attribute else import_taskset(name)
         taskset = getattr(module, attribute, None) if attribute else taskset_class(name)
     except (AttributeError, TypeError, ValueError, ImportError) as error:
-        old = " of verifiers 0.4 (its load_environment is of earlier ones)" if _is_old(name) else ""
-        why = "cannot be imported" if isinstance(error, ImportError) else f"is no environment{old}"
-        raise RefusedError(f"{why}: {one_line(error.__cause__ or error)}") from error
+        legacy_note = " of verifiers 0.4 (its load_environment is of earlier ones)" if _is_old(name) else ""
+        reason = "cannot be imported" if isinstance(error, ImportError) else f"is no environment{legacy_note}"
+        raise RefusedError(f"{reason}: {one_line(error.__cause__ or error)}") from error
     if not isinstance(taskset, type) or not issubclass(taskset, vf.Taskset):
-        those = sorted(
-            key for key, each in vars(module).items() if isinstance(each, type) and issubclass(each, vf.Taskset)
+        tasksets = sorted(
+            key for key, member in vars(module).items() if isinstance(member, type) and issubclass(member, vf.Taskset)
         )
         raise RefusedError(
-            f"is no environment: {attribute} of {module_name} is no Taskset (its own: {', '.join(those) or 'none'})"
+            f"is no environment: {attribute} of {module_name} is no Taskset (its own: {', '.join(tasksets) or 'none'})"
         )
-    exported = [getattr(module, each, None) for each in getattr(module, "__all__", ())]
-    classes = [each for each in exported if isinstance(each, type) and each is not vf.SingleAgentEnv]
-    for each in classes:
-        if issubclass(each, vf.Harness):
-            raise RefusedError(f"has its own harness ({each.__name__}), which may rewrite the context: {ONE_CONTEXT}")
-    episodes = next((each for each in classes if issubclass(each, vf.Env)), None)
-    kind = concrete_type(taskset, vf.TasksetConfig, origin=vf.Taskset) or vf.TasksetConfig
+    exported = [getattr(module, export, None) for export in getattr(module, "__all__", ())]
+    classes = [member for member in exported if isinstance(member, type) and member is not vf.SingleAgentEnv]
+    for member in classes:
+        if issubclass(member, vf.Harness):
+            raise RefusedError(f"has its own harness ({member.__name__}), which may rewrite the context: {ONE_CONTEXT}")
+    env_class = next((member for member in classes if issubclass(member, vf.Env)), None)
+    config_class = concrete_type(taskset, vf.TasksetConfig, origin=vf.Taskset) or vf.TasksetConfig
     try:
-        return Environment(taskset, kind.model_validate({**arguments, "id": name}), episodes)
+        return Environment(taskset, config_class.model_validate({**arguments, "id": name}), env_class)
     except ValidationError as error:
-        first = error.errors(include_url=False)[0]
-        where = ".".join(str(part) for part in first["loc"])
+        first_error = error.errors(include_url=False)[0]
+        argument = ".".join(str(part) for part in first_error["loc"])
         raise RefusedError(
-            f"does not take the argument {where!r}: {first['msg']} (it takes {_fields(kind)})"
+            f"does not take the argument {argument!r}: {first_error['msg']} (it takes {_fields(config_class)})"
         ) from error
 
 
 def refuse_misfit(environment: Environment, task: vf.Task) -> None:
     """Raises `RefusedError` for a row that needs more than a conversation, or cannot be scored in this process."""
-    why = next(_misfits(environment, task), None)
-    if why is not None:
-        raise RefusedError(why)
+    reason = next(_misfits(environment, task), None)
+    if reason is not None:
+        raise RefusedError(reason)
     rewards = task.hooks("reward")
     metrics = task.hooks("metric")
     if not rewards and environment.episodes is None:  # an Env can record rewards itself
         raise RefusedError("has no reward: its task has no function under @vf.reward")
-    metrics_count = any("metrics" in _names(function) for function in rewards)
+    rewards_read_metrics = any("metrics" in _names(function) for function in rewards)
     for function in [*rewards, *metrics]:
         kind = "reward" if function in rewards else "metric"
         # Needed until tests/upstream/test_verifiers.py::test_rewards_with_runtime fails.
@@ -117,7 +117,7 @@ def refuse_misfit(environment: Environment, task: vf.Task) -> None:
                 f"has a {kind} {function.__name__} that is not an async function, which verifiers fails on"
             )
         unknown = [name for name in UNKNOWN_OF_A_TRACE if name in _names(function)]
-        if unknown and (kind == "reward" or metrics_count):
+        if unknown and (kind == "reward" or rewards_read_metrics):
             raise RefusedError(f"has a {kind} {function.__name__} that reads {unknown[0]}, which is not known here")
 
 
@@ -128,9 +128,9 @@ def _misfits(environment: Environment, task: vf.Task) -> Iterator[str]:
         yield f"yields a {type(task).__name__} where it declares a {environment.task.__name__}"
     if config.task.judges or _has_client(config.task):
         yield "calls a judge model over the network"
-    lacking = [name for name in OF_A_CONTAINER if getattr(data, name)]
-    if task.NEEDS_CONTAINER or lacking:
-        yield f"needs a container{f': its rows have {lacking[0]}' if lacking else ''}"
+    container_fields = [name for name in OF_A_CONTAINER if getattr(data, name)]
+    if task.NEEDS_CONTAINER or container_fields:
+        yield f"needs a container{f': its rows have {container_fields[0]}' if container_fields else ''}"
     for name in LIFE:
         if _is_own(task, name) and _needs_runtime(getattr(task, name)):
             yield f"needs a runtime: its task's {name}() prepares it"
@@ -234,9 +234,9 @@ def forget_connections() -> None:
 def _watch(event: str, arguments: tuple[Any, ...]) -> None:
     if not _watching or event not in ("socket.connect", "socket.getaddrinfo", "socket.sendto"):
         return
-    place = arguments[0] if event == "socket.getaddrinfo" else arguments[1]
-    if isinstance(place, tuple) or event == "socket.getaddrinfo":
-        _reached.append(str(place[0] if isinstance(place, tuple) else place))
+    address = arguments[0] if event == "socket.getaddrinfo" else arguments[1]
+    if isinstance(address, tuple) or event == "socket.getaddrinfo":
+        _reached.append(str(address[0] if isinstance(address, tuple) else address))
         raise PermissionError("a score must not need the network")
 
 
@@ -252,9 +252,9 @@ def _is_old(name: str) -> bool:
     return hasattr(module, "load_environment")
 
 
-def _fields(kind: type[BaseModel]) -> str:
-    of_all = {"id", "task", "system_prompt"}
-    return ", ".join(sorted(kind.model_fields.keys() - of_all)) or "none"
+def _fields(config_class: type[BaseModel]) -> str:
+    common_fields = {"id", "task", "system_prompt"}
+    return ", ".join(sorted(config_class.model_fields.keys() - common_fields)) or "none"
 
 
 def _has_client(config: BaseModel) -> bool:

@@ -1,4 +1,4 @@
-"""Plays an episode of a `verifiers` environment with several turns, up to the model's next turn.
+"""Replays a multi-turn episode of a `verifiers` environment, up to the model's next turn.
 
 The environment's own `Env.run` and tools run unchanged. In place of the model, an agent repeats the turns so far. So
 each request starts the episode again, and no process keeps its state: any process can answer, under its limits, and a
@@ -57,7 +57,10 @@ class _Refused(BaseException):
 
 @dataclass(frozen=True)
 class Played:
-    """opening: the messages before the model's first turn. score: None if the episode continues."""
+    """The result of replaying an episode.
+
+    `opening` has the messages before the model's first turn. `score` is None if the episode continues.
+    """
 
     opening: list[vf.Message]
     tools: list[dict[str, Any]]
@@ -70,8 +73,8 @@ class Replayer:
     def __init__(self, environment: Environment) -> None:
         self.environment = environment
         self.shared_tools = environment.taskset.toolsets(environment.config)
-        kind = environment.episodes or vf.SingleAgentEnv
-        config_class = concrete_type(kind, vf.EnvConfig, origin=vf.Env) or vf.EnvConfig
+        env_class = environment.episodes or vf.SingleAgentEnv
+        config_class = concrete_type(env_class, vf.EnvConfig, origin=vf.Env) or vf.EnvConfig
         config = config_class.model_construct(taskset=environment.config)
         agents = agent_config_fields(config)
         if len(agents) != 1:
@@ -79,7 +82,7 @@ class Replayer:
         [self.agent_config] = agents.values()
         # verifiers finds a taskset only by the name of its package, and ours may be module:Class.
         with patch.object(loaders, "load_taskset", environment.taskset):
-            self._env = kind(config)
+            self._env = env_class(config)
 
     async def start(self) -> None:
         for toolset in self.shared_tools:
@@ -87,9 +90,10 @@ class Replayer:
         await self._env.start()
 
     async def play(self, data: Mapping[str, Any], turns: Sequence[Turn], is_over: bool) -> Played:
-        """Fills in what the last of `turns` lacks. is_over: the model has no more turns, so the episode is scored.
+        """Replays `turns`, and fills in the reply or the tool results of the last one.
 
-        Raises `RefusedError`, and what the environment raises.
+        With `is_over`, the model has no more turns, so the episode is scored. Raises `RefusedError`, and what the
+        environment raises.
         """
         random.seed(json.dumps(data, sort_keys=True))
         np.random.seed(random.getrandbits(32))
@@ -144,17 +148,17 @@ class _Agent:
     async def interaction(self, task: vf.Task, **options: Any) -> AsyncIterator[_Agent]:
         if self._task is not None:
             raise _Refused(f"starts a second conversation within an episode, with another context: {ONE_CONTEXT}")
-        if given := [name for name, value in options.items() if value is not None]:
-            raise _Refused(f"runs its agent with {given[0]}, which needs verifiers' own runtime")
+        if set_options := [name for name, value in options.items() if value is not None]:
+            raise _Refused(f"runs its agent with {set_options[0]}, which needs verifiers' own runtime")
         self._task = task
         self.trace = new_trace(task)
         await run_hook(task, "setup", self.trace)
-        own_tools = type(task).toolsets(task.config)
-        for toolset in own_tools:
+        task_tools = type(task).toolsets(task.config)
+        for toolset in task_tools:
             await _set_up(toolset)
             await toolset.setup_task(task.data)
-        for toolset in [*self._replayer.shared_tools, *own_tools]:
-            await self._offer(toolset)
+        for toolset in [*self._replayer.shared_tools, *task_tools]:
+            await self._register_toolset(toolset)
         yield self
         await self.close()
 
@@ -168,7 +172,7 @@ class _Agent:
     async def turn(self, message: Any = None) -> Segment:
         """The model's messages up to one without calls of tools, with the results between them."""
         if message is not None:
-            self._add_users(message)
+            self._add_user_messages(message)
         if not self.opening:
             self.opening = self.trace.messages
             forget_connections()
@@ -176,20 +180,20 @@ class _Agent:
         while not await self._is_stopped():
             turn = self._turns[self.taken]
             self.taken += 1
-            await self._repeat(turn)
+            await self._replay_turn(turn)
             if not turn["calls"]:
                 break
         messages = [node.message for node in self.trace.nodes[first:]]
         return Segment(messages=messages, terminated=not messages)
 
-    def _add_users(self, given: Any) -> None:
-        added = [vf.UserMessage(content=given)] if isinstance(given, str) else given
-        added = [parse_message(each) if isinstance(each, dict) else each for each in added]
-        for each in added:
-            add_message(self.trace, each)
+    def _add_user_messages(self, user_input: Any) -> None:
+        added = [vf.UserMessage(content=user_input)] if isinstance(user_input, str) else user_input
+        added = [parse_message(message) if isinstance(message, dict) else message for message in added]
+        for message in added:
+            add_message(self.trace, message)
         if not self.taken or self.trace.stop_condition is not None:
             return
-        if [each.role for each in added] != ["user"]:
+        if [message.role for message in added] != ["user"]:
             raise _Refused(f"answers a turn with other messages than one of the user: {ONE_CONTEXT}")
         _give(self._turns[self.taken - 1], "reply", text_of(added[0].content))
 
@@ -210,19 +214,19 @@ class _Agent:
             trace.stop("max_turns")
         return trace.stop_condition is not None
 
-    async def _repeat(self, turn: Turn) -> None:
+    async def _replay_turn(self, turn: Turn) -> None:
         calls = [
-            vf.ToolCall(id=f"call_{self.taken}_{place}", name=call["name"], arguments=json.dumps(call["arguments"]))
-            for place, call in enumerate(turn["calls"])
+            vf.ToolCall(id=f"call_{self.taken}_{index}", name=call["name"], arguments=json.dumps(call["arguments"]))
+            for index, call in enumerate(turn["calls"])
         ]
         add_message(self.trace, vf.AssistantMessage(content=turn["text"], tool_calls=calls or None), is_sampled=True)
         for call, sent in zip(turn["calls"], calls, strict=True):
             if call["error"] != "malformed":
-                await self._call(call)
+                await self._call_tool(call)
             add_message(self.trace, vf.ToolMessage(tool_call_id=sent.id, name=sent.name, content=call["result"]))
 
-    async def _offer(self, toolset: vf.Toolset) -> None:
-        """Its tools run in this process, and keep their state in the trace."""
+    async def _register_toolset(self, toolset: vf.Toolset) -> None:
+        """Registers the tools of a toolset. They run in this process, and keep their state in the trace."""
 
         async def state() -> vf.State:
             return self.trace.state
@@ -233,11 +237,11 @@ class _Agent:
         for tool in await server.list_tools():
             name = f"{toolset.server_name}_{tool.name}" if toolset.server_name else tool.name
             self._tools[name] = server, tool.name
-            described = {"name": name, "description": tool.description or "", "parameters": tool.input_schema}
-            self.schemas.append({"type": "function", "function": described})
-            self.trace.tools.append(vf.Tool(**described))
+            schema = {"name": name, "description": tool.description or "", "parameters": tool.input_schema}
+            self.schemas.append({"type": "function", "function": schema})
+            self.trace.tools.append(vf.Tool(**schema))
 
-    async def _call(self, call: dict[str, Any]) -> None:
+    async def _call_tool(self, call: dict[str, Any]) -> None:
         server, name = self._tools[call["name"]]
         try:
             result: Any = await server.call_tool(name, call["arguments"])

@@ -61,73 +61,77 @@ class RowRequest:
 
     def as_json(self) -> str:
         """The input of both scripts: the sets of arguments, and the largest number of rows for each."""
-        most = self.train_problems
+        max_train = self.train_problems
         if self.splits:
-            sets = [(self.arguments, None if most is None else most + (self.heldout_problems or 0))]
+            sets = [(self.arguments, None if max_train is None else max_train + (self.heldout_problems or 0))]
         else:
-            over = {**self.arguments, **(self.eval_arguments or {})}
-            sets = [(self.arguments, most), (over, self.heldout_problems)]
+            eval_arguments = {**self.arguments, **(self.eval_arguments or {})}
+            sets = [(self.arguments, max_train), (eval_arguments, self.heldout_problems)]
         return json.dumps(
-            {"environment": self.environment, "sets": [{"arguments": each, "most": limit} for each, limit in sets]}
+            {
+                "environment": self.environment,
+                "sets": [{"arguments": arguments, "most": limit} for arguments, limit in sets],
+            }
         )
 
 
-def load_rows(asked: RowRequest) -> tuple[list[Row], list[Row]]:
+def load_rows(request: RowRequest) -> tuple[list[Row], list[Row]]:
     """Training and held-out rows. Raises `ConfigError` if the environment is rejected or has too few rows."""
-    sets, _ = _loaded(asked.as_json(), asked.told)
-    if not asked.splits:
+    sets, _ = _loaded(request.as_json(), request.told)
+    if not request.splits:
         train, heldout = sets
-        _enough(asked, "train_problems", len(train), asked.train_problems)
-        _enough(asked, "heldout_problems", len(heldout), asked.heldout_problems)
+        _enough(request, "train_problems", len(train), request.train_problems)
+        _enough(request, "heldout_problems", len(heldout), request.heldout_problems)
         return train, [replace(row, id=f"eval/{row.id}") for row in heldout]
     (rows,) = sets
-    wanted = asked.heldout_problems or 0
-    _enough(asked, "train_problems and heldout_problems", len(rows), wanted + (asked.train_problems or 1))
-    return _parted(asked, rows, wanted)
+    wanted = request.heldout_problems or 0
+    _enough(request, "train_problems and heldout_problems", len(rows), wanted + (request.train_problems or 1))
+    return _parted(request, rows, wanted)
 
 
-def load_tools(asked: RowRequest) -> Schemas | None:
+def load_tools(request: RowRequest) -> Schemas | None:
     """The JSON schemas of the environment's tools; None if its episodes have one turn."""
-    return _loaded(asked.as_json(), asked.told)[1]
+    return _loaded(request.as_json(), request.told)[1]
 
 
-def _parted(asked: RowRequest, rows: Sequence[Row], wanted: int) -> tuple[list[Row], list[Row]]:
+def _parted(request: RowRequest, rows: Sequence[Row], wanted: int) -> tuple[list[Row], list[Row]]:
     """Splits the rows. Prompts that occur in several rows are never held out, because they would also be trained on."""
-    times = Counter(row.asked for row in rows)
-    candidates = [row for row in rows if times[row.asked] == 1]
-    _enough(asked, "heldout_problems", len(candidates), wanted)
+    prompt_counts = Counter(row.asked for row in rows)
+    candidates = [row for row in rows if prompt_counts[row.asked] == 1]
+    _enough(request, "heldout_problems", len(candidates), wanted)
     random.Random(derive(0, "verifiers", "split")).shuffle(candidates)
-    chosen = {row.id for row in candidates[:wanted]}
-    return [row for row in rows if row.id not in chosen], [row for row in rows if row.id in chosen]
+    heldout_ids = {row.id for row in candidates[:wanted]}
+    return [row for row in rows if row.id not in heldout_ids], [row for row in rows if row.id in heldout_ids]
 
 
-def _enough(asked: RowRequest, what: str, there: int, wanted: int | None) -> None:
-    if wanted is not None and there < wanted:
+def _enough(request: RowRequest, setting: str, available: int, wanted: int | None) -> None:
+    if wanted is not None and available < wanted:
         raise ConfigError(
-            f"{asked.told} has {there} different problems there, too few for task.params.{what}: {wanted} are asked for"
+            f"{request.told} has {available} different problems there, too few for task.params.{setting}: "
+            f"{wanted} are asked for"
         )
 
 
 @cache  # a task is created several times during a trial
-def _loaded(request: str, told: str) -> tuple[list[list[Row]], Schemas | None]:
+def _loaded(request: str, label: str) -> tuple[list[list[Row]], Schemas | None]:
     """The rows of each set, in the environment's order, and its tools.
 
     The process's standard error is shown, because it may have progress.
     """
-    done = subprocess.run(
+    process = subprocess.run(
         [sys.executable, "-P", str(LOAD)],
         input=request,
         stdout=subprocess.PIPE,
         text=True,
         env={**os.environ, **SAME_EVERYWHERE},
     )
-    if done.returncode != 0:
-        raise ConfigError(f"{told}: the process that loads it ended with exit code {done.returncode}")
-    said = json.loads(done.stdout)
-    if "refused" in said:
-        raise ConfigError(f"{told} {said['refused']}")
+    if process.returncode != 0:
+        raise ConfigError(f"{label}: the process that loads it ended with exit code {process.returncode}")
+    output = json.loads(process.stdout)
+    if "refused" in output:
+        raise ConfigError(f"{label} {output['refused']}")
     sets = [
         [Row(id=str(position), number=number, **row) for position, row in enumerate(rows)]
-        for number, rows in enumerate(said["sets"])
+        for number, rows in enumerate(output["sets"])
     ]
-    return sets, said["tools"]
+    return sets, output["tools"]

@@ -4,7 +4,7 @@ The variable named by `ASKED` has the environment, as JSON. For each line ``[<se
 writes ``{"score": <number>}``, ``{"raised": <error>}`` if a reward raises, ``{"network": <host>}`` if one needs the
 network, or ``{"beyond": true}`` if it exceeds a limit. `trainer.rewards.answers.guard` enforces the limits.
 
-With several turns, the reply is ``{"turns": [...], "is_over": <truth>}`` (`verifiers_replay`). The answer then also has
+If multi-turn, the reply is ``{"turns": [...], "is_over": <truth>}`` (`verifiers_replay`). The answer then also has
 the last ``turn``, with its reply or results, and the score is null while the episode continues. ``{"refused": <why>}``
 rejects the environment. The trainer and verifiers are imported after `main` has set the path.
 """
@@ -33,51 +33,53 @@ def main() -> None:
 
     make_importable()
 
-    found: list[Environment] = []
+    environments: list[Environment] = []
     replayers: list[Replayer] = []
     runner = asyncio.Runner()  # tools may keep objects that belong to one event loop
 
-    def fault() -> str | None:
+    def find_startup_error() -> str | None:
         from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, find_environment
 
-        asked = json.loads(os.environ[ASKED])
+        request = json.loads(os.environ[ASKED])
         try:
-            found.extend(find_environment(asked["environment"], each["arguments"]) for each in asked["sets"])
-            if found[0].has_turns:
+            environments.extend(
+                find_environment(request["environment"], entry["arguments"]) for entry in request["sets"]
+            )
+            if environments[0].has_turns:
                 from minrl.trainer.tasks.environments.verifiers_replay import Replayer
 
-                replayers.extend(map(Replayer, found))
+                replayers.extend(map(Replayer, environments))
             for replayer in replayers:
                 runner.run(replayer.start())
         except RefusedError as error:
             return f"it {error}"
         return None
 
-    async def played(number: int, data: Any, reply: Any) -> dict[str, object]:
+    async def score_or_replay(set_index: int, data: Any, reply: Any) -> dict[str, object]:
         from minrl.trainer.tasks.environments.verifiers_plugin import score
 
         if not replayers:
-            return {"score": await score(found[number], data, reply)}
-        result = await replayers[number].play(data, reply["turns"], reply["is_over"])
+            return {"score": await score(environments[set_index], data, reply)}
+        result = await replayers[set_index].play(data, reply["turns"], reply["is_over"])
         return {"score": result.score, "turn": reply["turns"][-1]}
 
-    def answer(line: str) -> str:
+    def handle_request(line: str) -> str:
         from minrl.trainer.tasks.environments.verifiers_plugin import RefusedError, offline, one_line
 
-        with offline() as reached:
+        with offline() as blocked_hosts:
             try:
-                said = runner.run(played(*json.loads(line)))
+                output = runner.run(score_or_replay(*json.loads(line)))
             except RefusedError as error:
-                said = {"refused": str(error)}
+                output = {"refused": str(error)}
             except (MemoryError, RecursionError):
                 raise
             except Exception as error:
                 if isinstance(error.__cause__, MemoryError | RecursionError):  # verifiers wraps all errors of rewards
                     raise error.__cause__ from error
-                said = {"raised": one_line(error)}
-        return json.dumps({"network": reached[0]} if reached else said)
+                output = {"raised": one_line(error)}
+        return json.dumps({"network": blocked_hosts[0]} if blocked_hosts else output)
 
-    serve(answer, fault, beyond=json.dumps({"beyond": True}))
+    serve(handle_request, find_startup_error, over_limit_reply=json.dumps({"beyond": True}))
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Provides the base model that a trial starts from: a given one, or one that is trained once and kept.
+"""Provides the base model of a trial: a pretrained one, or one that is trained once and cached.
 
 Toy models and fine-tuned models are kept under the hash of everything that shapes them.
 """
@@ -61,23 +61,23 @@ def ensure_base(
     shares of groups that are all wrong, mixed and all correct. Raises `ConfigError` like `given_model`, and for a task
     without training examples.
     """
-    given = given_model(config.model, bases_dir.parent)
-    if given is not None and not is_trained_first(config.model):
-        return given
+    pretrained = given_model(config.model, bases_dir.parent)
+    if pretrained is not None and not is_trained_first(config.model):
+        return pretrained
     folder = bases_dir / (base or base_hash(config))
-    return made_once(folder, "the base model", lambda made: _train(config, given, made, on_step))
+    return made_once(folder, "the base model", lambda temporary: _train(config, pretrained, temporary, on_step))
 
 
-def _train(config: TrialConfig, given: Path | None, folder: Path, on_step: OnStep) -> None:
+def _train(config: TrialConfig, pretrained: Path | None, folder: Path, on_step: OnStep) -> None:
     keep_freed_memory()
     threads = torch.get_num_threads()
-    torch.set_num_threads(config.model.base.threads if given is None else config.model.sft.threads)
+    torch.set_num_threads(config.model.base.threads if pretrained is None else config.model.sft.threads)
     task = load_task(config.task)
     try:
         report = (
             _train_toy(config, task, folder, on_step)
-            if given is None
-            else _fine_tune(config, given, task, folder, on_step)
+            if pretrained is None
+            else _fine_tune(config, pretrained, task, folder, on_step)
         )
     finally:
         torch.set_num_threads(threads)
@@ -93,11 +93,11 @@ def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -
             "set model.path to a Hugging Face model, or give the task a demonstrations() method"
         )
     key = training_key(config, task) if type(task) is ArithmeticTask else None
-    twin = None if key is None else find_twin(folder.parent, key)
-    if twin is None:
+    identical_base = None if key is None else find_twin(folder.parent, key)
+    if identical_base is None:
         model, tokenizer = train_toy_base(config, task, on_step)
     else:
-        model = load_policy(twin, torch.float32).to(pick_device(config))
+        model = load_policy(identical_base, torch.float32).to(pick_device(config))
         tokenizer = character_tokenizer()
     # These settings are only for sampling here, because a toy model has no others.
     model.generation_config = sampling_settings(config.rollout, [tokenizer.eos_token_id], tokenizer.pad_token_id)
@@ -110,16 +110,16 @@ def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -
     return report
 
 
-def _fine_tune(config: TrialConfig, given: Path, task: Task, folder: Path, on_step: OnStep) -> Report:
-    """Fine-tunes a given model. Its settings, tokenizer and chat template are copied unchanged."""
-    shown = examples(task, config.task.name, config.model.base_seed)
+def _fine_tune(config: TrialConfig, pretrained: Path, task: Task, folder: Path, on_step: OnStep) -> Report:
+    """Fine-tunes a pretrained model. Its settings, tokenizer and chat template are copied unchanged."""
+    sft_examples = examples(task, config.task.name, config.model.base_seed)
     device = pick_device(config)
     # Variants with different limits on turns share the base model.
-    rules = Rules(replace(config, task=replace(config.task, max_turns=sys.maxsize)), task, given)
-    model = load_trained(given, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(device)
-    fine_tune(model, rules, shown, config.model.sft, on_step)
+    rules = Rules(replace(config, task=replace(config.task, max_turns=sys.maxsize)), task, pretrained)
+    model = load_trained(pretrained, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(device)
+    fine_tune(model, rules, sft_examples, config.model.sft, on_step)
     save_model(model, folder)
-    copy_settings(given, folder)
+    copy_settings(pretrained, folder)
     return base_report(model, rules.tokenizer, folder, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
 
 
@@ -135,8 +135,8 @@ def examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
     if isinstance(task, SupervisedTask):
         return task.supervision(derive(seed, "sft"))
     if isinstance(task, DemonstratedTask):
-        shown = task.demonstrations(derive(seed, "sft"), 0.0)
-        return ((Problem(prompt, prompt, "", "", ""), response) for prompt, response in shown)
+        demonstrations = task.demonstrations(derive(seed, "sft"), 0.0)
+        return ((Problem(prompt, prompt, "", "", ""), response) for prompt, response in demonstrations)
     raise ConfigError(
         f"task {name} has nothing to fine-tune on: set model.sft.steps=0, or give the task a supervision() method"
     )
@@ -145,7 +145,7 @@ def examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
 def fine_tune(
     model: PreTrainedModel,
     rules: Rules,
-    shown: Iterator[tuple[Problem, str]],
+    sft_examples: Iterator[tuple[Problem, str]],
     recipe: SftRecipe,
     on_step: OnStep,
 ) -> None:
@@ -158,7 +158,7 @@ def fine_tune(
     model.eval()
     dtype = resolved(recipe.dtype, model.device)
     for step in range(recipe.steps):
-        batch = encode_with_prefixes(rules, list(itertools.islice(shown, recipe.batch_size)), seed=step)
+        batch = encode_with_prefixes(rules, list(itertools.islice(sft_examples, recipe.batch_size)), seed=step)
         optimizer.zero_grad(set_to_none=True)
         loss = differentiate(model, batch, pack(lengths(batch), recipe.micro_batch_tokens), dtype)
         torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
@@ -189,8 +189,8 @@ def base_report(
 
     folder: where the model is saved.
     """
-    generator = Episodes(_generator(model, tokenizer, config), Rules(config, task, folder))
-    sampled = generator.sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
+    sampler = Episodes(_generator(model, tokenizer, config), Rules(config, task, folder))
+    sampled = sampler.sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
     groups = verify(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
     by_difficulty: dict[str, list[Group]] = {}
     for group in groups:

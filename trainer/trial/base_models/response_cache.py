@@ -47,24 +47,29 @@ class BaseAnswers:
     """A sampler that caches the responses of another one, which has the base's weights, in `bases_dir`."""
 
     def __init__(
-        self, asked: Sampler, config: TrialConfig, trial: TrialRecord, bases_dir: Path, base: str | None = None
+        self, sampler: Sampler, config: TrialConfig, trial: TrialRecord, bases_dir: Path, base: str | None = None
     ) -> None:
-        self._asked = asked
+        self._sampler = sampler
         self._config = config
         self._base = base or base_hash(config)
         self._trial = trial
         self._folder = bases_dir / ANSWERS
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
-        what = {"problems": [asdict(problem) for problem in problems], "n": n, "seed": seed, **self._how()}
+        cache_key = {
+            "problems": [asdict(problem) for problem in problems],
+            "n": n,
+            "seed": seed,
+            **self._sampling_fingerprint(),
+        }
         folder = made_once(
-            self._folder / digest(what),
+            self._folder / digest(cache_key),
             "what the base model answered, in",
-            lambda made: _write(made / _FILE, self._asked.sample(problems, n, seed)),
+            lambda temporary: _write(temporary / _FILE, self._sampler.sample(problems, n, seed)),
         )
         return _read(folder / _FILE, problems, n)
 
-    def _how(self) -> dict[str, Any]:
+    def _sampling_fingerprint(self) -> dict[str, Any]:
         """Everything that can change a response: weights, sampling and arithmetic settings, code, packages and machine.
 
         For a base that was trained first, the weights count too: the same seed gives other weights on another
@@ -72,31 +77,34 @@ class BaseAnswers:
         """
         settings = to_dict(self._config)
         is_vllm = self._config.rollout.backend is GeneratorBackend.vllm
-        here = with_commit(environment(), self._config)
+        metadata = with_commit(environment(), self._config)
         return {
-            **{"base": self._base, "weights": self._trial.environment().get(BASE_WEIGHTS)},
+            "base": self._base,
+            "weights": self._trial.environment().get(BASE_WEIGHTS),
             **{section: settings[section] for section in ("rollout", "engine")},
             "template": self._config.model.chat_template_kwargs,
             "limit": self._config.evaluation.max_response_length,
             "scored": self._config.evaluation.score_problems if is_vllm else None,  # others have no log-probabilities
             "sampling": asdict(evaluation_sampling(self._config)),
-            **{"deterministic": self._config.trainer.deterministic, "gpu": self._config.resources.gpus > 0},
-            **{name: here.get(name) for name in ("code_hash", "versions", "python", "hardware", "model_commits")},
+            "deterministic": self._config.trainer.deterministic,
+            "gpu": self._config.resources.gpus > 0,
+            **{name: metadata.get(name) for name in ("code_hash", "versions", "python", "hardware", "model_commits")},
         }
 
 
 def _write(path: Path, groups: Sequence[Sequence[Rollout]]) -> None:
     rollouts = [rollout for group in groups for rollout in group]
     columns = {
-        name: [getattr(each.problem if name == _TAG else each, name) for each in rollouts] for name in SCHEMA.names
+        name: [getattr(rollout.problem if name == _TAG else rollout, name) for rollout in rollouts]
+        for name in SCHEMA.names
     }
     pq.write_table(pa.table(columns, schema=SCHEMA), path, compression="zstd")
 
 
 def _read(path: Path, problems: Sequence[Problem], n: int) -> list[list[Rollout]]:
     rows: list[dict[str, Any]] = pq.read_table(path, partitioning=None).to_pylist()
-    asked = [replace(problems[number // n], thinking_tag=row.pop(_TAG)) for number, row in enumerate(rows)]
-    rollouts = [Rollout(problem, **_with_tuples(row)) for problem, row in zip(asked, rows, strict=True)]
+    row_problems = [replace(problems[index // n], thinking_tag=row.pop(_TAG)) for index, row in enumerate(rows)]
+    rollouts = [Rollout(problem, **_with_tuples(row)) for problem, row in zip(row_problems, rows, strict=True)]
     return [rollouts[start : start + n] for start in range(0, len(rollouts), n)]
 
 

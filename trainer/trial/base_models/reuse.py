@@ -29,12 +29,12 @@ def training_key(config: TrialConfig, task: ArithmeticTask) -> str:
     recipe, seed = config.model.base, config.model.base_seed
     skill = islice(task.demonstrations(derive(seed, "skill"), 0.0), recipe.skill_steps * recipe.batch_size)
     habit = task.demonstrations(derive(seed, "habit"), recipe.direct_share)
-    shown = hashlib.sha256()
+    examples_hash = hashlib.sha256()
     for example in (*skill, *islice(habit, recipe.habit_steps * recipe.batch_size)):
-        shown.update(repr(example).encode())
+        examples_hash.update(repr(example).encode())
     model = {name: value for name, value in asdict(config.model).items() if name not in ON_THE_BASE}
     version = toy_base_hash(ArithmeticTask.__module__)
-    return digest([model, config.resources.gpus > 0, version, shown.hexdigest()])
+    return digest([model, config.resources.gpus > 0, version, examples_hash.hexdigest()])
 
 
 def find_twin(bases_dir: Path, key: str) -> Path | None:

@@ -30,12 +30,14 @@ def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem,
     """
     prompts = encode_prompts(tokenizer, [problem for problem, _ in examples])
     if tokenizer.chat_template is not None:
-        asked = with_thinking_tags(tokenizer, [problem for problem, _ in examples], prompts)
-        examples = [(each, closed(each.thinking_tag, text)) for each, (_, text) in zip(asked, examples, strict=True)]
-    said = tokenizer([response for _, response in examples], add_special_tokens=False)["input_ids"]
+        tagged = with_thinking_tags(tokenizer, [problem for problem, _ in examples], prompts)
+        examples = [
+            (problem, closed(problem.thinking_tag, text)) for problem, (_, text) in zip(tagged, examples, strict=True)
+        ]
+    response_ids = tokenizer([response for _, response in examples], add_special_tokens=False)["input_ids"]
     return [
         Rollout(problem, 0, tuple(prompt), (*ids, tokenizer.eos_token_id), response, "stop")
-        for (problem, response), prompt, ids in zip(examples, prompts, said, strict=True)
+        for (problem, response), prompt, ids in zip(examples, prompts, response_ids, strict=True)
     ]
 
 
@@ -64,17 +66,17 @@ def lengths(batch: Sequence[Rollout]) -> list[int]:
 def differentiate(
     model: PreTrainedModel,
     batch: Sequence[Rollout],
-    passes: Sequence[Sequence[int]],
+    micro_batches: Sequence[Sequence[int]],
     dtype: torch.dtype = torch.float32,
 ) -> float:
     """Adds the gradient of the mean loss over the batch's response tokens, and returns that loss, in nats.
 
-    The rows of `batch` are processed in `passes`, which changes results only by rounding.
+    The rows of `batch` are processed in `micro_batches`, which changes results only by rounding.
     """
     tokens = sum(len(rollout.response_ids) for rollout in batch)
     total = 0.0
     speed_up_bfloat16(dtype, model.device)
-    for rows in passes:
+    for rows in micro_batches:
         micro = collate_for(model, [batch[row] for row in rows], model.device)
         with torch.autocast(model.device.type, torch.bfloat16, enabled=dtype is torch.bfloat16):
             logprobs, _ = logprobs_and_entropies(model, micro, LOGIT_CHUNK_TOKENS)

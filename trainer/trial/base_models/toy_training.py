@@ -62,32 +62,32 @@ def _supervise(
     skill = _batches(tokenizer, task.demonstrations(derive(seed, "skill"), 0.0), recipe.batch_size)
     habit = _batches(tokenizer, task.demonstrations(derive(seed, "habit"), recipe.direct_share), recipe.batch_size)
 
-    def learn(batch: Sequence[Rollout], share: float) -> float:
+    def train_on_batch(batch: Sequence[Rollout], lr_scale: float) -> float:
         loss = differentiate(model, batch, _halves(batch))
-        optimizer.step(recipe.lr * share)
+        optimizer.step(recipe.lr * lr_scale)
         return loss
 
     losses: list[float] = []
     while len(losses) < recipe.skill_steps and not _learned(losses, recipe.skill_loss):
-        losses.append(learn(next(skill), min(1.0, (len(losses) + 1) / recipe.warmup_steps)))
+        losses.append(train_on_batch(next(skill), min(1.0, (len(losses) + 1) / recipe.warmup_steps)))
         on_step(len(losses), recipe.skill_steps + recipe.habit_steps, losses[-1])
     steps = len(losses) + recipe.habit_steps
-    for number, batch in enumerate(itertools.islice(habit, recipe.habit_steps)):
-        loss = learn(batch, 1 - number / recipe.habit_steps)
-        on_step(len(losses) + number + 1, steps, loss)
+    for index, batch in enumerate(itertools.islice(habit, recipe.habit_steps)):
+        loss = train_on_batch(batch, 1 - index / recipe.habit_steps)
+        on_step(len(losses) + index + 1, steps, loss)
 
 
-def _learned(losses: Sequence[float], enough: float) -> bool:
-    """Whether the mean of the last `LOOK_BACK` losses is below `enough`. Checked every `LOOK_EVERY` steps."""
+def _learned(losses: Sequence[float], target_loss: float) -> bool:
+    """Whether the mean of the last `LOOK_BACK` losses is below `target_loss`. Checked every `LOOK_EVERY` steps."""
     recent = losses[-LOOK_BACK:]
-    return len(recent) == LOOK_BACK and len(losses) % LOOK_EVERY == 0 and sum(recent) / LOOK_BACK < enough
+    return len(recent) == LOOK_BACK and len(losses) % LOOK_EVERY == 0 and sum(recent) / LOOK_BACK < target_loss
 
 
 def _batches(
-    tokenizer: PreTrainedTokenizerBase, shown: Iterator[tuple[str, str]], size: int
+    tokenizer: PreTrainedTokenizerBase, demonstrations: Iterator[tuple[str, str]], size: int
 ) -> Iterator[list[Rollout]]:
     while True:
-        examples = itertools.islice(shown, size)
+        examples = itertools.islice(demonstrations, size)
         yield encode(tokenizer, [(Problem(prompt, prompt, "", "", ""), response) for prompt, response in examples])
 
 
@@ -99,7 +99,7 @@ def _halves(batch: Sequence[Rollout]) -> list[list[int]]:
     """
     tokens = lengths(batch)
     longest_first = sorted(range(len(batch)), key=lambda row: (-tokens[row], row))
-    middle = -(-len(batch) // 2)
+    middle = (len(batch) + 1) // 2
     return [rows for rows in (longest_first[:middle], longest_first[middle:]) if rows]
 
 
@@ -130,19 +130,19 @@ class ToyOptimizer:
 
     def __init__(self, model: PreTrainedModel) -> None:
         matrices = [weight for weight in model.base_model.layers.parameters() if weight.ndim == 2]
-        inside = set(map(id, matrices))
-        self._all = list(model.parameters())
+        muon_ids = set(map(id, matrices))
+        self._parameters = list(model.parameters())
         self._muon = Muon(matrices)
-        rest = [weight for weight in self._all if id(weight) not in inside]
+        rest = [weight for weight in self._parameters if id(weight) not in muon_ids]
         self._adamw = torch.optim.AdamW(rest, betas=(0.9, 0.95), weight_decay=DECAY, fused=True)
 
     def step(self, lr: float) -> None:
-        torch.nn.utils.clip_grad_norm_(self._all, MAX_NORM)
+        torch.nn.utils.clip_grad_norm_(self._parameters, MAX_NORM)
         self._muon.step(lr)
         for group in self._adamw.param_groups:
             group["lr"] = lr
         self._adamw.step()
-        for weight in self._all:
+        for weight in self._parameters:
             weight.grad = None
 
 
@@ -152,7 +152,7 @@ class Muon:
     def __init__(self, matrices: Sequence[Parameter]) -> None:
         shapes = dict.fromkeys(tuple(matrix.shape) for matrix in matrices)
         self._stacks = [[matrix for matrix in matrices if tuple(matrix.shape) == shape] for shape in shapes]
-        self._momenta = [torch.zeros_like(torch.stack([each.detach() for each in stack])) for stack in self._stacks]
+        self._momenta = [torch.zeros_like(torch.stack([matrix.detach() for matrix in stack])) for stack in self._stacks]
 
     @torch.no_grad()
     def step(self, lr: float) -> None:
@@ -168,10 +168,10 @@ class Muon:
 def orthogonal_parts(matrices: Tensor) -> Tensor:
     """Approximately U V' for each U S V' of `matrices` [M, rows, columns], by Newton-Schulz iteration."""
     tall = matrices.shape[1] > matrices.shape[2]
-    found = matrices.mT if tall else matrices
-    found = found / torch.linalg.matrix_norm(found, keepdim=True).clamp(min=1e-7)
+    result = matrices.mT if tall else matrices
+    result = result / torch.linalg.matrix_norm(result, keepdim=True).clamp(min=1e-7)
     first, third, fifth = NEWTON_SCHULZ
     for _ in range(ITERATIONS):
-        gram = found @ found.mT
-        found = torch.baddbmm(found, torch.baddbmm(gram, gram, gram, beta=third, alpha=fifth), found, beta=first)
-    return found.mT if tall else found
+        gram = result @ result.mT
+        result = torch.baddbmm(result, torch.baddbmm(gram, gram, gram, beta=third, alpha=fifth), result, beta=first)
+    return result.mT if tall else result

@@ -92,13 +92,13 @@ def _read(path: Path, step: int, is_over: bool, updated_at: float) -> tuple[str,
 
 def _varied(step: Metrics) -> dict[str, float]:
     """For the reward, the score and each of its parts, a number that is 0 if it varied in no group of the step."""
-    found = {key.removeprefix(_VARIED): value for key, value in step.items() if key.startswith(_VARIED)}
-    found |= {keys.PART + match[1]: value for key, value in step.items() if (match := _TRL_PART.fullmatch(key))}
+    variation = {key.removeprefix(_VARIED): value for key, value in step.items() if key.startswith(_VARIED)}
+    variation |= {keys.PART + match[1]: value for key, value in step.items() if (match := _TRL_PART.fullmatch(key))}
     for key in step.keys() & _TRL_GROUPS:
-        found[REWARD] = 1 - step[key]
+        variation[REWARD] = 1 - step[key]
     if all(key in step for key in _VERL_SCORES):
-        found[REWARD] = step[_VERL_SCORES[1]] - step[_VERL_SCORES[0]]
-    return {name: value for name, value in found.items() if not math.isnan(value)}
+        variation[REWARD] = step[_VERL_SCORES[1]] - step[_VERL_SCORES[0]]
+    return {name: value for name, value in variation.items() if not math.isnan(value)}
 
 
 @dataclass(frozen=True)
@@ -114,20 +114,20 @@ class _Trial:
         return self.settings.get("program.command") is None and all(name in self.settings for name in needed)
 
     def failure(self) -> str | None:
-        """Nearly all responses have no answer that could be graded."""
-        steps = self._newest(RESPONSES, self.settings.get("rollout.n", 1))
+        """A warning if nearly all responses have no answer that could be graded."""
+        steps = self._recent_steps(RESPONSES, self.settings.get("rollout.n", 1))
         if not any(_mean(steps, key) >= NEARLY_ALL for key in _FAILURES):
             return None
-        return self._cause(steps, "(nearly) all", NEARLY_ALL)
+        return self._describe_cause(steps, "(nearly) all", NEARLY_ALL)
 
     def constant_reward(self) -> str | None:
-        steps = self._newest(GROUPS)
+        steps = self._recent_steps(GROUPS)
         if not steps or any(self._reward_varied(step) != 0 for step in steps):
             return None
         accuracies = {step.get(keys.REWARD_ACCURACY) for step in steps}
         if self.is_own and any(_varied(step).get(keys.SCORE) for step in steps):
             cause = "scores vary, but their verdicts do not: set algorithm.reward=score, or change the task's threshold"
-        elif failure := self._cause(steps, "most", MOST):
+        elif failure := self._describe_cause(steps, "most", MOST):
             cause = failure
         elif not self.is_own or self.settings.get("algorithm.reward") == "score":
             cause = "the responses to a problem get one score: check that the reward function can read them"
@@ -140,7 +140,7 @@ class _Trial:
         return f"the reward never varies within a group, so there is no signal to learn from. Likely cause: {cause}"
 
     def nothing_kept(self) -> str | None:
-        steps = self._newest(GROUPS)
+        steps = self._recent_steps(GROUPS)
         if not steps or any(step.get(keys.BATCH_KEPT) != 0 for step in steps):
             return None
         if self.settings.get("algorithm.step"):
@@ -153,8 +153,11 @@ class _Trial:
         )
 
     def constant_parts(self) -> Iterator[str]:
-        """Only parts that have never varied. It is normal that one stops, for example once a format is learned."""
-        if not self._newest(GROUPS):
+        """Yields a warning for each part of the reward that has never varied.
+
+        It is normal that a part stops varying, for example once a format is learned.
+        """
+        if not self._recent_steps(GROUPS):
             return
         varied = [_varied(step) for step in self.steps]
         for name in sorted({name for step in varied for name in step if name.startswith(keys.PART)}):
@@ -165,33 +168,38 @@ class _Trial:
                     "nothing is learned from it. Check that its function can read the responses, and hides no errors"
                 )
 
-    def _newest(self, samples: int, per_group: int = 1) -> Sequence[Metrics]:
+    def _recent_steps(self, samples: int, per_group: int = 1) -> Sequence[Metrics]:
         """The steps that must show a problem: all of a young trial, later the newest. Empty if there are too few."""
         size = self.settings["rollout.prompts_per_step"] * per_group if self.is_own else None
         needed = UNKNOWN_SIZE if size is None else math.ceil(samples / size)
         return self.steps[-max(needed, LASTING) :] if self.is_over or len(self.steps) >= needed else ()
 
     def _reward_varied(self, step: Metrics) -> float | None:
-        """None if unknown. Runs of earlier releases have only verdicts, which decide any reward but the score."""
+        """A number that is 0 if the reward varied in no group of the step; None if that is unknown.
+
+        Runs of earlier releases have only verdicts, which decide any reward but the score.
+        """
         by_verdict = self.is_own and self.settings.get("algorithm.reward") != "score" and self.settings["rollout.n"] > 1
         return _varied(step).get(REWARD, step.get(keys.GROUP_MIXED) if by_verdict else None)
 
-    def _cause(self, steps: Sequence[Metrics], many: str, share: float) -> str | None:
+    def _describe_cause(self, steps: Sequence[Metrics], quantifier: str, share: float) -> str | None:
         """The first of `_FAILURES` that has this share of responses, with advice."""
         key = next((key for key in _FAILURES if _mean(steps, key) >= share), None)
         if key is None:
             return None
-        said = {
+        symptom = {
             _UNCLOSED: "never close their thinking, and so have no answer",
             _CUT_OFF: "are cut off",
             keys.VERIFY_TIMEOUT: "time out in the answer checker",
             keys.VERIFY_UNPARSABLE: "are unparsable",
         }[key]
         if self.is_own:
-            return f"{many} responses {said}: {self._advice(key, steps)}"
-        return f"{many} responses {said}" + (": raise their maximum length in your trainer" if key == _CUT_OFF else "")
+            return f"{quantifier} responses {symptom}: {self._suggest_fix(key, steps)}"
+        return f"{quantifier} responses {symptom}" + (
+            ": raise their maximum length in your trainer" if key == _CUT_OFF else ""
+        )
 
-    def _advice(self, key: str, steps: Sequence[Metrics]) -> str:
+    def _suggest_fix(self, key: str, steps: Sequence[Metrics]) -> str:
         longer = f"raise rollout.max_response_length (now {self.settings.get('rollout.max_response_length')})"
         is_cut_off = _mean(steps, _CUT_OFF) >= MOST
         if key == keys.VERIFY_TIMEOUT:
@@ -204,10 +212,10 @@ class _Trial:
             return f"{longer}, or {no_thinking}" if is_cut_off else f"the model ends too early, so {no_thinking}"
         if self.settings.get("task.params.chat") is False:
             template = "the chat template is off. For an instruct model, set task.params.chat=true"
-            return f"{template}; otherwise {longer if is_cut_off else self._answer_form()}"
-        return f"{longer}, and check that the model ends its responses" if is_cut_off else self._answer_form()
+            return f"{template}; otherwise {longer if is_cut_off else self._answer_format_advice()}"
+        return f"{longer}, and check that the model ends its responses" if is_cut_off else self._answer_format_advice()
 
-    def _answer_form(self) -> str:
+    def _answer_format_advice(self) -> str:
         form = {"last_box": "\\boxed{}", "last_tag": "<answer> tag"}.get(self.settings.get("task.params.take", ""))
         if form is None:
             return "check that the prompt asks for the form of answer that the task reads"

@@ -38,7 +38,7 @@ class Show(Protocol):
 
     def __call__(self, status: Status) -> None: ...
 
-    def doing(self, step: int, what: str) -> None: ...
+    def doing(self, step: int, phase: str) -> None: ...
 
 
 @contextmanager
@@ -57,10 +57,10 @@ class _NonfatalShow:
             with warn_on_error(PROGRESS_DISPLAY):
                 self._show(status)
 
-    def doing(self, step: int, what: str) -> None:
+    def doing(self, step: int, phase: str) -> None:
         if self._show is not None:
             with warn_on_error(PROGRESS_DISPLAY):
-                self._show.doing(step, what)
+                self._show.doing(step, phase)
 
 
 @contextmanager
@@ -78,17 +78,17 @@ class _Lines:
 
     def __init__(self) -> None:
         self._remaining = RemainingTime()
-        self._began = self._told = time.monotonic()
+        self._step_started_at = self._printed_at = time.monotonic()
 
     def __call__(self, status: Status) -> None:
-        self._began = self._told = time.monotonic()
+        self._step_started_at = self._printed_at = time.monotonic()
         print(step_line(status, self._remaining.seconds_left(status)), flush=True)
 
-    def doing(self, step: int, what: str) -> None:
+    def doing(self, step: int, phase: str) -> None:
         now = time.monotonic()
-        if now - self._told >= LINE_EVERY_S:
-            self._told = now
-            print(f"  step {step}: {what} after {clock(now - self._began)}", flush=True)
+        if now - self._printed_at >= LINE_EVERY_S:
+            self._printed_at = now
+            print(f"  step {step}: {phase} after {clock(now - self._step_started_at)}", flush=True)
 
 
 class _Bar:
@@ -103,8 +103,8 @@ class _Bar:
         line = step_line(status, self._remaining.seconds_left(status))
         self._progress.update(self._bar, total=status.steps, completed=status.step, description=line, doing="")
 
-    def doing(self, step: int, what: str) -> None:
-        self._progress.update(self._bar, doing=what, since=time.monotonic())
+    def doing(self, step: int, phase: str) -> None:
+        self._progress.update(self._bar, doing=phase, since=time.monotonic())
 
 
 class _DoingColumn(ProgressColumn):
@@ -131,16 +131,16 @@ def shown_base_training(console: Console) -> Iterator[Callable[[int, int, float]
 @contextmanager
 def _open_base_progress(console: Console) -> Iterator[Callable[[int, int, float], None]]:
     if not console.is_terminal:
-        told_at = time.monotonic()
+        printed_at = time.monotonic()
 
-        def tell(step: int, steps: int, loss: float) -> None:
-            nonlocal told_at
-            long_ago = time.monotonic() - told_at > BASE_LINE_EVERY_S  # a real model takes seconds per step
-            if step % BASE_LINE_EVERY == 0 or step == steps or long_ago:
-                told_at = time.monotonic()
+        def print_step(step: int, steps: int, loss: float) -> None:
+            nonlocal printed_at
+            is_overdue = time.monotonic() - printed_at > BASE_LINE_EVERY_S  # a real model takes seconds per step
+            if step % BASE_LINE_EVERY == 0 or step == steps or is_overdue:
+                printed_at = time.monotonic()
                 print(f"training the base model: step {step}/{steps}  loss {loss:.3f}", flush=True)
 
-        yield tell
+        yield print_step
         return
     with Progress(console=console, transient=True) as progress:
         bar = progress.add_task("training the base model", total=None, visible=False)
@@ -159,13 +159,13 @@ def step_line(status: Status, seconds_left: float | None) -> str:
     Step 0 is only an evaluation, and shows its metrics. A step without any update is marked.
     """
     accuracy = held_out_accuracy(status.metrics)
-    shown = SHOWN if status.step or accuracy is None else EVALUATED
-    heading = "held-out" if shown is SHOWN else "held-out accuracy"
+    columns = SHOWN if status.step or accuracy is None else EVALUATED
+    heading = "held-out" if columns is SHOWN else "held-out accuracy"
     held_out = [] if accuracy is None else [f"{heading} {accuracy:.3f}"]
-    values = [f"{heading} {_value(status.metrics, key, form)}" for heading, key, form in shown]
-    place = 2 if shown is SHOWN else 0
+    values = [f"{heading} {_value(status.metrics, key, spec)}" for heading, key, spec in columns]
+    insert_at = 2 if columns is SHOWN else 0
     left = [] if seconds_left is None else [f"{clock(seconds_left)} left"]
-    parts = [*values[:place], *held_out, *values[place:], *_not_trained(status.metrics), *left]
+    parts = [*values[:insert_at], *held_out, *values[insert_at:], *_not_trained(status.metrics), *left]
     return "  ".join([f"step {status.step}/{status.steps}", *parts])
 
 
@@ -187,12 +187,14 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
     base model in the same evaluation: held-out accuracy 0.305
     in 0:42, evaluations included
     """
-    during = keys.val(keys.VAL_ALL, "average_at_")
-    evaluated = [line.metrics for line in lines if any(key.startswith(during) for key in line.metrics)]
+    prefix = keys.val(keys.VAL_ALL, "average_at_")
+    evaluated = [line.metrics for line in lines if any(key.startswith(prefix) for key in line.metrics)]
     if evaluated:
         first, last = evaluated[0], evaluated[-1]
-        rows = [("held-out accuracy", *(f"{held_out_accuracy(each):.3f}" for each in (first, last)))]
-        rows += [(heading, *(_value(each, key, form) for each in (first, last))) for heading, key, form in EVALUATED]
+        rows = [("held-out accuracy", *(f"{held_out_accuracy(metrics):.3f}" for metrics in (first, last)))]
+        rows += [
+            (heading, *(_value(metrics, key, spec) for metrics in (first, last))) for heading, key, spec in EVALUATED
+        ]
         for heading, before, after in (("", "beginning", "end"), *rows):
             yield f"{heading:17}  {before:>9}  {after:>7}"
     newest = {key: value for line in lines for key, value in line.metrics.items()}
@@ -207,8 +209,8 @@ def reached(lines: Sequence[MetricLine]) -> Iterator[str]:
         elif key.startswith(keys.base_final(keys.VAL_ALL, keys.AVERAGE_AT)):
             yield f"base model in the same evaluation: held-out accuracy {accuracy:.3f}"
     phases = [keys.timing(phase) for phase in ("step", "evaluate", "final")]
-    spent = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
-    yield f"in {clock(spent)}, evaluations included"
+    seconds = sum(line.metrics.get(phase, 0.0) for line in lines for phase in phases)
+    yield f"in {clock(seconds)}, evaluations included"
 
 
 def _not_trained(metrics: Mapping[str, float]) -> list[str]:
@@ -239,11 +241,11 @@ class RemainingTime:
         return (now - first_time) / (status.step - first_step) * (status.steps - status.step)
 
 
-def _value(metrics: Mapping[str, float], key: str, form: str) -> str:
-    return number(metrics[key], form) if key in metrics else "-"
+def _value(metrics: Mapping[str, float], key: str, spec: str) -> str:
+    return number(metrics[key], spec) if key in metrics else "-"
 
 
-def number(value: float, form: str) -> str:
-    """The number in the format `form`, or with one digit if that would show only zeros: 0.0031, but 2e-05."""
-    text = format(value, form)
+def number(value: float, spec: str) -> str:
+    """The number in the format `spec`, or with one digit if that would show only zeros: 0.0031, but 2e-05."""
+    text = format(value, spec)
     return format(value, ".1g") if value and not text.strip("+-0.,") else text

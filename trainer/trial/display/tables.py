@@ -45,47 +45,47 @@ def base_table(report: Mapping[str, Any]) -> TextTable:
     return _table(f"base model of {report['parameters']:,} parameters", rows)
 
 
-def estimate_table(needs: TrialEstimate, title: str) -> TextTable:
+def estimate_table(estimate: TrialEstimate, title: str) -> TextTable:
     """Memory of the fullest GPU (or of the process), and the work and time of a step.
 
     Parts that are zero are left out.
     """
-    memory = needs.memory
-    work = needs.work
-    seconds = needs.seconds
+    memory = estimate.memory
+    work = estimate.work
+    seconds = estimate.seconds
     rows: list[list[str]] = []
-    reserved = f"of one {needs.accelerator}, and {RESERVED_GIB:g} GiB for the driver"
-    where = reserved if needs.accelerator else "of the process"
-    rows.append(["parameters", count(needs.parameters)])
-    source = "of the task's problems" if needs.prompt_known else "as rollout.max_prompt_length and the model allow"
-    rows.append(["longest prompt", f"{needs.prompt_tokens:,} tokens", source])
-    rows.append(["memory", size(memory.peak), where])
+    reserved = f"of one {estimate.accelerator}, and {RESERVED_GIB:g} GiB for the driver"
+    memory_remark = reserved if estimate.accelerator else "of the process"
+    rows.append(["parameters", count(estimate.parameters)])
+    source = "of the task's problems" if estimate.prompt_known else "as rollout.max_prompt_length and the model allow"
+    rows.append(["longest prompt", f"{estimate.prompt_tokens:,} tokens", source])
+    rows.append(["memory", size(memory.peak), memory_remark])
     for name, remark in _PARTS.items():
         if getattr(memory, name) and (name not in ("checkpoint", "average") or memory.process):
-            lent = _REUSED if name == "generator" and memory.lent else remark
-            rows.append([f"  {name}", size(getattr(memory, name)), lent])
+            note = _REUSED if name == "generator" and memory.lent else remark
+            rows.append([f"  {name}", size(getattr(memory, name)), note])
     if not memory.process:
         offloaded = "a copy of a checkpoint"
         if memory.average:
             offloaded += ", the averaged weights and their copy"
         if memory.host:
             offloaded += ", and what is offloaded"
-        of_all = f"{offloaded}, all ranks" if needs.ranks > 1 else offloaded
-        host = memory.host + 2 * memory.average + memory.checkpoint * needs.ranks
-        rows.append(["host memory", size(host), of_all])
-    disk = needs.disk
+        host_remark = f"{offloaded}, all ranks" if estimate.ranks > 1 else offloaded
+        host = memory.host + 2 * memory.average + memory.checkpoint * estimate.ranks
+        rows.append(["host memory", size(host), host_remark])
+    disk = estimate.disk
     rows.append(["disk", size(disk.peak), f"during training, and {size(disk.after)} afterwards"])
     for name, remark in _WRITTEN.items():
         rows.append([f"  {name}", size(getattr(disk, name)), remark])
-    short, long = needs.response_range
-    response = f"{needs.lengths.response:,.0f} tokens ({short:,.0f} to {long:,.0f})"
-    mean = f"assumed: {response}, prompts {needs.lengths.prompt:,.0f}"
+    short, long = estimate.response_range
+    response = f"{estimate.lengths.response:,.0f} tokens ({short:,.0f} to {long:,.0f})"
+    mean = f"assumed: {response}, prompts {estimate.lengths.prompt:,.0f}"
     rows.append(["a step's responses", f"{work.responses:,}", mean])
     for name in ("sample", "score", "update"):
         operations = f"{count(getattr(work, f'{name}_flops'))}FLOP"
         rows.append([f"  {name}", operations, _seconds(getattr(seconds, name)) if seconds else ""])
     if seconds:
-        ranks = f"on {needs.ranks} x {needs.accelerator}"
+        ranks = f"on {estimate.ranks} x {estimate.accelerator}"
         rows.append(["a step's time", _seconds(seconds.step), ranks])
         rows.append(["an evaluation", _seconds(seconds.evaluation), ranks])
         if seconds.final:

@@ -85,9 +85,10 @@ def evaluated(config: TrialConfig, heldout: int | None) -> tuple[int, int]:
 
     `heldout` is the number of the task's held-out problems, if it is known.
     """
-    asked = config.evaluation
-    most = heldout or asked.problems
-    return min(asked.problems, most), min(asked.final_problems or most, most) if asked.final_k else 0
+    eval_config = config.evaluation
+    available = heldout or eval_config.problems
+    final = min(eval_config.final_problems or available, available) if eval_config.final_k else 0
+    return min(eval_config.problems, available), final
 
 
 def final_policies(config: TrialConfig) -> int:
@@ -99,20 +100,24 @@ def trial_flops(
     config: TrialConfig, shape: Shape, lengths: Lengths | None = None, heldout: int | None = None
 ) -> tuple[float, float]:
     """The operations of all training steps of a trial, and those of all its evaluations."""
-    work, asked = work_of(config, shape, lengths), config.evaluation
+    work, eval_config = work_of(config, shape, lengths), config.evaluation
     problems, final = evaluated(config, heldout)
-    scored = min(problems, asked.score_problems or problems)
-    one = asked.k * (problems + scored * _evaluation_passes(config))
-    last = final_policies(config) * final * (asked.final_k or 0)
-    a_response = work.sample_flops / work.responses
-    return config.trainer.steps * work.flops, (evaluations(config) * one + last) * a_response
+    scored = min(problems, eval_config.score_problems or problems)
+    passes_per_eval = eval_config.k * (problems + scored * _evaluation_passes(config))
+    final_responses = final_policies(config) * final * (eval_config.final_k or 0)
+    flops_per_response = work.sample_flops / work.responses
+    return config.trainer.steps * work.flops, (
+        evaluations(config) * passes_per_eval + final_responses
+    ) * flops_per_response
 
 
 def evaluation_share(config: TrialConfig, heldout: int | None) -> float:
     """The share of a trial's responses that its evaluations sample."""
-    asked = config.evaluation
+    eval_config = config.evaluation
     problems, final = evaluated(config, heldout)
-    responses = evaluations(config) * problems * asked.k + final_policies(config) * final * (asked.final_k or 0)
+    responses = evaluations(config) * problems * eval_config.k + final_policies(config) * final * (
+        eval_config.final_k or 0
+    )
     trained = config.trainer.steps * sum(problems_by_call(config)) * config.rollout.n
     return responses / (responses + trained)
 
@@ -150,7 +155,7 @@ def work_of(config: TrialConfig, shape: Shape, lengths: Lengths | None = None) -
 
 
 def _evaluation_passes(config: TrialConfig) -> int:
-    """The reference scores, and so does the policy unless the sampler returns its scores."""
+    """The forward passes that score a response: the reference, and the policy unless the sampler's scores are used."""
     return 1 if _tells(config) else 2
 
 
@@ -169,8 +174,8 @@ def _scoring_passes(config: TrialConfig) -> float:
 
 def _tells(config: TrialConfig) -> bool:
     """Whether the sampler's log-probabilities equal the engine's, which then scores only a few responses."""
-    same = not (has_copy(config) or in_bfloat16(config))
-    return config.rollout.backend is GeneratorBackend.native and same
+    is_exact = not (has_copy(config) or in_bfloat16(config))
+    return config.rollout.backend is GeneratorBackend.native and is_exact
 
 
 def seconds_of(
@@ -187,35 +192,35 @@ def seconds_of(
     `heldout` is the number of the task's held-out problems, for a final evaluation on all of them.
     """
     lengths = scenario.lengths
-    work, asked = work_of(config, shape, lengths), config.evaluation
+    work, eval_config = work_of(config, shape, lengths), config.evaluation
     speed = flops_reached(device, shape) * config.engine.ranks
     samplers = config.engine.ranks if every_rank_samples(config) else 1
 
-    def sampling(responses: int) -> float:
+    def time_to_sample(responses: int) -> float:
         if not responses:
             return 0.0
         per_sampler = math.ceil(responses / samplers)
         calculated = _sampling_seconds(config, shape, parameters, memory, device, per_sampler, lengths)
         return scenario.sampling_slowdown * calculated
 
-    problems, last = evaluated(config, heldout)
-    scored = min(problems, asked.score_problems or problems) * asked.k * _evaluation_passes(config)
-    evaluation = sampling(problems * asked.k) + scored * work.sample_flops / work.responses / speed
-    one_policy = 0.0
-    if asked.final_k:
-        at_once = problems_in_a_call(config, asked.final_k)
-        calls_of_final = [min(at_once, last - start) for start in range(0, last, at_once)]
-        one_policy = sum(sampling(count * asked.final_k) for count in calls_of_final)
-    final = final_policies(config) * one_policy
-    sample = sum(sampling(count * config.rollout.n) for count in problems_by_call(config))
+    problems, final_problems = evaluated(config, heldout)
+    scored = min(problems, eval_config.score_problems or problems) * eval_config.k * _evaluation_passes(config)
+    evaluation = time_to_sample(problems * eval_config.k) + scored * work.sample_flops / work.responses / speed
+    per_policy = 0.0
+    if eval_config.final_k:
+        batch_size = problems_in_a_call(config, eval_config.final_k)
+        final_batches = [min(batch_size, final_problems - start) for start in range(0, final_problems, batch_size)]
+        per_policy = sum(time_to_sample(count * eval_config.final_k) for count in final_batches)
+    final = final_policies(config) * per_policy
+    sample = sum(time_to_sample(count * config.rollout.n) for count in problems_by_call(config))
     # With a small model, a pass takes as long as Python needs to call its layers. A backward pass takes twice as long.
     tokens = work.tokens / config.trainer.updates_per_step / config.engine.ranks
     passes = config.trainer.updates_per_step * math.ceil(tokens / config.engine.micro_batch_tokens)
-    calls = passes * shape.num_layers * LAUNCH_SECONDS[GeneratorBackend.transformers]
-    score = max(work.score_flops / speed, calls)
-    update = max(work.update_flops / speed, 3 * calls)
+    launch_seconds = passes * shape.num_layers * LAUNCH_SECONDS[GeneratorBackend.transformers]
+    score = max(work.score_flops / speed, launch_seconds)
+    update = max(work.update_flops / speed, 3 * launch_seconds)
     trial = config.trainer.steps * (sample + score + update) + evaluations(config) * evaluation + final
-    return Seconds(sample, score, update, evaluation, final, 0.0, trial, base=one_policy)
+    return Seconds(sample, score, update, evaluation, final, 0.0, trial, base=per_policy)
 
 
 def flops_reached(device: Accelerator, shape: Shape) -> float:
@@ -237,31 +242,31 @@ def _sampling_seconds(
 
     The longest response ends alone, so there are at least as many rounds as it may have tokens.
     """
-    own = has_copy(config) or config.rollout.backend is GeneratorBackend.native
-    width = 2 if in_bfloat16(config) and own else 4
+    has_own_weights = has_copy(config) or config.rollout.backend is GeneratorBackend.native
+    width = 2 if in_bfloat16(config) and has_own_weights else 4
     context = lengths.prompt + lengths.response / 2
     by_vllm = config.rollout.backend is GeneratorBackend.vllm
 
-    def a_round(running: float) -> float:
-        read = parameters * width + running * context * shape.cache_bytes(width)
+    def decode_step_seconds(running: float) -> float:
+        bytes_read = parameters * width + running * context * shape.cache_bytes(width)
         seconds = max(
-            read / (device.bandwidth * 1e12 * BANDWIDTH_REACHED),
+            bytes_read / (device.bandwidth * 1e12 * BANDWIDTH_REACHED),
             running * shape.forward_flops(1, 1, context) / flops_reached(device, shape),
             LAUNCH_SECONDS[config.rollout.backend] * shape.num_layers,
         )
         return seconds + (ROUND_SECONDS + running * DRAW_SECONDS if by_vllm else 0.0)
 
-    together = max(1.0, min(responses, concurrent_responses(config, shape, parameters, memory, lengths.prompt)))
-    rounds = responses * lengths.response / together
-    alone = max(0.0, config.rollout.max_response_length - rounds)
+    concurrent = max(1.0, min(responses, concurrent_responses(config, shape, parameters, memory, lengths.prompt)))
+    rounds = responses * lengths.response / concurrent
+    tail_rounds = max(0.0, config.rollout.max_response_length - rounds)
     prefill = shape.forward_flops(responses * lengths.prompt, 0, lengths.prompt / 2) / flops_reached(device, shape)
-    return rounds * a_round(together) + alone * a_round(1) + prefill
+    return rounds * decode_step_seconds(concurrent) + tail_rounds * decode_step_seconds(1) + prefill
 
 
 def concurrent_responses(
     config: TrialConfig, shape: Shape, parameters: int, memory: Memory, prompt: float | None = None
 ) -> float:
-    """The number of responses of maximum length that the generator can hold at once."""
+    """The number of responses of maximum length that the sampler can hold at once."""
     prompt = assumed_lengths(config).prompt if prompt is None else prompt
     tokens: float = config.rollout.max_tokens_in_flight
     if config.rollout.backend is GeneratorBackend.vllm:  # a share of the GPU, minus its weights

@@ -74,14 +74,14 @@ class Disk:
 def disk_of(config: TrialConfig, shape: Shape, parameters: int, lengths: Lengths) -> Disk:
     """What a trial with so many parameters writes."""
     trainer = config.trainer
-    asked = config.evaluation
+    evaluation = config.evaluation
     state = STATE_BYTES * trained_parameters(config, shape, parameters) + average_bytes(config, shape, parameters)
-    saved = min(asked.record_problems, asked.problems) * asked.k * lengths.response
+    saved_tokens = min(evaluation.record_problems, evaluation.problems) * evaluation.k * lengths.response
     return Disk(
         checkpoints=checkpoints_at_once(config) * state,
         state=state if trainer.keep_state else 0.0,
         policies=(final_policies(config) + kept_policies(config)) * policy_bytes(config, shape, parameters),
-        samples=2 * evaluations(config) * (SAMPLES_BYTES + SAMPLED_BYTES * saved),
+        samples=2 * evaluations(config) * (SAMPLES_BYTES + SAMPLED_BYTES * saved_tokens),
         metrics=(trainer.steps + 1) * METRICS_BYTES,
     )
 
@@ -114,16 +114,16 @@ def seconds_waited(config: TrialConfig, shape: Shape, parameters: int, step: flo
     """
     trainer = config.trainer
     state = STATE_BYTES * trained_parameters(config, shape, parameters)
-    copied = state / config.engine.ranks / COPIED  # each rank copies its part
+    copy_s = state / config.engine.ranks / COPIED  # each rank copies its part
     average = average_bytes(config, shape, parameters)
     state += average
-    late = max(0.0, state / WRITTEN - trainer.checkpoint_every * step)
+    stall_s = max(0.0, state / WRITTEN - trainer.checkpoint_every * step)
     checkpoints = (trainer.steps - 1) // trainer.checkpoint_every
-    last = copied + state / WRITTEN if trainer.keep_state else 0.0
+    last_checkpoint_s = copy_s + state / WRITTEN if trainer.keep_state else 0.0
     policies = (final_policies(config) + kept_policies(config)) * policy_bytes(config, shape, parameters) / WRITTEN
     # In each step, each rank copies its part of the weights, and adding them takes as long.
     averaging = trainer.steps * 2 * average / config.engine.ranks / COPIED
-    return math.fsum((checkpoints * (copied + late), last, policies, averaging))
+    return math.fsum((checkpoints * (copy_s + stall_s), last_checkpoint_s, policies, averaging))
 
 
 # --- estimate ---------------------------------------------------------------------------------------------------------
@@ -171,8 +171,8 @@ class _Sizes:
     def prompt(self, config: TrialConfig) -> int:
         """The length of the longest prompt in tokens."""
         rollout = config.rollout
-        room = min(rollout.max_prompt_length, max(1, self.shape.max_positions - rollout.max_response_length))
-        return room if self.longest_prompt is None else min(self.longest_prompt, room)
+        limit = min(rollout.max_prompt_length, max(1, self.shape.max_positions - rollout.max_response_length))
+        return limit if self.longest_prompt is None else min(self.longest_prompt, limit)
 
     def memory(self, config: TrialConfig, device: Accelerator | None) -> Memory:
         return memory_of(config, self.shape, self.parameters, device, self.prompt(config))
@@ -231,9 +231,9 @@ def estimate(
 def _seconds(
     config: TrialConfig, sizes: _Sizes, memory: Memory, device: Accelerator, scenario: Scenario, heldout: int | None
 ) -> Seconds:
-    found = seconds_of(config, sizes.shape, sizes.parameters, memory, device, scenario, heldout)
-    waited = seconds_waited(config, sizes.shape, sizes.parameters, found.step)
-    return replace(found, saving=waited, trial=found.trial + waited)
+    times = seconds_of(config, sizes.shape, sizes.parameters, memory, device, scenario, heldout)
+    saving = seconds_waited(config, sizes.shape, sizes.parameters, times.step)
+    return replace(times, saving=saving, trial=times.trial + saving)
 
 
 def share_of_gpu(config: TrialConfig, memory_gib: float, parameters: int | None, longest_prompt: int | None) -> float:
@@ -251,31 +251,31 @@ def _share(memory: Memory, device: Accelerator) -> float:
 def _warnings(
     config: TrialConfig, sizes: _Sizes, memory: Memory, device: Accelerator | None, gpus: int | None
 ) -> list[str]:
-    found: list[str] = []
+    warnings: list[str] = []
     longest = config.rollout.max_response_length
     if longest >= sizes.shape.max_positions:
-        found.append(
+        warnings.append(
             f"rollout.max_response_length={longest} leaves no room for a prompt in the model's "
             f"{sizes.shape.max_positions} positions: set it lower"
         )
     if device is None:
-        return found
-    needed, there = memory.peak / GIB + RESERVED_GIB, device.memory_gib
-    share, most = _share(memory, device), share_reserved(config)
-    if share > most:
-        together, fewer = trials_on_one_gpu(most), trials_on_one_gpu(share)
-        has = f"one {config.resources.accelerator} has {there:.0f} GiB"
-        each = f"a trial needs {needed:.{1 if needed < 10 else 0}f} GiB, and {has}"
-        few = f"{together} trials do not fit on one GPU, so minrl runs {fewer} at a time there"
-        what = f"does not fit: {each}" if share > 1 else f"{few}: {each}"
-        found.append(f"{what}. {_remedies(config, sizes, device, gpus)}".removesuffix(" "))
+        return warnings
+    needed, total = memory.peak / GIB + RESERVED_GIB, device.memory_gib
+    share, reserved = _share(memory, device), share_reserved(config)
+    if share > reserved:
+        requested, fitting = trials_on_one_gpu(reserved), trials_on_one_gpu(share)
+        capacity = f"one {config.resources.accelerator} has {total:.0f} GiB"
+        comparison = f"a trial needs {needed:.{1 if needed < 10 else 0}f} GiB, and {capacity}"
+        reduced = f"{requested} trials do not fit on one GPU, so minrl runs {fitting} at a time there"
+        problem = f"does not fit: {comparison}" if share > 1 else f"{reduced}: {comparison}"
+        warnings.append(f"{problem}. {_remedies(config, sizes, device, gpus)}".removesuffix(" "))
     elif _running(config, sizes, memory) < 1:
         taken = config.rollout.gpu_memory_utilization
-        found.append(
-            f"rollout.gpu_memory_utilization={taken:g} ({taken * there:.0f} GiB) has no room for vLLM's copy of the "
+        warnings.append(
+            f"rollout.gpu_memory_utilization={taken:g} ({taken * total:.0f} GiB) has no room for vLLM's copy of the "
             "weights and one response: set it higher"
         )
-    return found
+    return warnings
 
 
 def _running(config: TrialConfig, sizes: _Sizes, memory: Memory) -> float:
@@ -287,15 +287,17 @@ def _running(config: TrialConfig, sizes: _Sizes, memory: Memory) -> float:
 
 def _remedies(config: TrialConfig, sizes: _Sizes, device: Accelerator, gpus: int | None) -> str:
     """A sentence with settings that make the trial fit, and the memory that it then needs."""
-    most = share_reserved(config)
+    reserved = share_reserved(config)
 
     def fits(changed: TrialConfig) -> bool:
         memory = sizes.memory(changed, device)
-        return _share(memory, device) <= most and _running(changed, sizes, memory) >= FEW_RESPONSES
+        return _share(memory, device) <= reserved and _running(changed, sizes, memory) >= FEW_RESPONSES
 
-    found = fitting_settings(config, fits, lambda changed: sizes.memory(changed, device).peak, gpus)
-    if not found:
-        return "No setting makes it fit: use a larger GPU, more GPUs or a smaller model" if most == 1 else ""
-    found = found if most == 1 else found[:1]  # trials also run without these settings, but fewer at a time
-    texts = [f"{text} ({peak / GIB + RESERVED_GIB:.{0 if most == 1 else 1}f} GiB)" for text, peak in found]
-    return f"{'It fits' if most == 1 else 'All fit'} with {', or with '.join(texts)}"
+    remedies = fitting_settings(config, fits, lambda changed: sizes.memory(changed, device).peak, gpus)
+    if not remedies:
+        return "No setting makes it fit: use a larger GPU, more GPUs or a smaller model" if reserved == 1 else ""
+    remedies = (
+        remedies if reserved == 1 else remedies[:1]
+    )  # trials also run without these settings, but fewer at a time
+    texts = [f"{text} ({peak / GIB + RESERVED_GIB:.{0 if reserved == 1 else 1}f} GiB)" for text, peak in remedies]
+    return f"{'It fits' if reserved == 1 else 'All fit'} with {', or with '.join(texts)}"

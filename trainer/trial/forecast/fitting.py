@@ -29,12 +29,12 @@ def fitting_settings(
         starts.append({"model.lora_rank": 32})
     remedies = []
     for start in starts:
-        begun = with_settings(config, start)
-        settings = _search(begun, _levers(begun, gpus), fits, peak)
+        start_config = with_settings(config, start)
+        settings = _search(start_config, _levers(start_config, gpus), fits, peak)
         if settings is not None:
             changed = {key: value for key, value in settings.items() if _value(config, key) != value}
             text = " ".join(f"{key}={written(value)}" for key, value in {**start, **changed}.items())
-            remedies.append((text, peak(with_settings(begun, settings))))
+            remedies.append((text, peak(with_settings(start_config, settings))))
     return remedies
 
 
@@ -53,59 +53,63 @@ def _value(config: TrialConfig, key: str) -> Any:
 
 def _search(
     config: TrialConfig,
-    levers: Sequence[Lever],
+    options: Sequence[Lever],
     fits: Callable[[TrialConfig], bool],
     peak: Callable[[TrialConfig], float],
 ) -> Settings | None:
     """The settings with which the trial fits, or None.
 
-    Pulls one lever after another until the trial fits. Then releases each as far as possible, the most costly first.
+    Applies one option after another until the trial fits. Then relaxes each as far as possible, the most costly first.
     """
-    pulled: list[Settings] = [{} for _ in levers]
+    chosen: list[Settings] = [{} for _ in options]
 
-    def merged(place: int, settings: Settings) -> Settings:
-        return {key: value for each in (*pulled[:place], settings, *pulled[place + 1 :]) for key, value in each.items()}
+    def merge_with(index: int, settings: Settings) -> Settings:
+        return {
+            key: value for choice in (*chosen[:index], settings, *chosen[index + 1 :]) for key, value in choice.items()
+        }
 
-    for place, lever in enumerate(levers):
-        for settings in lever:
-            now, then = (with_settings(config, merged(place, each)) for each in (pulled[place], settings))
-            if fits(now):
+    for index, option in enumerate(options):
+        for settings in option:
+            current, candidate = (
+                with_settings(config, merge_with(index, choice)) for choice in (chosen[index], settings)
+            )
+            if fits(current):
                 break
-            if _is_valid(then) and peak(then) < peak(now):
-                pulled[place] = settings
-    if not fits(with_settings(config, merged(0, pulled[0]))):
+            if _is_valid(candidate) and peak(candidate) < peak(current):
+                chosen[index] = settings
+    if not fits(with_settings(config, merge_with(0, chosen[0]))):
         return None
-    for place, lever in reversed(list(enumerate(levers))):
-        for settings in ({}, *lever):
-            released = with_settings(config, merged(place, settings))
-            if settings == pulled[place] or (_is_valid(released) and fits(released)):
-                pulled[place] = settings
+    for index, option in reversed(list(enumerate(options))):
+        for settings in ({}, *option):
+            relaxed = with_settings(config, merge_with(index, settings))
+            if settings == chosen[index] or (_is_valid(relaxed) and fits(relaxed)):
+                chosen[index] = settings
                 break
-    return merged(0, pulled[0])
+    return merge_with(0, chosen[0])
 
 
 def _levers(config: TrialConfig, gpus: int | None) -> list[Lever]:
-    """The levers, ordered by the time that they cost."""
+    """The options that save memory, ordered by the time that they cost."""
     engine, rollout = config.engine, config.rollout
-    levers: list[Lever] = [_halved(config, "engine.micro_batch_tokens"), _halved(config, "engine.logit_chunk_tokens")]
+    options: list[Lever] = [_halved(config, "engine.micro_batch_tokens"), _halved(config, "engine.logit_chunk_tokens")]
     if rollout.backend is GeneratorBackend.vllm:
         share = int(rollout.gpu_memory_utilization * 20)
-        levers.insert(0, [{"rollout.sleep": True}])
-        levers.append([{"rollout.gpu_memory_utilization": step / 20} for step in range(share, 0, -1)])
+        options.insert(0, [{"rollout.sleep": True}])
+        options.append([{"rollout.gpu_memory_utilization": step / 20} for step in range(share, 0, -1)])
     else:
-        levers.append(_halved(config, "rollout.max_tokens_in_flight"))
-    levers.append([{"engine.gradient_checkpointing": True, "engine.stored_layers": 0}])
+        options.append(_halved(config, "rollout.max_tokens_in_flight"))
+    options.append([{"engine.gradient_checkpointing": True, "engine.stored_layers": 0}])
     if config.resources.gpus >= 1:
-        more = gpus is not None and gpus > engine.ranks and config.resources.gpus == 1
-        levers.append(list(_spread(gpus if more and gpus else engine.ranks, max(1, engine.zero_stage))))
-    return levers
+        has_spare_gpus = gpus is not None and gpus > engine.ranks and config.resources.gpus == 1
+        options.append(list(_spread(gpus if has_spare_gpus and gpus else engine.ranks, max(1, engine.zero_stage))))
+    return options
 
 
 def _spread(ranks: int, stage: int) -> Iterator[Settings]:
     """DeepSpeed's settings that split a trial over GPUs, and then those that also use the host's memory."""
     common = {"engine.backend": EngineBackend.deepspeed, "engine.ranks": ranks}
     if ranks > 1:
-        yield from ({**common, "engine.zero_stage": each} for each in range(max(2, stage), 4))
+        yield from ({**common, "engine.zero_stage": zero_stage} for zero_stage in range(max(2, stage), 4))
     stage = 3 if ranks > 1 else stage
     yield {**common, "engine.zero_stage": stage, "engine.offload": Offload.optimizer}
     yield {**common, "engine.zero_stage": 3, "engine.offload": Offload.all}

@@ -106,10 +106,10 @@ def largest_pass(config: TrialConfig, shape: Shape, problems: int, n: int, promp
     response = config.rollout.max_response_length
     budget = config.engine.micro_batch_tokens
     rows = math.ceil(problems * n / config.engine.ranks)
-    behind = min(rows, _behind_a_prompt(config, n, prompt_tokens))
-    length = prompt_tokens + behind * response
+    per_prompt = min(rows, _behind_a_prompt(config, n, prompt_tokens))
+    length = prompt_tokens + per_prompt * response
     inseparable = 2 if config.algorithm.objective is Objective.dpo else 1  # responses, which may exceed the budget
-    tokens = min(max(budget, inseparable * (prompt_tokens + response)), math.ceil(rows / behind) * length)
+    tokens = min(max(budget, inseparable * (prompt_tokens + response)), math.ceil(rows / per_prompt) * length)
     return Pass(tokens, min(config.engine.logit_chunk_tokens, rows * response, tokens))
 
 
@@ -120,8 +120,8 @@ def _shares(config: TrialConfig) -> bool:
 
 def _behind_a_prompt(config: TrialConfig, n: int, prompt_tokens: int) -> int:
     """How many of n responses of maximum length share one copy of their prompt."""
-    room = config.engine.micro_batch_tokens - prompt_tokens
-    return max(1, min(n, room // config.rollout.max_response_length)) if _shares(config) else 1
+    free_tokens = config.engine.micro_batch_tokens - prompt_tokens
+    return max(1, min(n, free_tokens // config.rollout.max_response_length)) if _shares(config) else 1
 
 
 def count_recomputed_layers(engine: EngineConfig, shape: Shape) -> int:
@@ -164,14 +164,16 @@ def memory_of(
     bf16_weights = bf16 and sharded  # the torch engine keeps float32 weights and casts them when needed
     width = 2 if bf16_weights else 4
     stage = engine.zero_stage if sharded else 0
-    rank = config.model.lora_rank
+    lora_rank = config.model.lora_rank
     trained = trained_parameters(config, shape, parameters)
-    frozen = _models(config) * parameters if rank else 0
+    frozen = _models(config) * parameters if lora_rank else 0
 
     weights = (trained * width + frozen * (2 if bf16 else 4)) / (engine.ranks if stage == 3 else 1)
     gradients = trained * 4 / (engine.ranks if stage >= 2 else 1)  # summed in float32 over the micro-batches
-    masters = bf16_weights or stage >= 1  # ZeRO updates its own float32 weights, whatever the model's type
-    optimizer = trained * (12 if masters else 8) / (engine.ranks if stage >= 1 else 1)  # including the two moments
+    has_master_weights = bf16_weights or stage >= 1  # ZeRO updates its own float32 weights, whatever the model's type
+    optimizer = (
+        trained * (12 if has_master_weights else 8) / (engine.ranks if stage >= 1 else 1)
+    )  # including the two moments
     kept_gradients = sharded and stage in (0, 3) and engine.offload is Offload.none
     if stage == 3 and engine.offload is Offload.none:
         gradients += min(trained, BUCKET_VALUES) * 4  # ranks add up their gradients in float32
@@ -185,32 +187,34 @@ def memory_of(
         weights = 0.0
 
     compute = 2 if bf16 else 4
-    residual = 4 if rank else width  # with adapters, all engines have float32 states between the layers
-    kept = shape.activation_bytes(compute, residual, rank)
+    residual = 4 if lora_rank else width  # with adapters, all engines have float32 states between the layers
+    layer_bytes = shape.activation_bytes(compute, residual, lora_rank)
     if _shares(config):  # attention copies prompts to each response, but also stores its result without copies
-        behind = _behind_a_prompt(config, config.rollout.n, prompt_tokens)
+        per_prompt = _behind_a_prompt(config, config.rollout.n, prompt_tokens)
         response = config.rollout.max_response_length
-        in_rows = behind * (prompt_tokens + response) / (prompt_tokens + behind * response)
-        kept += (in_rows - 1) * shape.attention_bytes(compute) + compute * shape.attention_width
+        duplication = per_prompt * (prompt_tokens + response) / (prompt_tokens + per_prompt * response)
+        layer_bytes += (duplication - 1) * shape.attention_bytes(compute) + compute * shape.attention_width
     elif config.algorithm.objective is not Objective.dpo:  # a GPU without flash-attn also stores that result twice
-        kept += compute * shape.attention_width
+        layer_bytes += compute * shape.attention_width
     recomputed = count_recomputed_layers(engine, shape)
     layers = max(1, shape.num_layers - recomputed)
     stored = recomputed * shape.hidden_size * residual
     update, scored = _passes(config, shape, prompt_tokens)
-    logit = shape.vocab_size * LOGITS_BYTES
-    cast = 0 if rank or sharded else parameters
+    logit_bytes = shape.vocab_size * LOGITS_BYTES
+    cast = 0 if lora_rank or sharded else parameters
     process_gib = PROCESS_GIB + DEEPSPEED_GIB if sharded else PROCESS_GIB
     return Memory(
         weights=weights,
         optimizer=optimizer,
-        reference=0.0 if rank else parameters * width,  # with adapters, the reference is the policy without them
+        reference=0.0 if lora_rank else parameters * width,  # with adapters, the reference is the policy without them
         copy=_copy(config, parameters, device, bf16),
         gradients=gradients,
-        activations=update.tokens * (layers * kept + stored + 8 * shape.hidden_size),  # the last norm is in no layer
-        logits=update.predicted * logit + (0 if rank else shape.head_parameters * width),
+        activations=update.tokens
+        * (layers * layer_bytes + stored + 8 * shape.hidden_size),  # the last norm is in no layer
+        logits=update.predicted * logit_bytes + (0 if lora_rank else shape.head_parameters * width),
         casts=2.0 * cast if bf16 else 0.0,
-        scoring=scored.tokens * kept + scored.predicted * logit,  # a layer's values are freed after the next layer
+        scoring=scored.tokens * layer_bytes
+        + scored.predicted * logit_bytes,  # a layer's values are freed after the next layer
         generator=_generator(config, shape, parameters, device, bf16, prompt_tokens),
         host=host,
         process=0.0 if config.resources.gpus else process_gib * GIB,
@@ -224,7 +228,7 @@ def memory_of(
 
 
 def _other_parameters(config: TrialConfig) -> int:
-    """A model whose config.json is not here counts with the policy's shape."""
+    """The parameters of all `model.others`. A model without a local config.json counts with the policy's shape."""
     trunks = trunks_of(config) if config.trainer.trunks else {}
     models = (
         trunks[key].config.model if (key := f"model.others.{name}") in trunks else replace(config.model, path=path)
@@ -259,7 +263,7 @@ def _copy(config: TrialConfig, parameters: int, device: Accelerator | None, bf16
 def _generator(
     config: TrialConfig, shape: Shape, parameters: int, device: Accelerator | None, bf16: bool, prompt_tokens: int
 ) -> float:
-    """The generator's memory.
+    """The sampler's memory in bytes.
 
     vLLM takes a share of the GPU for its weights and cache. Other samplers only have a cache, in the type of their
     weights. The built-in sampler computes in the engine's type, and has a copy of the weights in it while it samples.
@@ -274,5 +278,5 @@ def _generator(
 
 
 def has_copy(config: TrialConfig) -> bool:
-    """Whether the generator has its own weights: with vLLM, and with an engine that may shard its weights."""
+    """Whether the sampler has its own weights: with vLLM, and with an engine that may shard its weights."""
     return config.rollout.backend is GeneratorBackend.vllm or config.engine.backend is EngineBackend.deepspeed

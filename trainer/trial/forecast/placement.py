@@ -29,9 +29,9 @@ def to_reserve(config: TrialConfig, needed: float | None) -> float:
     return min(1.0, max(config.resources.gpus, needed))
 
 
-def places(count: int, gpus: float) -> int:
-    """How many ranks fit on the `count` GPUs of a computer if each reserves `gpus`."""
-    return count * trials_on_one_gpu(gpus) if gpus < 1 else count // int(gpus)
+def places(num_gpus: int, gpus_per_rank: float) -> int:
+    """How many ranks fit on the `num_gpus` GPUs of a computer if each reserves `gpus_per_rank`."""
+    return num_gpus * trials_on_one_gpu(gpus_per_rank) if gpus_per_rank < 1 else num_gpus // int(gpus_per_rank)
 
 
 def at_a_time(config: TrialConfig, machine: Machine, needed: float | None) -> int:

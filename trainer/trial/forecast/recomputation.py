@@ -36,13 +36,19 @@ def choose_recomputation(configs: Sequence[TrialConfig]) -> Settings:
 
 
 def _has_reliable_forecast(config: TrialConfig) -> bool:
-    """In float32, attention on a GPU may store all pairs of tokens, which the forecast does not count."""
+    """Whether the memory forecast is exact enough to choose settings by it.
+
+    In float32, attention on a GPU may store all pairs of tokens, which the forecast does not count.
+    """
     has_whole_gpu = config.resources.accelerator is not None and config.resources.gpus >= 1
     return has_whole_gpu and has_exact_shape(config.model) and in_bfloat16(config)
 
 
 def _list_candidates(configs: Sequence[TrialConfig]) -> Iterator[Settings]:
-    """Large micro-batches come first. Several ranks get only those, because ZeRO communicates for each one."""
+    """Yields the settings to try, those with large micro-batches first.
+
+    Several ranks get only the largest size, because ZeRO communicates for each micro-batch.
+    """
     sizes = MICRO_BATCH_SIZES[:1] if any(config.engine.ranks > 1 for config in configs) else MICRO_BATCH_SIZES
     longest = max(config.rollout.max_prompt_length + config.rollout.max_response_length for config in configs)
     layers = shape_of(configs[0].model).num_layers

@@ -185,17 +185,20 @@ def parameters_on_meta(model: ModelConfig) -> int:
 
 @cache
 def _from_meta_model(file: Path, modified_ns: int) -> Shape:
-    """transformers knows where each family keeps its sizes, and the defaults of those that config.json leaves out."""
+    """The shape of a model of another family, which is built on the meta device.
+
+    transformers knows where each family keeps its sizes, and the defaults of those that config.json leaves out.
+    """
     from minrl.trainer.models.loading import build_meta_model, language_model, load_shape
     from minrl.trainer.models.lora import list_linear_layers
     from minrl.trainer.models.prompt_lengths import positions_of
 
     model = build_meta_model(load_shape(file))
     decoder = language_model(model)
-    text = decoder.config
+    text_config = decoder.config
     # Not by attributes, because transformers rejects those that differ between layers.
-    sizes = text.to_dict()
-    sizes |= {usual: sizes.get(own) for usual, own in text.attribute_map.items() if sizes.get(usual) is None}
+    sizes = text_config.to_dict()
+    sizes |= {name: sizes.get(alias) for name, alias in text_config.attribute_map.items() if sizes.get(name) is None}
     sizes |= {"intermediate_size": 0, "max_position_embeddings": positions_of(model.config) or 2**20}
     without_mlp = _from_json(sizes)
     matrices = [layer.get_parameter("weight") for layer in list_linear_layers(decoder).values()]

@@ -90,7 +90,7 @@ def with_small_batch(parts: Parts, problems: Sequence[Problem] | None = None, at
 
 
 class Drills:
-    """Further steps with the `parts` of a trial that has ended. `samples` are ordinary responses of its policy."""
+    """Tests edge cases with the `parts` of a trial that has ended. `samples` are ordinary responses of its policy."""
 
     def __init__(self, job: RehearsalJob, parts: Parts, base: Path, samples: Sequence[Rollout], events: Events) -> None:
         assert parts.data is not None
@@ -101,17 +101,21 @@ class Drills:
         self._base = base
         self._data, self._prompts = parts.data, parts.data.prompts
         self._parts = replace(parts, config=_for_drills(parts.config, job.real_steps), ahead={})
-        self._small = with_small_batch(self._parts)
-        self._number = job.config.trainer.steps
+        self._small_batch_parts = with_small_batch(self._parts)
+        self._step_number = job.config.trainer.steps
         assert isinstance(parts.generator, Episodes)
         self._rules = parts.generator.rules
         self._tokenizer = self._rules.tokenizer
         shape = load_shape(base)
-        ends = self._rules.ends
-        tokens = [token for sample in samples for token in sample.response_ids if token not in ends]
-        room = prompt_room(parts.config.rollout, positions_of(shape), str(job.config.model.path or "the model"))
-        self._staged = partial(
-            StagedSampler, tokenizer=self._tokenizer, room=room, tokens=tokens or samples[0].prompt_ids, end=ends[0]
+        eos_ids = self._rules.ends
+        tokens = [token for sample in samples for token in sample.response_ids if token not in eos_ids]
+        limits = prompt_room(parts.config.rollout, positions_of(shape), str(job.config.model.path or "the model"))
+        self._make_fake_sampler = partial(
+            StagedSampler,
+            tokenizer=self._tokenizer,
+            room=limits,
+            tokens=tokens or samples[0].prompt_ids,
+            end=eos_ids[0],
         )
 
     def update_on_longest(self) -> None:
@@ -120,12 +124,12 @@ class Drills:
         tokens = len(encode_prompt(self._tokenizer, problems[0])) + config.rollout.max_response_length
         responses = 2
         if not self._job.is_shrunk:  # twice as many as fit, because a method may reject half of them
-            fitting = math.ceil(config.engine.micro_batch_tokens / config.rollout.max_response_length)
-            responses = 2 * fitting * config.engine.ranks
+            capacity = math.ceil(config.engine.micro_batch_tokens / config.rollout.max_response_length)
+            responses = 2 * capacity * config.engine.ranks
         sized = with_small_batch(self._parts, problems, math.ceil(responses / config.rollout.n))
         count = sized.config.rollout.prompts_per_step
         parts = replace(sized, order=_LongestFirst(self._parts.order.problems, problems[:count]))
-        self._step(parts, self._staged(parts, longest=responses), mixed)
+        self._run_step(parts, self._make_fake_sampler(parts, longest=responses), mixed)
         self._events.measured(longest_trained_tokens=tokens)
 
     def sample_longest(self) -> None:
@@ -154,10 +158,10 @@ class Drills:
         during, final = evaluated(config, len(problems))
         calls = [(during, evaluation.k), (min(final, PROBLEMS), evaluation.final_k or 0)]
         count, k = max(calls, key=math.prod)
-        fitting = rollout.max_tokens_in_flight // (self._prompts.longest + rollout.max_response_length)
-        if min(count * k, fitting) > rollout.prompts_per_step * rollout.n:
+        capacity = rollout.max_tokens_in_flight // (self._prompts.longest + rollout.max_response_length)
+        if min(count * k, capacity) > rollout.prompts_per_step * rollout.n:
             self._events.send("doing", "the largest batch of an evaluation")
-            batch = [self._prompts.longest_heldout[0], *problems[1 : min(count, math.ceil(fitting / k))]]
+            batch = [self._prompts.longest_heldout[0], *problems[1 : min(count, math.ceil(capacity / k))]]
             groups = self._parts.generator.sample(batch, k, 0)
             close_episodes(rollout.episode for group in groups for rollout in group)
 
@@ -169,28 +173,30 @@ class Drills:
             ("all responses correct", all_correct, SHORT),
             ("empty responses", mixed, 0),
         )
-        for label, real in self._job.variants.items():
-            parts = replace(self._small, config=replace(self._small.config, algorithm=real.algorithm))
+        for label, variant in self._job.variants.items():
+            parts = replace(
+                self._small_batch_parts, config=replace(self._small_batch_parts.config, algorithm=variant.algorithm)
+            )
             for case, regrade, length in cases:
                 self._events.send("doing", f"{label}, {case}")
-                self._step(parts, self._staged(parts, short=length), regrade)
+                self._run_step(parts, self._make_fake_sampler(parts, short=length), regrade)
 
     def later_steps(self) -> None:
         """Custom code takes all remaining steps. If that takes too long, it takes ten that lead to the last."""
-        parts, last = self._small, self._job.real_steps
+        parts, last = self._small_batch_parts, self._job.real_steps
         deadline = time.monotonic() + TIME_LIMIT_S
         growth = GrowthMeter()
-        while self._number < last and time.monotonic() < deadline:
-            self._events.send("doing", f"step {self._number + 1}")
-            self._step(parts, self._staged(parts), mixed)
+        while self._step_number < last and time.monotonic() < deadline:
+            self._events.send("doing", f"step {self._step_number + 1}")
+            self._run_step(parts, self._make_fake_sampler(parts), mixed)
             growth.count_step()
-        reached = self._number
+        reached = self._step_number
         numbers = sorted({last * tenth // 10 for tenth in range(1, 11)})
         for number in numbers:
             if number > reached:
                 self._events.send("doing", f"step {number}, after skipping most steps since {reached}")
-                self._number = number - 1
-                self._step(parts, self._staged(parts), mixed)
+                self._step_number = number - 1
+                self._run_step(parts, self._make_fake_sampler(parts), mixed)
                 growth.count_step()
         self._report_growth(growth)
         if reached < last:
@@ -198,7 +204,9 @@ class Drills:
 
     def _report_growth(self, growth: GrowthMeter) -> None:
         steps = self._job.real_steps
-        batch_ratio = self._parts.config.rollout.prompts_per_step / self._small.config.rollout.prompts_per_step
+        batch_ratio = (
+            self._parts.config.rollout.prompts_per_step / self._small_batch_parts.config.rollout.prompts_per_step
+        )
         for kind, per_step in growth.growth_per_step().items():
             if not per_step:
                 continue
@@ -215,16 +223,16 @@ class Drills:
         """Writes a checkpoint with all the state that custom code has gathered. Returns the folder of checkpoints."""
         record = TrialRecord(self._job.trial_path)
         shutil.rmtree(record.path / "checkpoints", ignore_errors=True)
-        self._events.send("doing", f"checkpoint at step {self._number}")
+        self._events.send("doing", f"checkpoint at step {self._step_number}")
         saver = Saver(self._parts, record, self._base, WeightAverage(None))
-        saver.checkpoint(TrialProgress(step=self._number))
+        saver.checkpoint(TrialProgress(step=self._step_number))
         saver.wait()
         return record.path / "checkpoints"
 
     def grade(self) -> None:
         """Grades odd responses, and two ordinary ones to each held-out problem. Custom code gets all problems."""
         problems = list(self._data.evaluated)
-        self._grade([problems[0], self._data.training[0]], ODD_RESPONSES)
+        self._grade_texts([problems[0], self._data.training[0]], ODD_RESPONSES)
         if has_custom_code(self._parts.config):
             problems += self._data.training
         deadline = time.monotonic() + TIME_LIMIT_S
@@ -232,28 +240,28 @@ class Drills:
             if time.monotonic() > deadline:
                 self._events.send("not_checked", f"grading {len(problems) - start:,} of {len(problems):,} problems")
                 return
-            self._grade(problems[start : start + GRADED_AT_ONCE], [self._samples[0].response])
+            self._grade_texts(problems[start : start + GRADED_AT_ONCE], [self._samples[0].response])
 
     def grade_power_towers(self) -> None:
-        """Only for custom tasks and rewards. The built-in answer checker has its own time limit."""
+        """Checks that custom grading does not hang on `POWER_TOWERS`. The built-in answer checker has a time limit."""
         config = self._parts.config
         if not (foreign_modules(config.task) or any(key.startswith("task.") for key, _ in custom_settings(config))):
             return
         for text in POWER_TOWERS:
             self._events.send("doing", f"grading the response {text}")
-            with self._events.time_limit(2 * config.task.timeout_s):  # `_grade` adds a second response
-                self._grade(self._data.training[:1], [text])
+            with self._events.time_limit(2 * config.task.timeout_s):  # `_grade_texts` adds a second response
+                self._grade_texts(self._data.training[:1], [text])
 
-    def _grade(self, problems: Sequence[Problem], texts: Sequence[str]) -> None:
+    def _grade_texts(self, problems: Sequence[Problem], texts: Sequence[str]) -> None:
         groups = []
         for problem in problems:
             group = []
             for index, text in enumerate([*texts, f"\\boxed{{{problem.answer}}}"]):
-                group.append(replace(self._with_text(problem, text), sample_index=index))
+                group.append(replace(self._make_rollout(problem, text), sample_index=index))
             groups.append(group)
         verify(self._parts.task, groups, self._parts.config.task, TrainerState.at_end(self._parts.config))
 
-    def _with_text(self, problem: Problem, text: str) -> Rollout:
+    def _make_rollout(self, problem: Problem, text: str) -> Rollout:
         """A response with this text. If the task has turns, it is a real episode with this text in each of them."""
         if not self._rules.has_turns:
             return replace(self._samples[0], problem=problem, response=text, episode=None)
@@ -261,12 +269,12 @@ class Drills:
         [[rollout]] = Episodes(FixedSampler(tokens, self._rules.ends[0]), self._rules).sample([problem], 1, seed=0)
         return rollout
 
-    def _step(self, parts: Parts, sampler: Generator, regrade: Regrade) -> None:
+    def _run_step(self, parts: Parts, sampler: Generator, regrade: Regrade) -> None:
         """Takes the next step. A step function's state must then survive a checkpoint."""
-        self._number = min(self._number + 1, self._job.real_steps)
-        seed_generators(parts.config, "step", self._number)
+        self._step_number = min(self._step_number + 1, self._job.real_steps)
+        seed_generators(parts.config, "step", self._step_number)
         staged = replace(parts, generator=Episodes(sampler, self._rules), regrade=regrade)
-        train_step(self._number, staged, TrialProgress(step=self._number - 1), lambda phase: None)
+        train_step(self._step_number, staged, TrialProgress(step=self._step_number - 1), lambda phase: None)
         load_method_state(parts, method_state(parts))
         memory.peak(parts.config)  # a GPU's peak is the largest of these readings
 

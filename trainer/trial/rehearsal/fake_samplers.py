@@ -35,7 +35,7 @@ def all_correct(groups: list[Group]) -> list[Group]:
 
 
 def _graded(group: Group, correct: Sequence[bool]) -> Group:
-    verdicts = tuple(Verdict.correct if each else Verdict.wrong for each in correct)
+    verdicts = tuple(Verdict.correct if is_correct else Verdict.wrong for is_correct in correct)
     scores = None if group.scores is None else tuple(map(float, correct))
     return replace(group, verdicts=verdicts, scores=scores, unscored=frozenset(), undecided=frozenset())
 
@@ -45,7 +45,7 @@ class FixedSampler:
 
     def __init__(self, tokens: Sequence[int], end: int) -> None:
         self._tokens = tokens
-        self._end = end
+        self._eos_id = end
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
@@ -53,7 +53,7 @@ class FixedSampler:
         groups = []
         for problem in problems:
             assert isinstance(problem, Continuation)
-            tokens = (*self._tokens[: problem.limit - 1], self._end)
+            tokens = (*self._tokens[: problem.limit - 1], self._eos_id)
             groups.append([Rollout(problem, index, problem.tokens, tokens, "", "stop") for index in range(n)])
         return groups
 
@@ -82,18 +82,18 @@ class StagedSampler:
     ) -> None:
         self._parts = parts
         self._tokenizer = tokenizer
-        self._room = room
-        self._tokens, self._end = tokens, end
-        self._longest, self._short = longest, min(short, room.response - 1)
+        self._limits = room
+        self._tokens, self._eos_id = tokens, end
+        self._num_full_length, self._short_length = longest, min(short, room.response - 1)
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
-        prompts = encode_within(self._tokenizer, self._room, problems)
+        prompts = encode_within(self._tokenizer, self._limits, problems)
         rollouts: list[Rollout] = []
         for problem, prompt in zip(with_thinking_tags(self._tokenizer, problems, prompts), prompts, strict=True):
             for index in range(n):
-                rollouts.append(self._rollout(problem, tuple(prompt), index, place=len(rollouts)))
+                rollouts.append(self._make_rollout(problem, tuple(prompt), index, len(rollouts)))
         algorithm = self._parts.config.algorithm
         if algorithm.tis_clip is not None or algorithm.step is not None:  # these read the sampler's log-probabilities
             scored = zip(rollouts, self._parts.engine.score(rollouts).logprobs, strict=True)
@@ -106,15 +106,15 @@ class StagedSampler:
     def close(self) -> None:
         """There is nothing to release."""
 
-    def _rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, place: int) -> Rollout:
-        tokens = islice(cycle(self._tokens), place, None)  # the engine would compute equal beginnings only once
-        limit = self._room.limit_of(problem, prompt)
-        if place < self._longest:
+    def _make_rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, row: int) -> Rollout:
+        tokens = islice(cycle(self._tokens), row, None)  # the engine would compute equal beginnings only once
+        limit = self._limits.limit_of(problem, prompt)
+        if row < self._num_full_length:
             response = tuple(islice(tokens, limit))
             reason = "length"
         else:
-            length = max(0, min(self._short, limit - 1) - place % 3)
-            response, reason = (*islice(tokens, length), self._end), "stop"
+            length = max(0, min(self._short_length, limit - 1) - row % 3)
+            response, reason = (*islice(tokens, length), self._eos_id), "stop"
         return Rollout(
-            problem, index, prompt, response, decode_response(self._tokenizer, response, [self._end]), reason
+            problem, index, prompt, response, decode_response(self._tokenizer, response, [self._eos_id]), reason
         )

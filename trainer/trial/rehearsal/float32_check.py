@@ -1,4 +1,4 @@
-"""Compares what the engine has computed (`probe`) with the saved policy in plain float32 (`plain_model`)."""
+"""Compares what the engine has computed (`probe`) with the saved policy in plain float32 (`float32_model`)."""
 
 from __future__ import annotations
 
@@ -37,8 +37,10 @@ class PlainComparison:
         return max(self.deviations, key=lambda deviation: deviation.share_of_limit)
 
     def whole_gradient(self, aspect: str) -> Deviation:
-        of_all = [each for each in self.deviations if (each.parameters, each.aspect) == (ALL, aspect)]
-        return max(of_all, key=lambda deviation: deviation.error)
+        overall = [
+            deviation for deviation in self.deviations if (deviation.parameters, deviation.aspect) == (ALL, aspect)
+        ]
+        return max(overall, key=lambda deviation: deviation.error)
 
     def measurements(self) -> dict[str, float]:
         return {
@@ -50,7 +52,9 @@ class PlainComparison:
 
     def list_unchecked(self) -> list[str]:
         """The parameters whose gradient is too much affected by rounding."""
-        return list(dict.fromkeys(each.parameters for each in self.deviations if each.limit >= WIDE_LIMIT))
+        return list(
+            dict.fromkeys(deviation.parameters for deviation in self.deviations if deviation.limit >= WIDE_LIMIT)
+        )
 
     def check(self) -> None:
         """Raises `RehearsalError` if a difference exceeds its limit."""
@@ -70,7 +74,10 @@ class PlainComparison:
 
 
 def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConfig) -> PlainComparison:
-    """Only one plain model is in memory at a time."""
+    """Compares the engine's log-probabilities and gradient with those of the saved policy in float32.
+
+    Only one float32 model is in memory at a time.
+    """
 
     def compare_first_group(folder: Path, logprobs: Sequence[Tensor]) -> float:
         plain = PlainModel(load_plain_model(folder), config).score(probe.batch.rollouts[:GROUP_SIZE])
@@ -101,7 +108,10 @@ def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConf
     del plain, model
     gc.collect()
     repeated = repeat_in_float32(probe, base if probe.adapter else policy, config, device)
-    precise = [replace(each, aspect=f"{each.aspect} in float32") for each in compare_gradients(repeated, exact, [])]
+    precise = [
+        replace(deviation, aspect=f"{deviation.aspect} in float32")
+        for deviation in compare_gradients(repeated, exact, [])
+    ]
     return replace(comparison, deviations=[*comparison.deviations, *precise])
 
 

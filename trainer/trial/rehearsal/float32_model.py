@@ -46,7 +46,7 @@ class PlainModel:
 
     @torch.no_grad()
     def score(self, rollouts: Sequence[Rollout]) -> list[Tensor]:
-        """The log-probabilities of each response."""
+        """The log-probabilities of each response, [T] for its T tokens."""
         return [self._forward(rollout)[0].cpu() for rollout in rollouts]
 
     def differentiate(self, batch: ProbeBatch) -> tuple[list[Tensor], Gradient]:
@@ -55,7 +55,7 @@ class PlainModel:
         for row, rollout in enumerate(batch.rollouts):
             logprobs, entropies = self._forward(rollout)
             losses = _token_losses(batch, row, logprobs, entropies)
-            torch.autograd.backward(losses.sum() / self._denominator(batch, len(losses)))
+            torch.autograd.backward(losses.sum() / self._loss_denominator(batch, len(losses)))
             scored.append(logprobs.detach().cpu())
         gradient = sketch_gradient((name, parameter.grad) for name, parameter in self._model.named_parameters())
         self._model.zero_grad(set_to_none=True)
@@ -77,19 +77,19 @@ class PlainModel:
             yield
 
     def _forward(self, rollout: Rollout) -> tuple[Tensor, Tensor]:
-        """The log-probabilities and entropies of the response's tokens."""
-        sequence, places = list(rollout.prompt_ids), []
-        inserted = {each.at: each.tokens for each in rollout.inserted}
+        """The log-probabilities [T] and entropies [T] of the response's T tokens."""
+        sequence, positions = list(rollout.prompt_ids), []
+        inserted = {insertion.at: insertion.tokens for insertion in rollout.inserted}
         for index, token in enumerate(rollout.response_ids):
             sequence += inserted.get(index, ())
-            places.append(len(sequence) - 1)
+            positions.append(len(sequence) - 1)
             sequence.append(token)
         logits = self._model(input_ids=torch.tensor([sequence], device=self.device), use_cache=False).logits
-        distributions = (logits[0, places] / self._config.rollout.temperature).log_softmax(-1)
+        distributions = (logits[0, positions] / self._config.rollout.temperature).log_softmax(-1)
         targets = torch.tensor(rollout.response_ids, device=self.device)
         return distributions.gather(-1, targets[:, None])[:, 0], -(distributions.exp() * distributions).sum(-1)
 
-    def _denominator(self, batch: ProbeBatch, length: int) -> int:
+    def _loss_denominator(self, batch: ProbeBatch, length: int) -> int:
         lengths = [len(rollout.response_ids) for rollout in batch.rollouts]
         if batch.algorithm.denominator is not Denominator.kept:
             lengths = list(batch.mini.all_lengths)

@@ -54,7 +54,7 @@ def compare_fused(config: TrialConfig, base: Path) -> FusedLayer:
 
 
 def _one_layer(base: Path) -> PreTrainedModel:
-    """With random weights, and almost no vocabulary."""
+    """A model with one layer of the base model's shape, random weights, and almost no vocabulary."""
     shape = load_shape(base)
     shape.num_hidden_layers = 1
     shape.vocab_size = 8
@@ -65,6 +65,7 @@ def _one_layer(base: Path) -> PreTrainedModel:
 
 
 def _gradient(model: PreTrainedModel, states: Tensor, weights: Tensor) -> Tensor:
+    """The layer's flattened gradient of its output times `weights`. `states` and `weights` are [B, T, H]."""
     output = model.base_model(inputs_embeds=states, use_cache=False).last_hidden_state
     gradients = torch.autograd.grad((output * weights).sum(), list(model.base_model.layers.parameters()))
     return torch.cat([gradient.flatten() for gradient in gradients]).float()

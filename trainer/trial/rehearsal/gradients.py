@@ -66,7 +66,11 @@ def sketch_gradient(tensors: Iterable[tuple[str, Tensor | None]]) -> Gradient:
 
 
 def compare_gradients(engine: Gradient, exact: Gradient, rounded: Sequence[Gradient]) -> list[Deviation]:
-    """rounded: gradients of the plain model with bfloat16's rounding. Empty if the engine computes in float32."""
+    """The deviations of the engine's gradient from the exact one, each with its limit.
+
+    `rounded` are gradients of the float32 model with bfloat16's rounding. It is empty if the engine computes in
+    float32.
+    """
     groups = _group_parameters(exact.sketches)
     rounding = {label: _root_mean_square_error(rounded, exact, names) for label, names in groups.items()}
 

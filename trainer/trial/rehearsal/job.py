@@ -51,7 +51,10 @@ class Events:
         self._file = file
 
     def send(self, kind: str, value: Any) -> None:
-        """kind: begin, passed, doing, time_limit, measured, attention, warning, not_checked, error or end."""
+        """Writes one event.
+
+        `kind` is begin, passed, doing, time_limit, measured, attention, warning, not_checked, error or end.
+        """
         print(json.dumps({"kind": kind, "value": value}), file=self._file, flush=True)
 
     def measured(self, **values: float) -> None:
@@ -96,8 +99,8 @@ def resident_bytes(pid: int) -> int:
     total = 0
     with suppress(psutil.Error):  # one has just ended; the next reading is complete again
         process = psutil.Process(pid)
-        for each in (process, *process.children(recursive=True)):
-            memory = each.memory_info()
+        for member in (process, *process.children(recursive=True)):
+            memory = member.memory_info()
             total += memory.rss - memory.shared
     return total
 

@@ -27,17 +27,17 @@ class CompileMeter:
         self._phase = "start"
         self._counted_s = calculate_time_spent()["total_wall_time"]
 
-    def begin_phase(self, doing: str) -> None:
-        """doing: the text that the trial shows. A text that names no phase of a step continues the current phase."""
+    def begin_phase(self, message: str) -> None:
+        """Switches to the phase that a progress message names. Any other message continues the current phase."""
         total_s = calculate_time_spent()["total_wall_time"]
         self.seconds[self._phase] += total_s - self._counted_s
         self._counted_s = total_s
-        self._phase = next((phase for phase, text in DOING.items() if doing.startswith(text)), self._phase)
+        self._phase = next((phase for phase, text in DOING.items() if message.startswith(text)), self._phase)
 
     def seconds_in(self, phase: str) -> float:
-        """A "step" has all phases but the evaluation."""
+        """The compile time in a phase. The phase "step" includes all but the evaluation."""
         phases = DOING.keys() - {"evaluate"} if phase == "step" else {phase}
-        return sum(self.seconds[each] for each in phases)
+        return sum(self.seconds[name] for name in phases)
 
 
 class GrowthMeter:
@@ -56,7 +56,7 @@ class GrowthMeter:
             self._readings["gpu"][self.steps] = torch.cuda.memory_allocated() if torch.cuda.is_initialized() else 0
 
     def growth_per_step(self) -> dict[str, float]:
-        """Bytes, for "host" and "gpu"."""
+        """The growth of memory in bytes per step, for "host" and "gpu"."""
         return {kind: steady_growth(readings) for kind, readings in self._readings.items()}
 
 

@@ -1,4 +1,4 @@
-"""Records what the trial's engine computes for a `ProbeBatch`. Another process compares that with `plain`."""
+"""Records what the trial's engine computes for a `ProbeBatch`. `float32_check` compares it in another process."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ class Probe:
 
 
 def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -> Probe:
-    """Changes the optimizer's moments, but no weights. `config.engine` must be the engine's own object."""
+    """Records the engine's log-probabilities and gradient on `batch`.
+
+    It changes the optimizer's moments, but no weights. `config.engine` must be the engine's own object.
+    """
     saved_logprobs = engine.score(batch.rollouts[:GROUP_SIZE]).logprobs
     with _large_adapter(engine, config) as adapter, _small_passes(engine, config, batch):
         scores = engine.score(batch.rollouts)

@@ -59,7 +59,7 @@ def build_probe_batch(sampled: Sequence[Rollout], eos: int, config: TrialConfig,
     """
     rng = random.Random(seed)
     groups = GROUPS_PER_RANK * config.engine.ranks + 1
-    rollouts = [rollout for number in range(groups) for rollout in _cut_group(sampled, number, eos, rng)]
+    rollouts = [rollout for group_index in range(groups) for rollout in _cut_group(sampled, group_index, eos, rng)]
     advantages = [(-1) ** index * rng.uniform(0.5, 1.5) for index in range(len(rollouts))]
     advantages[GROUP_SIZE + 1] = 0.0
     lengths = [len(rollout.response_ids) for rollout in rollouts]
@@ -73,15 +73,15 @@ def build_probe_batch(sampled: Sequence[Rollout], eos: int, config: TrialConfig,
     )
 
 
-def _cut_group(sampled: Sequence[Rollout], number: int, eos: int, rng: random.Random) -> list[Rollout]:
+def _cut_group(sampled: Sequence[Rollout], group_index: int, eos: int, rng: random.Random) -> list[Rollout]:
     """A response that is cut off, one that begins like it, and a short one with inserted tokens."""
-    text = [token for each in sampled for token in (*each.prompt_ids[-PROMPT_TOKENS:], *each.response_ids)]
+    text = [token for rollout in sampled for token in (*rollout.prompt_ids[-PROMPT_TOKENS:], *rollout.response_ids)]
 
     def cut_tokens(count: int) -> tuple[int, ...]:
         start = rng.randrange(len(text))
         return tuple(islice(cycle(text), start, start + count))
 
-    source = sampled[number % len(sampled)]
+    source = sampled[group_index % len(sampled)]
     prompt = source.prompt_ids[: PROMPT_TOKENS // 4] + cut_tokens(rng.randint(4, 3 * PROMPT_TOKENS // 4))
     long, middle, short = (cut_tokens(rng.randint(*lengths)) for lengths in RESPONSE_TOKENS)
     return [
@@ -91,14 +91,14 @@ def _cut_group(sampled: Sequence[Rollout], number: int, eos: int, rng: random.Ra
     ]
 
 
-def _choose_loss(real: AlgorithmConfig) -> AlgorithmConfig:
+def _choose_loss(algorithm: AlgorithmConfig) -> AlgorithmConfig:
     """The clipped policy loss, with the trial's aggregation. It has a KL loss and an entropy bonus if the trial has."""
     return AlgorithmConfig(
-        ratio=Ratio.none if real.ratio is Ratio.none else Ratio.token,
+        ratio=Ratio.none if algorithm.ratio is Ratio.none else Ratio.token,
         clip_ratio_low=CLIP_LOW,
         clip_ratio_high=CLIP_HIGH,
-        loss_agg_mode=real.loss_agg_mode,
-        denominator=real.denominator,
-        kl_loss_coef=REGULARIZER_WEIGHT if real.kl_loss_coef else 0.0,
-        entropy_coeff=REGULARIZER_WEIGHT if real.entropy_coeff > 0 else 0.0,
+        loss_agg_mode=algorithm.loss_agg_mode,
+        denominator=algorithm.denominator,
+        kl_loss_coef=REGULARIZER_WEIGHT if algorithm.kl_loss_coef else 0.0,
+        entropy_coeff=REGULARIZER_WEIGHT if algorithm.entropy_coeff > 0 else 0.0,
     )

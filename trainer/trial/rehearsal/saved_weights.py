@@ -22,7 +22,7 @@ from minrl.trainer.trial.rehearsal.job import RehearsalError
 
 @dataclass(frozen=True)
 class WeightChecksums:
-    """By the name of each tensor. `model` is empty if only the adapter is saved, and `adapter` without LoRA."""
+    """Checksums by tensor name. `model` is empty if only the adapter is saved, and `adapter` without LoRA."""
 
     model: Mapping[str, int]
     adapter: Mapping[str, int]
@@ -56,5 +56,5 @@ def _compare_checksums(expected: Mapping[str, int], model: nn.Module, folder: st
 
 
 def _checksum(weights: Weights) -> dict[str, int]:
-    """In float32, which holds bfloat16 exactly. Adding zero removes the sign of -0."""
+    """The CRC-32 of each tensor in float32, which holds bfloat16 exactly. Adding zero removes the sign of -0."""
     return {name: zlib.crc32((weight.detach().cpu().float().flatten() + 0.0).numpy().data) for name, weight in weights}

@@ -1,8 +1,8 @@
 """The three stages of a trial's rehearsal. Each runs in a new process, as a resumed trial would.
 
 1. `start` takes the first step at its real size, and stops with a checkpoint.
-2. `resume` takes one more step, and ends the trial. Then it tries rare and late cases (`drills`).
-3. `reload` loads the saved model, and compares it with the engine (`saved_weights`, `plain`).
+2. `resume` takes one more step, and ends the trial. Then it tries rare and late cases (`edge_cases`).
+3. `reload` loads the saved model, and compares it with the engine (`saved_weights`, `float32_check`).
 
 The first two use `trainer.trial.run`, like any trial. Only the evaluations and the later batches are smaller.
 """
@@ -100,20 +100,20 @@ def resume(job: RehearsalJob, events: Events) -> None:
             close_episodes(rollout.episode for rollout in samples)
             _write_probe(job, parts, samples)
         with events.check("update on the longest sequences"):
-            drills = Drills(job, parts, _base(job), samples, events)
-            drills.update_on_longest()
+            edge_cases = Drills(job, parts, _base(job), samples, events)
+            edge_cases.update_on_longest()
         with events.check("sample the longest sequences next to the optimizer's state"):
-            drills.sample_longest()
-            drills.fill_sampler()
+            edge_cases.sample_longest()
+            edge_cases.fill_sampler()
         with events.check("each variant on mixed, all-wrong, all-correct and empty responses"):
-            drills.rare_batches()
+            edge_cases.rare_batches()
         with events.check("grade odd responses, and responses to each problem"):
-            drills.grade()
-            drills.grade_power_towers()
+            edge_cases.grade()
+            edge_cases.grade_power_towers()
         if has_custom_code(job.config):
             with events.check("custom code up to the last step, and a checkpoint there"):
-                drills.later_steps()
-                events.measured(checkpoint_bytes=_bytes_in(drills.last_checkpoint()))
+                edge_cases.later_steps()
+                events.measured(checkpoint_bytes=_bytes_in(edge_cases.last_checkpoint()))
         _measure_gpu(job, events)
 
 
@@ -138,7 +138,7 @@ def reload(job: RehearsalJob, events: Events) -> None:
 
 
 class _Rehearsed:
-    """A real trial, whose parts stay within reach. is_small: its steps take few problems, with mixed verdicts."""
+    """Runs a real trial, and exposes its components. With `is_small`, steps take few problems with mixed verdicts."""
 
     def __init__(self, job: RehearsalJob, events: Events, is_small: bool) -> None:
         self._job = job
@@ -159,7 +159,8 @@ class _Rehearsed:
                 return
 
     def _run(self) -> Generator[Status, None, None]:
-        job, self._begun = self._job, time.monotonic()
+        job = self._job
+        self._started_at = time.monotonic()
         with owned(job.trial_path):
             yield from run_owned(
                 job.config,
@@ -173,7 +174,7 @@ class _Rehearsed:
 
     def _on_parts(self, parts: Parts) -> Parts:
         self.parts = parts
-        self._events.measured(start_s=time.monotonic() - self._begun)
+        self._events.measured(start_s=time.monotonic() - self._started_at)
         self._events.send("attention", describe_attention(cast("ProbedEngine", parts.engine).policy))
         self.compilation = CompileMeter()  # `start_s` includes what was compiled so far
         real = parts.config.evaluation
@@ -193,10 +194,10 @@ class _Rehearsed:
         self.called_tools |= list_called_tools(groups)
         return mixed(groups) if self._is_small else groups
 
-    def _on_phase(self, step: int, doing: str) -> None:
-        self._events.send("doing", f"step {step}: {doing}" if step else doing)
-        self.compilation.begin_phase(doing)
-        if doing.startswith(SAVING):
+    def _on_phase(self, step: int, phase: str) -> None:
+        self._events.send("doing", f"step {step}: {phase}" if step else phase)
+        self.compilation.begin_phase(phase)
+        if phase.startswith(SAVING):
             self.last_weights = checksum_engine(self.parts.engine, self._job.config)
         if step and self.expected_weights is not None:
             if step <= self._job.pause:
@@ -216,7 +217,7 @@ def _write_probe(job: RehearsalJob, parts: Parts, samples: Sequence[Rollout]) ->
 
 
 def _report_uncalled_tools(parts: Parts, called: set[str], events: Events) -> None:
-    """Their names go only to the warning, whose text stays out of the report."""
+    """Warns of tools that no step has called. Only the warning names them, and its text stays out of the report."""
     offered = [schema.get("function", schema)["name"] for schema in schemas_of(parts.task, parts.config.task)]
     if uncalled := [name for name in offered if name not in called]:
         events.measured(uncalled_tools=len(uncalled))
@@ -238,7 +239,10 @@ def _share_toy_base(job: RehearsalJob, events: Events) -> None:
 
 
 def _measure_first_step(job: RehearsalJob, events: Events, compilation: CompileMeter) -> None:
-    """With `rollout.refresh_every`, the first step samples for the next, too. So times are means over both."""
+    """Reports the metrics, times and GPU memory of the first step.
+
+    With `rollout.refresh_every`, the first step samples for the next, too. So times are means over both.
+    """
     _measure_gpu(job, events)
     if job.is_shrunk:
         return
@@ -266,12 +270,12 @@ def _described(error: BaseException) -> dict[str, object]:
     causes = [error]
     while (cause := causes[-1].__cause__ or causes[-1].__context__) is not None and cause not in causes:
         causes.append(cause)
-    is_own = isinstance(error, ConfigError | MachineError | RehearsalError | DivergedError)
+    is_minrl_error = isinstance(error, ConfigError | MachineError | RehearsalError | DivergedError)
     frames = traceback.extract_tb(causes[-1].__traceback__)
-    message = str(error) if is_own else f"{type(error).__name__}: {error}"
+    message = str(error) if is_minrl_error else f"{type(error).__name__}: {error}"
     if isinstance(causes[-1], OSError) and str(causes[-1]) not in message:  # torch hides why it could not write
         message += f" ({causes[-1]})"
-    elif frames and not is_own:
+    elif frames and not is_minrl_error:
         message += f" ({Path(frames[-1].filename).name}, line {frames[-1].lineno})"
     full_memory = find_full_memory("\n".join(f"{type(cause).__name__}: {cause}" for cause in causes))
     if full_memory is FullMemory.gpu and any("vllm" in Path(frame.filename).parts for frame in frames):

@@ -38,49 +38,51 @@ def build_stand_in(model: ModelConfig, folder: Path) -> list[str]:
     If the model's files are not available, it has the shape in `model` and SmolLM2's tokenizer. Raises `MissingError`
     if that is not available either.
     """
-    lacks = []
-    own_files = model_files(model)
-    files = own_files or model_files(ModelConfig(SPARE_TOKENIZER))
+    differences = []
+    real_files = model_files(model)
+    files = real_files or model_files(ModelConfig(SPARE_TOKENIZER))
     if files is None:
         raise MissingError(f"the tokenizer of {model.path} is not available: download it, or set model.path=FOLDER")
-    tokenizer, real = load_tokenizer(files), load_shape(files)
-    ends = ends_of(read_generation(files, real), real, tokenizer)
-    if own_files is None:
-        lacks.append(
+    tokenizer, real_config = load_tokenizer(files), load_shape(files)
+    eos_ids = ends_of(read_generation(files, real_config), real_config, tokenizer)
+    if real_files is None:
+        differences.append(
             f"the tokenizer and chat template of {model.path}, which are not available here (SmolLM2's were used)"
         )
         shape = architecture(model, len(tokenizer))
-    elif real.model_type in SHRINKABLE:
-        shape = real
+    elif real_config.model_type in SHRINKABLE:
+        shape = real_config
     else:
-        lacks.append(f"the architecture of {model.path}, {real.model_type} (a Llama was used)")
-        llama = ModelConfig(architecture=Architecture.llama, max_positions=positions_of(real) or 2**17)
+        differences.append(f"the architecture of {model.path}, {real_config.model_type} (a Llama was used)")
+        llama = ModelConfig(architecture=Architecture.llama, max_positions=positions_of(real_config) or 2**17)
         shape = architecture(llama, len(tokenizer))
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(0)
-        stand_in = AutoModelForCausalLM.from_config(_shrunk(shape, ends), dtype=torch.float32)
-        _teach_to_answer(stand_in, tokenizer, ends[0])
+        stand_in = AutoModelForCausalLM.from_config(_shrunk(shape, eos_ids), dtype=torch.float32)
+        _teach_to_answer(stand_in, tokenizer, eos_ids[0])
     folder.mkdir(parents=True)
     copy_settings(files, folder)
     generation = folder / "generation_config.json"
-    own_generation = generation.read_bytes() if generation.is_file() else None
+    original_generation = generation.read_bytes() if generation.is_file() else None
     save_model(stand_in, folder)
-    if own_generation is not None:
-        generation.write_bytes(own_generation)
-    return lacks
+    if original_generation is not None:
+        generation.write_bytes(original_generation)
+    return differences
 
 
-def _shrunk(shape: PreTrainedConfig, ends: tuple[int, ...]) -> PreTrainedConfig:
-    content = shape.to_dict() | SIZES | {"eos_token_id": list(ends), "initializer_range": 0.02}
+def _shrunk(shape: PreTrainedConfig, eos_ids: tuple[int, ...]) -> PreTrainedConfig:
+    content = shape.to_dict() | SIZES | {"eos_token_id": list(eos_ids), "initializer_range": 0.02}
     content.pop("quantization_config", None)
     if content.get("layer_types"):
         content["layer_types"] = [content["layer_types"][0], content["layer_types"][-1]]
     return type(shape).from_dict(content)
 
 
-def _teach_to_answer(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, end: int) -> None:
+def _teach_to_answer(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, eos_id: int) -> None:
     """Teaches the model to box a digit and stop. With random weights, every response would reach the length limit."""
-    answers = [[*tokenizer.encode(f"It is \\boxed{{{digit}}}", add_special_tokens=False), end] for digit in range(10)]
+    answers = [
+        [*tokenizer.encode(f"It is \\boxed{{{digit}}}", add_special_tokens=False), eos_id] for digit in range(10)
+    ]
     targets = torch.tensor([answer for answer in answers if len(answer) == len(answers[0])])
     optimizer = torch.optim.Adam(model.parameters(), lr=0.01)
     for step in range(TEACHING_STEPS):

@@ -1,4 +1,4 @@
-"""System messages and earlier turns of a data set reach the problems, from raw files and from prepared sets."""
+"""System messages and earlier turns of a dataset reach the problems, from raw files and from prepared sets."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_every_layout_gives_the_same_chat(value: object) -> None:
 @pytest.mark.parametrize(
     ("value", "why"),
     [
-        (chat(ASKED, ("assistant", "It is")), "cannot continue"),
+        (chat(ASKED, ("assistant", "It is")), "a last message of the assistant"),
         (chat(("user", [{"type": "image", "image": "a.png"}])), "'image'"),
         (chat(("narrator", "Once"), ASKED), "'narrator'"),
         (chat(("system", "S")), "user's question"),

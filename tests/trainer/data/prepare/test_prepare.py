@@ -226,7 +226,7 @@ def test_a_source_of_the_wrong_type_of_value_is_told_with_its_row(tmp_path: Path
 @pytest.mark.parametrize(
     ("arguments", "says"),
     [
-        (("gsm9k", "--source", "numina"), "unknown data set 'gsm9k'; known: numina_math, numina_authors"),
+        (("gsm9k", "--source", "numina"), "unknown dataset 'gsm9k'; known: numina_math, numina_authors"),
         (("math500", "--source", "numina", "--split", "test"), "has no files of the split test, it has train"),
         (("math500", "--source", "numina"), "needs a column answer for the answer"),
         (

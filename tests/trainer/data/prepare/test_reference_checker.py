@@ -61,12 +61,12 @@ def test_what_judges_is_named_with_its_versions() -> None:
 def test_only_so_many_slow_references_are_tested() -> None:
     problems = [problem(text) for text in (r"\lfloor x \rfloor", "x + 1", r"\int_0^1 y \, dy + z", "x + 25")]
     with CheckerPool(1) as fresh:
-        assert Judge(fresh, EXPRESSION, most_slow=1).readable(problems) == [True, True, None, True]
-        assert None not in Judge(fresh, EXPRESSION, most_slow=None).readable(problems)
+        assert Judge(fresh, EXPRESSION, max_slow=1).readable(problems) == [True, True, None, True]
+        assert None not in Judge(fresh, EXPRESSION, max_slow=None).readable(problems)
 
 
 def test_rare_references_are_read_in_any_order(pool: CheckerPool) -> None:
     problems = [problem(text) for text in ("y^2", "x + 1", r"x^2 + 3x \quad (x \neq 3)", "x + 25")]
-    assert Judge(pool, EXPRESSION, most_shapes=1).readable(problems) == [None, True, False, True]
-    assert Judge(pool, EXPRESSION, most_shapes=1).readable(problems[::-1]) == [True, False, True, None]
-    assert Judge(pool, EXPRESSION, most_shapes=None).readable(problems) == [True, True, False, True]
+    assert Judge(pool, EXPRESSION, max_shapes=1).readable(problems) == [None, True, False, True]
+    assert Judge(pool, EXPRESSION, max_shapes=1).readable(problems[::-1]) == [True, False, True, None]
+    assert Judge(pool, EXPRESSION, max_shapes=None).readable(problems) == [True, True, False, True]

@@ -224,7 +224,7 @@ def test_a_set_of_ones_own_is_read_by_its_columns_and_pattern() -> None:
         ("own", OwnColumns(("q",), "a", "("), "is not a regular expression (missing ), unterminated subpattern"),
         ("own", OwnColumns(("q",), "a", None, "words"), "--expects 'words' is unknown: write number or expression"),
         ("svamp", OwnColumns(("q",)), "describe a set that is called own"),
-        ("gsm9k", OwnColumns(), "unknown data set 'gsm9k'; known: numina_math, numina_authors"),
+        ("gsm9k", OwnColumns(), "unknown dataset 'gsm9k'; known: numina_math, numina_authors"),
     ],
 )
 def test_what_describes_no_set_is_told(name: str, own: OwnColumns, says: str) -> None:

@@ -70,7 +70,7 @@ def test_a_scorer_that_raises_scores_nothing(pool: ProcessPool) -> None:
 
 
 def test_the_audit_holds_for_a_sample(pool: ProcessPool) -> None:
-    """`benchmarks/gym_audit.py` tries all data sets, for an hour."""
+    """`benchmarks/gym_audit.py` tries all datasets, for an hour."""
     items = make([Part(name, {}, 3, 4) for name in SAMPLE], "test", 60.0)
     assert [item.name for item in items] == [name for name in SAMPLE for _ in range(4)]
     right = scores(pool, *((item.name, item.literal, item.answer) for item in items))

@@ -1,4 +1,4 @@
-"""The task of reasoning-gym with the real package: three data sets whose answers are worked out by hand."""
+"""The task of reasoning-gym with the real package: three datasets whose answers are worked out by hand."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def test_a_form_that_cannot_hold_the_answers_is_refused() -> None:
 
 @pytest.mark.thorough
 def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) -> None:
-    """Two data sets that iterate over sets of texts."""
+    """Two datasets that iterate over sets of texts."""
     said = []
     for seed in ("1", "2"):
         told = {"PYTHONHASHSEED": seed, "XDG_CACHE_HOME": str(tmp_path / seed), "PYTHONPATH": str(ROOT)}
@@ -130,7 +130,7 @@ def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) 
     [
         ({}, "neither dataset nor mix given: write dataset=chain_sum, or mix="),
         ({"dataset": "gcd", "mix": MIX}, "both dataset and mix given"),
-        ({"dataset": "chainsum"}, "dataset: reasoning-gym has no data set 'chainsum' (did you mean 'chain_sum'?)"),
+        ({"dataset": "chainsum"}, "dataset: reasoning-gym has no dataset 'chainsum' (did you mean 'chain_sum'?)"),
         ({"dataset": "boxnet"}, "dataset: boxnet of reasoning-gym is not usable: "),
         ({"mix": {"boxnet": {"weight": 1}}}, "mix: boxnet of reasoning-gym is not usable: "),
         (
@@ -144,7 +144,7 @@ def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) 
         ),
         ({"dataset": "chain_sum", "config": {"max_terms": "x"}}, "refuses these settings: "),
         ({"dataset": "chain_sum", "config": [1]}, "config=[1] are no settings"),
-        ({"mix": MIX, "config": {"max_terms": 2}}, "config is of one data set: of a mix each has its own"),
+        ({"mix": MIX, "config": {"max_terms": 2}}, "config is of one dataset: of a mix each has its own"),
         ({"mix": {"gcd": {"weight": 0}}}, "mix.gcd.weight=0 is not a valid weight: write a number above 0"),
         ({"mix": {"gcd": {"weight": True}}}, "mix.gcd.weight=True is not a valid weight"),
         ({"mix": {"gcd": {}}}, "mix.gcd={}: write {weight: 1}"),

@@ -36,7 +36,7 @@ REFUSED = [
     ("verifiers_lab:Endless", "has no end: set how many"),
     ("verifiers_lab:Changing", "gives other problems each time"),
     ("verifiers_lab:Empty", "has no problems"),
-    ("verifiers_lab:Failing", "does not load: ConnectionError: the data set is not there"),
+    ("verifiers_lab:Failing", "does not load: ConnectionError: the dataset is not there"),
     ("verifiers_lab:Opened", "has rows without a prompt"),
     ("verifiers_lab:Boxed", "needs a container: its rows have image"),
     ("verifiers_lab:Pictured", "has images in its prompts"),

@@ -138,7 +138,7 @@ class Empty(PlainSet):
 
 class Failing(PlainSet):
     def load(self) -> list[vf.Task]:
-        raise ConnectionError("the data set\nis not there")
+        raise ConnectionError("the dataset\nis not there")
 
 
 class Opened(PlainSet):

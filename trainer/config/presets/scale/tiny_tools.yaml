@@ -1,5 +1,5 @@
 # @package _global_
-# Generated sums with a calculator and several turns, 0.2 M parameters, two CPU cores, minutes.
+# Multi-turn sums with a calculator, 0.2 M parameters, two CPU cores, minutes.
 defaults:
   - override /task: calculator
   - override /model: tiny_qwen2
