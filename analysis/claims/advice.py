@@ -40,7 +40,7 @@ class Advice:
     """Suggests commands for `sources`, the sweeps that are tested, with their plans if the store has them."""
 
     def __init__(self, sources: Sequence[Runs], catalogue: Catalogue, options: str = "") -> None:
-        """options: other options of `minrl claims` that a test of new seeds needs, each after a space."""
+        """`options` are further options of `minrl claims` that a test of new seeds needs, each after a space."""
         self._sources = sources
         self._extra_options = options
         self._roles = catalogue.roles
@@ -52,39 +52,41 @@ class Advice:
 
         pairs: the differences of each of the claim's tests.
         """
-        if not any(each.absent for each in pairs) and not all(test.has_value for test in claim.tests):
+        if not any(values.absent for values in pairs) and not all(test.has_value for test in claim.tests):
             return "a comparison at equal steps"
-        if not any(each.absent for each in pairs) and (failures := [each.failure for each in pairs if each.failure]):
+        if not any(values.absent for values in pairs) and (
+            failures := [values.failure for values in pairs if values.failure]
+        ):
             if any(NOT_MOVED in values.conditions for values in pairs):
                 return "a sweep in which the model learns"
             is_sparse = failures[0].mark == TOO_FEW_EVALUATIONS
             return "a sweep with more evaluations" if is_sparse else "runs that can be compared"
         spellings = {name.casefold(): name for source in self._sources for name in _variants(source)}
-        for label in (label for each in pairs for label in each.absent):
-            if (meant := spellings.get(label.casefold(), label)) != label and label not in spellings.values():
-                return f"the same command with {meant} in place of {label} in the claims"
+        for label in (label for values in pairs for label in values.absent):
+            if (spelling := spellings.get(label.casefold(), label)) != label and label not in spellings.values():
+                return f"the same command with {spelling} in place of {label} in the claims"
         if any(map(is_imported, self._sources)):
-            if any(each.absent for each in pairs):
+            if any(values.absent for values in pairs):
                 return "the missing variants in your trainer"
             return "the evaluation that it needs, or make one of your metrics its endpoint"
-        if not any(each.absent for each in pairs) and self._lacks_early_steps(claim):
+        if not any(values.absent for values in pairs) and self._lacks_early_steps(claim):
             return f"a sweep with at least {FEWEST_STEPS} steps"
         if not all(map(_is_users_sweep, self._sources)):
             return claim.sweep_commands
-        labels = self._labels(claim)
-        source = max(self._sources, key=lambda each: len(labels & _variants(each)))
-        absent = dict.fromkeys(label for each in pairs for label in each.absent)
-        lacking = [label for label in absent if label not in _variants(source)]
-        places: list[str] = []
+        labels = self._list_claim_variants(claim)
+        source = max(self._sources, key=lambda sweep: len(labels & _variants(sweep)))
+        absent = dict.fromkeys(label for values in pairs for label in values.absent)
+        missing = [label for label in absent if label not in _variants(source)]
+        axis_values: list[str] = []
         for test, values in zip(claim.tests, pairs, strict=True):
-            if set(values.absent) - set(lacking):  # the sweep has the variant, but not at these values of the axes
-                places += [f"{key} = {value}" for key, value in test.at.items()]
+            if set(values.absent) - set(missing):  # the sweep has the variant, but not at these values of the axes
+                axis_values += [f"{key} = {value}" for key, value in test.at.items()]
         text = f"{_command(source)}{_model_note(source)}"
-        if lacking:
-            text += f" with {', '.join(lacking)} among its variants"
-        if places:
-            text += f" {'and' if lacking else 'with'} {', '.join(dict.fromkeys(places))} among its axes"
-        if (lacking or places) and claim.sweeps:
+        if missing:
+            text += f" with {', '.join(missing)} among its variants"
+        if axis_values:
+            text += f" {'and' if missing else 'with'} {', '.join(dict.fromkeys(axis_values))} among its axes"
+        if (missing or axis_values) and claim.sweeps:
             noun = "sweeps" if len(claim.sweeps) > 1 else "sweep"
             text += f" (as in the built-in {noun} {' and '.join(claim.sweeps)})"
         return text
@@ -98,7 +100,7 @@ class Advice:
         source = self.source(verdict)
         if source is None:
             return None
-        if min(each.n for each in verdict.findings) < max(source.looks, default=0):
+        if min(finding.n for finding in verdict.findings) < max(source.looks, default=0):
             if self._budget is not XAxis.step:
                 return None  # `minrl sweep --until-decided` compares at equal steps
             flags = f"--until-decided {verdict.claim.id} --max-seeds {source.looks[-1]}"
@@ -108,7 +110,11 @@ class Advice:
         if self.is_unfinished(verdict):
             if declared := declared_in(source.plan):
                 return Commands(
-                    [Command(self._confirm(source, list(map(int, declared)), (source.plan or {})["seeds"]))]
+                    [
+                        Command(
+                            self._format_confirm_command(source, list(map(int, declared)), (source.plan or {})["seeds"])
+                        )
+                    ]
                 )
             return Commands([Command(f"minrl sweep {_file(source)}")])
         if not verdict.has_few_units or declared_in(source.plan):
@@ -118,32 +124,34 @@ class Advice:
             [Command(f"minrl sweep {_file(source)} --add-seeds {seeds}", self.cost(source).training * FIRST_SEEDS)]
         )
 
-    def confirmation(self, verdicts: Sequence[ClaimVerdict], more: int) -> Commands:
-        """The commands that train `more` new seeds, evaluate them like the old ones, and test these claims on them.
+    def confirmation(self, verdicts: Sequence[ClaimVerdict], num_seeds: int) -> Commands:
+        """The commands that train new seeds, evaluate them like the old ones, and test these claims on them.
 
         Without a `source`, only the command that tests them.
         """
         source = self.source(verdicts[0])
-        ids = [each.claim.id for each in verdicts]
+        ids = [verdict.claim.id for verdict in verdicts]
         if source is None:
-            options = self._options([])
+            options = self._format_claims_options([])
             return Commands([Command(f"minrl claims NEW_RUNS --confirm {_joined(ids)}{options}")], before="train them")
-        seeds = _new_seeds(source, more)
+        seeds = _new_seeds(source, num_seeds)
         name = confirmation_name(source.sweep, seeds)
         cost = self.cost(source, self.variants(verdicts))
-        steps = [Command(self._confirm(source, ids, seeds), cost.training * more)]
-        if (later := _reevaluated(source, verdicts)) is not None:
-            responses, problems = later
-            size = "" if responses == RESPONSES else f" --k {responses}"
+        steps = [Command(self._format_confirm_command(source, ids, seeds), cost.training * num_seeds)]
+        if (reevaluation := _reevaluated(source, verdicts)) is not None:
+            responses, problems = reevaluation
+            size_options = "" if responses == RESPONSES else f" --k {responses}"
             if problems:
-                size += f" --problems {problems}"
-            steps.append(Command(f"minrl reevaluate {name}{size}", cost.response * responses * more))
-        return Commands([*steps, Command(f"minrl claims {name}{self._options([name])}")])
+                size_options += f" --problems {problems}"
+            steps.append(Command(f"minrl reevaluate {name}{size_options}", cost.response * responses * num_seeds))
+        return Commands([*steps, Command(f"minrl claims {name}{self._format_claims_options([name])}")])
 
     def variants(self, verdicts: Sequence[ClaimVerdict]) -> tuple[str, ...]:
         """The trained variants that these claims compare."""
         trained = {label for source in self._sources for label in source.variants}
-        return tuple(sorted(trained & {label for each in verdicts for label in self._labels(each.claim)}))
+        return tuple(
+            sorted(trained & {label for verdict in verdicts for label in self._list_claim_variants(verdict.claim)})
+        )
 
     def seconds(self, verdicts: Sequence[ClaimVerdict], whole: bool = False) -> float:
         """The time for one more seed of these claims' variants, or with `whole` of all variants; 0 if unknown."""
@@ -160,15 +168,17 @@ class Advice:
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
         trials = source.cached((Advice, completeness), lambda: completeness(source))  # it reads all metrics
-        return bool(set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]) & self._labels(verdict.claim))
+        return bool(
+            set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]) & self._list_claim_variants(verdict.claim)
+        )
 
     def source(self, verdict: ClaimVerdict) -> Runs | None:
         """The sweep that can add units to a claim.
 
         None if no single command adds them: they come from several sweeps, or new base models are needed.
         """
-        labels = self._labels(verdict.claim)
-        sources = [each for each in self._sources if labels.intersection(each.variants)]
+        labels = self._list_claim_variants(verdict.claim)
+        sources = [source for source in self._sources if labels.intersection(source.variants)]
         if len(sources) != 1 or verdict.needs_new_bases or is_imported(sources[0]) or sources[0].plan is None:
             return None
         return sources[0]
@@ -177,11 +187,11 @@ class Advice:
         """`cost_of` one of the sources. Many claims need the same, so it is calculated only once."""
         return source.cached((cost_of, variants), lambda: cost_of(source, variants))
 
-    def _confirm(self, source: Runs, ids: Sequence[int], seeds: Iterable[int]) -> str:
+    def _format_confirm_command(self, source: Runs, ids: Sequence[int], seeds: Iterable[int]) -> str:
         flags = f"--add-seeds {seed_range(seeds).replace(' ', '')} --confirm {_joined(ids)}"
         return f"minrl sweep {_file_or_archive(source)} {flags}{claims_option(self._file, [source.sweep])}"
 
-    def _options(self, sweeps: Sequence[str]) -> str:
+    def _format_claims_options(self, sweeps: Sequence[str]) -> str:
         """The options that repeat a test of these claims on these sweeps."""
         budget = "" if self._budget is XAxis.step else f" --budget {self._budget}"
         return claims_option(self._file, sweeps) + budget + self._extra_options
@@ -190,7 +200,7 @@ class Advice:
         needs_them = any(test.of_one_run.measure is early for test in claim.tests)
         return needs_them and all(source.metrics["step"].max() < FEWEST_STEPS for source in self._sources)
 
-    def _labels(self, claim: Claim) -> set[str]:
+    def _list_claim_variants(self, claim: Claim) -> set[str]:
         return {self._roles[role] for role in claim.roles}
 
 
@@ -212,27 +222,30 @@ def _variants(source: Runs) -> set[str]:
 
 def _file(source: Runs) -> str:
     """The file as `minrl sweep` takes it. Older plans do not name it: built-in sweeps are then found by name."""
-    written = f"{source.sweep}.yaml" if _is_users_sweep(source) else source.sweep
-    return str((source.plan or {}).get("file", written))
+    default = f"{source.sweep}.yaml" if _is_users_sweep(source) else source.sweep
+    return str((source.plan or {}).get("file", default))
 
 
 def _file_or_archive(source: Runs) -> str:
-    """For `minrl sweep --confirm`, which also takes an archive. Its reader may not have the sweep file."""
+    """The quoted argument of `minrl sweep --confirm`: the sweep file, or the archive.
+
+    A user who has the archive may not have the sweep file.
+    """
     archive = Path(source.source)
     if archive.suffix != ENDING or is_custom(source):
         return quote(_file(source))
     return quote(f"{archive.name if archive.parent == BUILT_IN else archive}:{source.sweep}")
 
 
-def _new_seeds(source: Runs, more: int) -> range:
+def _new_seeds(source: Runs, num_seeds: int) -> range:
     """The next seeds. The plan also lists those that `--only-seeds` has left out."""
     first = max([int(source.runs["seed"].max()), *(source.plan or {}).get("seeds", ())]) + 1
-    return range(first, first + more)
+    return range(first, first + num_seeds)
 
 
 def _reevaluated(source: Runs, verdicts: Sequence[ClaimVerdict]) -> tuple[int, int | None] | None:
     """The `later_evaluation` of the sweep, if these claims use it."""
-    endpoints = {finding.request.endpoint for each in verdicts for finding in each.findings}
+    endpoints = {finding.request.endpoint for verdict in verdicts for finding in verdict.findings}
     return later_evaluation(source) if any(name.startswith(("final", "averaged")) for name in endpoints) else None
 
 
@@ -246,5 +259,5 @@ def _command(source: Runs) -> str:
 
 
 def _model_note(source: Runs) -> str:
-    model = description_of(Names(model=each.model) for each in kinds_of(source))
+    model = description_of(Names(model=kind.model) for kind in kinds_of(source))
     return f" (of {model})" if model else ""

@@ -26,8 +26,8 @@ _FEW_REMEDIES = 2
 
 def tested(verdicts: Sequence[ClaimVerdict]) -> list[ClaimVerdict]:
     """The claims that get a row, with the decided ones first."""
-    rows = [each for each in verdicts if each.status is not ClaimStatus.not_tested]
-    return sorted(rows, key=lambda each: (YES, NO, UNCLEAR).index(word(each)))
+    rows = [verdict for verdict in verdicts if verdict.status is not ClaimStatus.not_tested]
+    return sorted(rows, key=lambda verdict: (YES, NO, UNCLEAR).index(word(verdict)))
 
 
 def word(verdict: ClaimVerdict) -> str:
@@ -39,49 +39,49 @@ def answer(verdicts: Sequence[ClaimVerdict]) -> str:
     rows = tested(verdicts)
     if not rows:
         return nothing_moved(verdicts) or "These runs test no claim."
-    findings = [finding for each in rows for finding in each.findings]
-    counts = sorted({count for each in findings for count in each.pairs.counts})
+    findings = [finding for verdict in rows for finding in verdict.findings]
+    counts = sorted({count for finding in findings for count in finding.pairs.counts})
     is_seeds = all(
-        not each.is_welch and len(set(each.pairs.counts)) == 1 and len(each.pairs.by_base) in (1, each.n)
-        for each in findings
+        not finding.is_welch and len(set(finding.pairs.counts)) == 1 and len(finding.pairs.by_base) in (1, finding.n)
+        for finding in findings
     )
     runs = plural(counts[-1], "seed" if is_seeds else "run")
     if len(counts) > 1:
         runs = f"{counts[0]} to {runs}"
     if not is_seeds:
         runs += " of each variant"
-    if are_toys(kind for each in rows for kind in each.kinds):
+    if are_toys(kind for verdict in rows for kind in verdict.kinds):
         runs += " on the toy task"
-    has_points = any(each.deciding.request.measured.unit == SHARE for each in rows)
-    if all(each.has_few_units for each in rows):
+    has_points = any(verdict.deciding.request.measured.unit == SHARE for verdict in rows)
+    if all(verdict.has_few_units for verdict in rows):
         verb = "is" if counts == [1] else "are"
-        key = " (accuracy in points)" if has_points else ""
-        return f"{runs} {verb} too few to test a claim{key}."
-    decided = sum(word(each) != UNCLEAR for each in rows)
+        legend = " (accuracy in points)" if has_points else ""
+        return f"{runs} {verb} too few to test a claim{legend}."
+    decided = sum(word(verdict) != UNCLEAR for verdict in rows)
     # An interval may then suggest a verdict that the claim does not have.
-    is_stricter = any(each.is_open and each.deciding.status is not ClaimStatus.undecided for each in rows)
-    how = ", after correction for related claims" if is_stricter else ""
-    key = f"accuracy in points, {PLUS_MINUS} 95%" if has_points else f"{PLUS_MINUS} 95%"
-    return f"{runs} decide {decided} of {plural(len(rows), 'claim')}{how} ({key})."
+    is_stricter = any(verdict.is_open and verdict.deciding.status is not ClaimStatus.undecided for verdict in rows)
+    correction_text = ", after correction for related claims" if is_stricter else ""
+    legend = f"accuracy in points, {PLUS_MINUS} 95%" if has_points else f"{PLUS_MINUS} 95%"
+    return f"{runs} decide {decided} of {plural(len(rows), 'claim')}{correction_text} ({legend})."
 
 
 def statement(verdict: ClaimVerdict) -> str:
     """The claim's text. Brackets add which of several tests its row shows, and the margin if it matters."""
     test = verdict.deciding.request
-    tests = [each.request for each in verdict.findings]
-    about = []
-    if len({each.pair for each in tests}) > 1:
-        about.append(test.pair)
-    if len({each.measured.words for each in tests}) > 1:
-        about.append(test.measured.words)
-    if len({str(each.at) for each in tests}) > 1:
-        about += [f"{key.rsplit('.', 1)[-1]} = {value}" for key, value in test.at.items()]
+    tests = [finding.request for finding in verdict.findings]
+    details = []
+    if len({request.pair for request in tests}) > 1:
+        details.append(test.pair)
+    if len({request.measured.words for request in tests}) > 1:
+        details.append(test.measured.words)
+    if len({str(request.at) for request in tests}) > 1:
+        details += [f"{key.rsplit('.', 1)[-1]} = {value}" for key, value in test.at.items()]
     is_small = verdict.status in (ClaimStatus.irrelevant, ClaimStatus.partial)
     if test.relevant is not None and (is_small or test.test is not Kind.superiority):
         unit = test.measured.unit
         margin = test.margin_words if unit == LOG_RATIO else rounded(test.relevant, unit)
-        about.append(f"within the margin {margin}" if is_small else f"margin {margin}")
-    return verdict.claim.statement + (f" [{'; '.join(about)}]" if about else "")
+        details.append(f"within the margin {margin}" if is_small else f"margin {margin}")
+    return verdict.claim.statement + (f" [{'; '.join(details)}]" if details else "")
 
 
 def difference(finding: Finding, effect: float | None = None) -> str:
@@ -95,9 +95,9 @@ def difference(finding: Finding, effect: float | None = None) -> str:
     has_interval = effect is None and not isnan(low)
     if unit == LOG_RATIO:
         return as_factor(value) + (f" ({exp(low):.2f} to {exp(high):.2f})" if has_interval else "")
-    half = (high - low) / 2 if has_interval else 0.0
-    interval = f" {PLUS_MINUS} {rounded(half, unit)}" if has_interval else ""
-    return f"{rounded(value, unit, '+', half)}{interval} {'' if unit == SHARE else unit}".rstrip()
+    half_width = (high - low) / 2 if has_interval else 0.0
+    interval = f" {PLUS_MINUS} {rounded(half_width, unit)}" if has_interval else ""
+    return f"{rounded(value, unit, '+', half_width)}{interval} {'' if unit == SHARE else unit}".rstrip()
 
 
 def caveats(verdicts: Sequence[ClaimVerdict]) -> list[str]:
@@ -123,7 +123,7 @@ def _caveats(verdict: ClaimVerdict) -> Iterator[str]:
     if verdict.doubt is not None:
         yield f"{doubted(verdict)}."
     yield from (*unusual(verdict, difference), *skewed(verdict))
-    notes = other_than((note for each in verdict.findings for note in each.pairs.notes), *ABOUT_RUNS)
+    notes = other_than((note for finding in verdict.findings for note in finding.pairs.notes), *ABOUT_RUNS)
     yield from (f"{line}." for line in (*notes, ended_early(verdict)) if line)
     if verdict.deciding.bases_differ is not None:
         yield "the difference varies between base models."
@@ -139,45 +139,49 @@ def _caveats(verdict: ClaimVerdict) -> Iterator[str]:
 
 def _obstacles(verdict: ClaimVerdict) -> list[str]:
     """Why runs that exist cannot test the claim."""
-    return [str(each.pairs.failure) for each in verdict.findings if each.pairs.failure]
+    return [str(finding.pairs.failure) for finding in verdict.findings if finding.pairs.failure]
 
 
 def _without_runs(verdicts: Sequence[ClaimVerdict]) -> list[str]:
     """One line on the claims that lack runs. If no claim is tested at all, each sweep to run gets its own line."""
-    lacking = [each for each in verdicts if each.status is ClaimStatus.not_tested and not _obstacles(each)]
+    lacking = [verdict for verdict in verdicts if verdict.status is ClaimStatus.not_tested and not _obstacles(verdict)]
     ids_by_remedy: dict[str, list[int]] = {}
     for verdict in lacking:
         ids_by_remedy.setdefault(verdict.to_run, []).append(verdict.claim.id)
     if not tested(verdicts):
         return [f"Not tested: {seed_range(ids)} (run {remedy})." for remedy, ids in ids_by_remedy.items()]
     if len(ids_by_remedy) > _FEW_REMEDIES:
-        return [f"Not tested: {seed_range(each.claim.id for each in lacking)} (--details prints what to run)."]
+        return [f"Not tested: {seed_range(verdict.claim.id for verdict in lacking)} (--details prints what to run)."]
     parts = [f"{seed_range(ids)} (run {remedy})" for remedy, ids in ids_by_remedy.items()]
     return [f"Not tested: {'; '.join(parts)}."] if parts else []
 
 
 def next_step(verdicts: Sequence[ClaimVerdict]) -> tuple[str, list[tuple[str, str]]]:
     """One sentence and its commands: the step that must come first, or else the confirmation."""
-    open_ones = [each for each in verdicts if outlook.next_step(each)]
-    if not open_ones:
+    open_verdicts = [candidate for candidate in verdicts if outlook.next_step(candidate)]
+    if not open_verdicts:
         return "", []
-    first = next((each for each in open_ones if not (each.outlook and each.outlook.claims)), None)
+    first = next(
+        (candidate for candidate in open_verdicts if not (candidate.outlook and candidate.outlook.claims)), None
+    )
     if first is not None:
         text = outlook.next_step(first, ending="")
         return f"{text[:1].lower()}{text[1:]} (claim {first.claim.id}).", outlook.commands(first)
-    plans = [(each, each.outlook) for each in open_ones if each.outlook]
+    plans = [(candidate, candidate.outlook) for candidate in open_verdicts if candidate.outlook]
     verdict, plan = max(plans, key=lambda pair: _priority(pair[1]))
-    gives = outlook.precision(verdict, [each for each in plan.options if each.seeds == plan.seeds] or plan.options[-1:])
+    forecast_text = outlook.precision(
+        verdict, [option for option in plan.options if option.seeds == plan.seeds] or plan.options[-1:]
+    )
     if plan.seeds is None or len(plan.claims) > 1:
-        gives += f" for claim {verdict.claim.id}"
+        forecast_text += f" for claim {verdict.claim.id}"
     if verdict.confirms:
         return "report the intervals. Another confirmation would raise the error rate.", []
     if plan.seeds is None:
-        why = "too wide for its margin" if plan.options[-1].chance < WORTH else "little more precise than now"
-        return f"report the intervals. {gives}, {why}.", []
+        reason = "too wide for its margin" if plan.options[-1].chance < WORTH else "little more precise than now"
+        return f"report the intervals. {forecast_text}, {reason}.", []
     commands = outlook.commands(verdict)
     train = f" Train {listed(plan.variants)} first." if len(commands) == 1 else ""
-    return f"confirm {claims(plan.claims)}. {gives}.{train}", commands
+    return f"confirm {claims(plan.claims)}. {forecast_text}.{train}", commands
 
 
 def _priority(plan: Outlook) -> tuple[bool, bool, float]:

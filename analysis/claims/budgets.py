@@ -16,15 +16,17 @@ COMPARED = (XAxis.generated_tokens, XAxis.trained_tokens, XAxis.samples)
 def with_budget(verdict: ClaimVerdict, other: ClaimVerdict, budget: XAxis) -> ClaimVerdict:
     """Adds `other`, the verdict on the same claim at equal `budget`, if it is different."""
     tested = ClaimStatus.not_tested not in (verdict.status, other.status)
-    moved = any(_has_moved(each, at_budget) for each, at_budget in zip(verdict.findings, other.findings, strict=True))
+    moved = any(
+        _has_moved(at_steps, at_budget) for at_steps, at_budget in zip(verdict.findings, other.findings, strict=True)
+    )
     if not tested or verdict.status is other.status or not moved:
         return verdict
     return replace(verdict, at_budgets={**verdict.at_budgets, budget: other})
 
 
-def _has_moved(steps: Finding, other: Finding) -> bool:
-    low, high = other.interval
-    return steps.effect < low or steps.effect > high
+def _has_moved(at_steps: Finding, at_budget: Finding) -> bool:
+    low, high = at_budget.interval
+    return at_steps.effect < low or at_steps.effect > high
 
 
 def at_other_budgets(verdict: ClaimVerdict) -> list[str]:
@@ -36,6 +38,8 @@ def at_other_budgets(verdict: ClaimVerdict) -> list[str]:
     for name, budgets in by_label.items():
         other = verdict.at_budgets[budgets[0]]
         evidence = shown(other, with_budget=len(budgets) > 1)
-        why = f": {evidence[0].text}" if evidence and other.status is ClaimStatus.contradicted else ""
-        sentences.append(f'At equal {" or ".join(each.label for each in budgets)}, the verdict is "{name}"{why}.')
+        reason = f": {evidence[0].text}" if evidence and other.status is ClaimStatus.contradicted else ""
+        sentences.append(
+            f'At equal {" or ".join(budget.label for budget in budgets)}, the verdict is "{name}"{reason}.'
+        )
     return sentences

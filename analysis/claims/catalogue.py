@@ -67,8 +67,8 @@ class Catalogue:
         They may always differ in the `tuned` settings.
         """
         claims = [
-            replace(each, may_differ=varied if each.may_differ is None else (*each.may_differ, *tuned))
-            for each in self.claims
+            replace(claim, may_differ=varied if claim.may_differ is None else (*claim.may_differ, *tuned))
+            for claim in self.claims
         ]
         return replace(self, claims=tuple(claims))
 
@@ -76,23 +76,23 @@ class Catalogue:
         """The same claims, compared at equal `budget` unless a test sets another. The title names the budget."""
         claims = [
             replace(
-                each,
-                tests=tuple(test.at_budget(budget) for test in each.tests),
-                beside=tuple(test.at_budget(budget) for test in each.beside),
+                claim,
+                tests=tuple(test.at_budget(budget) for test in claim.tests),
+                beside=tuple(test.at_budget(budget) for test in claim.beside),
             )
-            for each in self.claims
+            for claim in self.claims
         ]
         title = self.title + (f" ({budget.at_equal.strip()})" if budget.at_equal else "")
         return replace(self, claims=tuple(claims), title=title, budget=budget)
 
     @cached_property
     def by_question(self) -> Mapping[str, tuple[Claim, ...]]:
-        return {name: tuple(c for c in self.claims if c.question == name) for name in self.questions}
+        return {name: tuple(claim for claim in self.claims if claim.question == name) for name in self.questions}
 
     @property
     def metrics(self) -> tuple[str, ...]:
         """The metrics that claims use as endpoints, directly or through endpoints of the claims file."""
         tests = [test for claim in self.claims for test in (*claim.tests, *claim.beside)]
         tests = [test for test in tests if test.custom_endpoint or "/" in test.endpoint]
-        named = [test.custom_endpoint.key if test.custom_endpoint else test.endpoint for test in tests]
-        return tuple(dict.fromkeys(f"{key}*" if key.endswith("_at_") else key for key in named))
+        metric_keys = [test.custom_endpoint.key if test.custom_endpoint else test.endpoint for test in tests]
+        return tuple(dict.fromkeys(f"{key}*" if key.endswith("_at_") else key for key in metric_keys))

@@ -91,9 +91,9 @@ def load_claims(path: Path = CLAIMS_FILE) -> Catalogue:
         raise ConfigError(f"{path}: claims is empty: write at least one, with a statement and tests")
     claims = tuple(reader.claim(entry, number) for number, entry in enumerate(entries, start=1))
     ids = [claim.id for claim in claims]
-    twice = sorted({number for number in ids if ids.count(number) > 1})
-    if twice:
-        raise ConfigError(f"{path}: claim {twice[0]} occurs twice: give each claim its own id")
+    duplicates = sorted({number for number in ids if ids.count(number) > 1})
+    if duplicates:
+        raise ConfigError(f"{path}: claim {duplicates[0]} occurs twice: give each claim its own id")
     roles = reader.roles or {
         role: role for claim in claims for test in (*claim.tests, *claim.beside) for role in test.roles
     }
@@ -113,172 +113,176 @@ class _Reader:
             if other is not role:
                 raise ConfigError(f"{path}: roles {other} and {role} are both {label}: give each its own label")
         self.questions: dict[str, str] = _mapping(content.get("questions", {"": ""}), f"{path}: questions")
-        self.reference = self._settings(content.get("reference", {}), f"{path}: reference")
-        self._custom = {
-            name: self._endpoint(name, entry)
+        self.reference = self._parse_settings(content.get("reference", {}), f"{path}: reference")
+        self._custom_endpoints = {
+            name: self._parse_endpoint(name, entry)
             for name, entry in _mapping(content.get("endpoints", {}), f"{path}: endpoints").items()
         }
         self._relevant = {
-            metric(name): self._relevant_difference(metric(name), entry)
+            metric(name): self._parse_relevant_difference(metric(name), entry)
             for name, entry in _mapping(content["relevant"], f"{path}: relevant").items()
         }
 
     def claim(self, entry: Any, number: int) -> Claim:
         """The claim at this position of the file, which is also its id if it has none."""
-        place = f"{self._path}: claim {entry.get('id', number) if isinstance(entry, dict) else number}"
-        entry = _mapping(entry, place, ("statement", "tests"), CLAIM_KEYS)
+        location = f"{self._path}: claim {entry.get('id', number) if isinstance(entry, dict) else number}"
+        entry = _mapping(entry, location, ("statement", "tests"), CLAIM_KEYS)
         if not str(entry["statement"] or "").strip():
-            raise ConfigError(f"{place}: the statement is empty: write what the claim says")
+            raise ConfigError(f"{location}: the statement is empty: write what the claim says")
         question = entry.get("question", next(iter(self.questions)))
-        _check_known(question, self.questions, f"{place}: question")
+        _check_known(question, self.questions, f"{location}: question")
         if type(entry.get("id", number)) is not int:
-            raise ConfigError(f"{place}: id must be a whole number, not {entry['id']!r}")
-        tests = self._tests(entry["tests"], place)
+            raise ConfigError(f"{location}: id must be a whole number, not {entry['id']!r}")
+        tests = self._parse_tests(entry["tests"], location)
         if not tests or any(test.test is Kind.description for test in tests):
             raise ConfigError(
-                f"{place}: tests needs at least one test, and a description is none: write it under beside"
+                f"{location}: tests needs at least one test, and a description is none: write it under beside"
             )
         may_differ = entry.get("may_differ")
         return Claim(
             id=entry.get("id", number),
             statement=str(entry["statement"]),
             tests=tests,
-            beside=self._tests(entry.get("beside", []), place),
+            beside=self._parse_tests(entry.get("beside", []), location),
             where=str(entry.get("where", "")),
             paper=str(entry.get("paper", self._paper)),
             question=question,
-            sweeps=tuple(map(str, _list(entry.get("sweeps", []), f"{place}: sweeps"))),
-            may_differ=None if may_differ is None else tuple(map(str, _list(may_differ, f"{place}: may_differ"))),
-            notes=_read_notes(entry.get("notes", {}), f"{place}: notes"),
+            sweeps=tuple(map(str, _list(entry.get("sweeps", []), f"{location}: sweeps"))),
+            may_differ=None if may_differ is None else tuple(map(str, _list(may_differ, f"{location}: may_differ"))),
+            notes=_read_notes(entry.get("notes", {}), f"{location}: notes"),
         )
 
-    def _tests(self, entries: Any, place: str) -> tuple[Request, ...]:
-        numbered = enumerate(_list(entries, f"{place}: tests"), start=1)
-        return tuple(self._test(entry, f"{place}, test {number}") for number, entry in numbered)
+    def _parse_tests(self, entries: Any, location: str) -> tuple[Request, ...]:
+        numbered = enumerate(_list(entries, f"{location}: tests"), start=1)
+        return tuple(self._parse_test(entry, f"{location}, test {number}") for number, entry in numbered)
 
-    def _test(self, entry: Any, place: str) -> Request:
-        entry = _mapping(entry, place, ("endpoint", "of", "against", "test"), TEST_KEYS)
+    def _parse_test(self, entry: Any, location: str) -> Request:
+        entry = _mapping(entry, location, ("endpoint", "of", "against", "test"), TEST_KEYS)
         endpoint = metric(str(entry["endpoint"]))
-        self._check_endpoint(endpoint, f"{place}: endpoint")
-        _check_known(entry["test"], list(Kind), f"{place}: test")
+        self._check_endpoint(endpoint, f"{location}: endpoint")
+        _check_known(entry["test"], list(Kind), f"{location}: test")
         kind = Kind(entry["test"])
-        of, against = (self._side(entry[side], f"{place}: {side}") for side in ("of", "against"))
+        of, against = (self._parse_side(entry[side], f"{location}: {side}") for side in ("of", "against"))
         if set(of) == set(against):
-            raise ConfigError(f"{place}: {' and '.join(of)} is compared with itself: name another role in against")
+            raise ConfigError(f"{location}: {' and '.join(of)} is compared with itself: name another role in against")
         if endpoint in PAIR_ENDPOINTS and len(of) + len(against) > 2:
-            raise ConfigError(f"{place}: {endpoint} compares one role with one: name a single role on each side")
+            raise ConfigError(f"{location}: {endpoint} compares one role with one: name a single role on each side")
         if ("direction" in entry) != (kind is Kind.superiority):
             needs = "needs `direction: greater` or `direction: less`"
-            raise ConfigError(f"{place}: {kind} {needs if kind is Kind.superiority else 'takes no direction'}")
+            raise ConfigError(f"{location}: {kind} {needs if kind is Kind.superiority else 'takes no direction'}")
         if kind is Kind.superiority:
-            _check_known(entry["direction"], list(Direction), f"{place}: direction")
+            _check_known(entry["direction"], list(Direction), f"{location}: direction")
         relevant = self._relevant.get(endpoint)
         if "margin" in entry:  # for this test only
-            relevant = _above_0(entry["margin"], f"{place}: margin")
+            relevant = _above_0(entry["margin"], f"{location}: margin")
         if kind is not Kind.description and relevant is None:
             raise ConfigError(
-                f"{place}: {endpoint} has no smallest difference that matters: add "
+                f"{location}: {endpoint} has no smallest difference that matters: add "
                 f"`{endpoint}: {{difference: ..., because: ...}}` to relevant"
             )
         return Request(
             endpoint=endpoint,
-            custom_endpoint=self._custom.get(endpoint),
+            custom_endpoint=self._custom_endpoints.get(endpoint),
             of=of,
             against=against,
             test=kind,
             direction=Direction(entry["direction"]) if "direction" in entry else None,
             relevant=None if kind is Kind.description else relevant,
-            at=self._settings(entry.get("at", {}), f"{place}: at"),
+            at=self._parse_settings(entry.get("at", {}), f"{location}: at"),
             picture=bool(entry.get("picture", False)),
             name=entry.get("name"),
-        ).at_budget(self._budget(entry, endpoint, place))
+        ).at_budget(self._parse_budget(entry, endpoint, location))
 
-    def _budget(self, entry: Mapping[str, Any], endpoint: str, place: str) -> XAxis:
+    def _parse_budget(self, entry: Mapping[str, Any], endpoint: str, location: str) -> XAxis:
         if "budget" not in entry:
             return XAxis.step
-        place = f"{place}: budget"
-        budget = budget_named(str(entry["budget"]), place)
-        if endpoint in PAIR_ENDPOINTS or not is_measurable(self._custom.get(endpoint) or endpoint_of(endpoint)):
-            raise ConfigError(f"{place}: {endpoint} has no value at other budgets: use score or accuracy_late")
+        location = f"{location}: budget"
+        budget = budget_named(str(entry["budget"]), location)
+        if endpoint in PAIR_ENDPOINTS or not is_measurable(
+            self._custom_endpoints.get(endpoint) or endpoint_of(endpoint)
+        ):
+            raise ConfigError(f"{location}: {endpoint} has no value at other budgets: use score or accuracy_late")
         return budget
 
-    def _side(self, entry: Any, place: str) -> tuple[str, ...]:
+    def _parse_side(self, entry: Any, location: str) -> tuple[str, ...]:
         roles = tuple(entry) if isinstance(entry, list) else (entry,)
         for role in roles:
             if self.roles:
-                _check_known(role, self.roles, place)
+                _check_known(role, self.roles, location)
         if not roles or len(set(roles)) < len(roles):
-            raise ConfigError(f"{place} must name each role once, not {entry!r}")
+            raise ConfigError(f"{location} must name each role once, not {entry!r}")
         return tuple(map(str, roles))
 
-    def _endpoint(self, name: str, entry: Any) -> Endpoint:
-        place = f"{self._path}: endpoints: {name}"
+    def _parse_endpoint(self, name: str, entry: Any) -> Endpoint:
+        location = f"{self._path}: endpoints: {name}"
         if name in ENDPOINTS or name in PAIR_ENDPOINTS or "/" in name:
-            raise ConfigError(f"{place} is an endpoint or a metric already: give yours another name, without a slash")
-        return _custom_endpoint(_mapping(entry, place, FIELDS), self._path.parent, place)
+            raise ConfigError(
+                f"{location} is an endpoint or a metric already: give yours another name, without a slash"
+            )
+        return _custom_endpoint(_mapping(entry, location, FIELDS), self._path.parent, location)
 
-    def _check_endpoint(self, name: Any, place: str) -> None:
+    def _check_endpoint(self, name: Any, location: str) -> None:
         """Accepts the name of an endpoint, or of a metric, which contains a slash and stands for its late mean."""
         if "/" not in str(name):
-            _check_known(name, [*ENDPOINTS, *PAIR_ENDPOINTS, *self._custom], place)
+            _check_known(name, [*ENDPOINTS, *PAIR_ENDPOINTS, *self._custom_endpoints], location)
         elif (unknown := unlogged(str(name))) is not None:
-            raise ConfigError(f"{place}: {unknown}")
+            raise ConfigError(f"{location}: {unknown}")
 
-    def _relevant_difference(self, endpoint: str, entry: Any) -> float:
+    def _parse_relevant_difference(self, endpoint: str, entry: Any) -> float:
         """A number above 0. It needs a reason, because readers must know what counts as a difference, and why."""
-        place = f"{self._path}: relevant"
-        self._check_endpoint(endpoint, f"{place}: endpoint")
-        entry = _mapping(entry, f"{place}: {endpoint}", ("difference", "because"))
-        return _above_0(entry["difference"], f"{place}: {endpoint}: difference")
+        location = f"{self._path}: relevant"
+        self._check_endpoint(endpoint, f"{location}: endpoint")
+        entry = _mapping(entry, f"{location}: {endpoint}", ("difference", "because"))
+        return _above_0(entry["difference"], f"{location}: {endpoint}: difference")
 
-    def _settings(self, entry: Any, place: str) -> dict[str, Any]:
-        settings = _mapping(entry, place)
+    def _parse_settings(self, entry: Any, location: str) -> dict[str, Any]:
+        settings = _mapping(entry, location)
         for key in settings:
             if not str(key).startswith("task.params."):  # defined by a task
-                _check_known(key, defaults(), f"{place}: key")
+                _check_known(key, defaults(), f"{location}: key")
         return settings
 
 
 def _mapping(
-    entry: Any, place: str, required: Collection[str] = (), optional: Collection[str] | None = None
+    entry: Any, location: str, required: Collection[str] = (), optional: Collection[str] | None = None
 ) -> dict[str, Any]:
     if not isinstance(entry, dict):
-        raise ConfigError(f"{place} must be a mapping, not {entry!r}")
+        raise ConfigError(f"{location} must be a mapping, not {entry!r}")
     if required:
         for key in entry:  # check these first: a missing key may only be misspelt
-            _check_known(key, dict.fromkeys([*required, *(optional or ())]), f"{place}: key")
+            _check_known(key, dict.fromkeys([*required, *(optional or ())]), f"{location}: key")
     missing = [key for key in required if key not in entry]
     if missing:
-        raise ConfigError(f"{place} lacks {missing[0]}: add the line `{missing[0]}: ...`")
+        raise ConfigError(f"{location} lacks {missing[0]}: add the line `{missing[0]}: ...`")
     return entry
 
 
-def _read_notes(entry: Any, place: str) -> dict[str, str]:
-    notes = _mapping(entry, place)
+def _read_notes(entry: Any, location: str) -> dict[str, str]:
+    notes = _mapping(entry, location)
     for status in notes:
         _check_known(
-            status, [known for known in ClaimStatus if known is not ClaimStatus.not_tested], f"{place}: verdict"
+            status, [known for known in ClaimStatus if known is not ClaimStatus.not_tested], f"{location}: verdict"
         )
     return {status: str(text) for status, text in notes.items()}
 
 
-def _above_0(value: Any, place: str) -> float:
+def _above_0(value: Any, location: str) -> float:
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < float("inf"):
-        raise ConfigError(f"{place} must be a number above 0, not {value!r}")
+        raise ConfigError(f"{location} must be a number above 0, not {value!r}")
     return float(value)
 
 
-def _list(entry: Any, place: str) -> list[Any]:
+def _list(entry: Any, location: str) -> list[Any]:
     if not isinstance(entry, list):
-        raise ConfigError(f"{place} must be a list, not {entry!r}")
+        raise ConfigError(f"{location} must be a list, not {entry!r}")
     return entry
 
 
-def _check_known(name: Any, allowed: Collection[str], place: str) -> None:
+def _check_known(name: Any, allowed: Collection[str], location: str) -> None:
     if name not in allowed:
-        near = difflib.get_close_matches(str(name), list(allowed), n=1)
-        hint = f"did you mean {near[0]!r}?" if near else f"one of {', '.join(allowed)}"
-        raise ConfigError(f"{place} {name!r} is not known: {hint}")
+        close_matches = difflib.get_close_matches(str(name), list(allowed), n=1)
+        hint = f"did you mean {close_matches[0]!r}?" if close_matches else f"one of {', '.join(allowed)}"
+        raise ConfigError(f"{location} {name!r} is not known: {hint}")
 
 
 # --- custom endpoints -------------------------------------------------------------------------------------------------
@@ -294,45 +298,45 @@ def _check_known(name: Any, allowed: Collection[str], place: str) -> None:
 FIELDS = ("metric", "measure", "words", "unit")
 
 
-def _custom_endpoint(entry: dict[str, Any], folder: Path, place: str) -> Endpoint:
+def _custom_endpoint(entry: dict[str, Any], folder: Path, location: str) -> Endpoint:
     """The endpoint that `entry` describes. Its function gets `Curves` and returns one number per run.
 
-    Raises `ConfigError`, with `place` in the message, if there is no such function next to the claims file.
+    Raises `ConfigError`, with `location` in the message, if there is no such function next to the claims file.
     """
     name = str(entry["measure"])
     module, _, function = name.partition(":")
     path = folder / f"{module}.py"
     if not (module.isidentifier() and function.isidentifier()):
-        raise ConfigError(f"{place}: measure must be module:function, e.g. mine:rises, not {name!r}")
+        raise ConfigError(f"{location}: measure must be module:function, e.g. mine:rises, not {name!r}")
     if not path.is_file():
-        raise ConfigError(f"{place}: measure {name!r}: there is no {module}.py next to the claims file")
+        raise ConfigError(f"{location}: measure {name!r}: there is no {module}.py next to the claims file")
     metric = former.metric(str(entry["metric"]))
     if (unknown := unlogged(metric)) is not None:
-        raise ConfigError(f"{place}: metric: {unknown}")
-    measure = _run(path, place).get(function)
+        raise ConfigError(f"{location}: metric: {unknown}")
+    measure = _run(path, location).get(function)
     if not callable(measure):
-        raise ConfigError(f"{place}: measure {name!r}: {path} has no function {function}")
-    return Endpoint(str(entry["words"]), str(entry["unit"]), metric, _checked(measure, path, place))
+        raise ConfigError(f"{location}: measure {name!r}: {path} has no function {function}")
+    return Endpoint(str(entry["words"]), str(entry["unit"]), metric, _checked(measure, path, location))
 
 
-def _run(path: Path, place: str) -> dict[str, Any]:
+def _run(path: Path, location: str) -> dict[str, Any]:
     """Executes `path` and returns its names. It is not added to `sys.modules`, so it cannot replace another module."""
     try:
         return runpy.run_path(str(path))
     except (Exception, SystemExit) as error:
-        raise ConfigError(f"{place}: {path} {_raised(error, path)}") from error
+        raise ConfigError(f"{location}: {path} {_raised(error, path)}") from error
 
 
-def _checked(measure: Callable[[Curves], Any], path: Path, place: str) -> Callable[[Curves], Array]:
+def _checked(measure: Callable[[Curves], Any], path: Path, location: str) -> Callable[[Curves], Array]:
     """Checks that `measure` returns one number per run. Errors become one line with the line number in `path`."""
 
     def checked(curves: Curves) -> Array:
         try:
             values = np.asarray(measure(curves), dtype=float)
         except Exception as error:
-            raise ConfigError(f"{place}: its measure {_raised(error, path)}") from error
+            raise ConfigError(f"{location}: its measure {_raised(error, path)}") from error
         if values.shape != (runs := len(curves.values),):
-            raise ConfigError(f"{place}: its measure must return one number a run, {runs}, not {values.shape}")
+            raise ConfigError(f"{location}: its measure must return one number a run, {runs}, not {values.shape}")
         return values
 
     return checked

@@ -9,7 +9,7 @@ from minrl.analysis.measures.cost import about
 
 
 class Command(NamedTuple):
-    """seconds: how long it takes; 0 if unknown."""
+    """A command line, with its estimated duration in seconds; 0 if unknown."""
 
     line: str
     seconds: float = 0.0

@@ -77,17 +77,17 @@ def evidence(test: Request, estimate: Estimate) -> PValues:
     The opposite of superiority is superiority in the other direction. The opposite of equivalence is a relevant
     difference in either direction. The opposite of "no relevant gain" is a relevant gain.
     """
-    nothing = np.ones_like(estimate.mean)
+    no_evidence = np.ones_like(estimate.mean)
     if test.relevant is None or not estimate.is_shown:
-        return PValues(nothing, nothing, nothing)
+        return PValues(no_evidence, no_evidence, no_evidence)
     if test.test is Kind.superiority:
         sides = (estimate.above(), estimate.below())
         holds, fails = sides if test.direction is Direction.greater else sides[::-1]
         return PValues(holds, fails, estimate.within(test.relevant))
     if test.test is Kind.non_superiority:
-        return PValues(estimate.below(test.relevant), estimate.above(test.relevant), nothing)
+        return PValues(estimate.below(test.relevant), estimate.above(test.relevant), no_evidence)
     outside = np.minimum(estimate.above(test.relevant), estimate.below(-test.relevant))
-    return PValues(estimate.within(test.relevant), np.minimum(1.0, 2 * outside), nothing)
+    return PValues(estimate.within(test.relevant), np.minimum(1.0, 2 * outside), no_evidence)
 
 
 @dataclass(frozen=True)
@@ -107,13 +107,13 @@ class Decision:
 
     def status(self, claim: int) -> ClaimStatus:
         """The verdict on the claim with this index in a real study, where the arrays have the shape [claims]."""
-        shown = {
+        masks = {
             ClaimStatus.supported: self.supported,
             ClaimStatus.contradicted: self.contradicted,
             ClaimStatus.irrelevant: self.irrelevant,
             ClaimStatus.partial: self.partial,
         }
-        return next((status for status, claims in shown.items() if claims[claim]), ClaimStatus.undecided)
+        return next((status for status, claims in masks.items() if claims[claim]), ClaimStatus.undecided)
 
 
 def claim_level(claims: int) -> float:
@@ -131,16 +131,18 @@ def decide(claims: Sequence[Sequence[tuple[Request, Estimate]]], family: int | N
     family: the number of claims in the question, by default those given. Claims without runs count too, so that leaving
     out runs makes no verdict easier.
     """
-    several = family or len(claims)
-    level = claim_level(several) if several else ALPHA
+    family_size = family or len(claims)
+    level = claim_level(family_size) if family_size else ALPHA
     p_values = [_stacked([evidence(test, estimate) for test, estimate in claim]) for claim in claims]
-    best = [
-        np.min([each.holds.max(axis=0), each.fails.min(axis=0), each.negligible.min(axis=0)], axis=0)
-        for each in p_values
+    min_p_values = [
+        np.min([claim_p.holds.max(axis=0), claim_p.fails.min(axis=0), claim_p.negligible.min(axis=0)], axis=0)
+        for claim_p in p_values
     ]
-    p = np.minimum(1.0, several * AT_ONCE * np.array(best))
-    verdicts = np.array([_shown(each, level) for each in p_values], dtype=bool).reshape(len(p_values), 4, *p.shape[1:])
-    return Decision(p, np.full_like(p, level), *(verdicts[:, number] for number in range(4)))
+    p = np.minimum(1.0, family_size * AT_ONCE * np.array(min_p_values))
+    verdicts = np.array([_shown(claim_p, level) for claim_p in p_values], dtype=bool).reshape(
+        len(p_values), 4, *p.shape[1:]
+    )
+    return Decision(p, np.full_like(p, level), *(verdicts[:, index] for index in range(4)))
 
 
 def _stacked(parts: Sequence[PValues]) -> PValues:
@@ -157,7 +159,9 @@ def _shown(p_values: PValues, level: float) -> tuple[Any, Any, Any, Any]:
 
     A difference that is too small to matter does not contradict a claim.
     """
-    small = np.asarray(p_values.negligible <= level)
-    against = np.any((p_values.fails <= level) & ~small, axis=0)
-    none, some = np.all(small, axis=0) & ~against, np.any(small, axis=0) & ~against
-    return np.all(p_values.holds <= level, axis=0) & ~against & ~some, against, none, some & ~none
+    negligible = np.asarray(p_values.negligible <= level)
+    contradicted = np.any((p_values.fails <= level) & ~negligible, axis=0)
+    all_negligible = np.all(negligible, axis=0) & ~contradicted
+    any_negligible = np.any(negligible, axis=0) & ~contradicted
+    supported = np.all(p_values.holds <= level, axis=0) & ~contradicted & ~any_negligible
+    return supported, contradicted, all_negligible, any_negligible & ~all_negligible

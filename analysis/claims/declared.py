@@ -45,7 +45,7 @@ def declaration(catalogue: Catalogue, ids: Collection[int]) -> dict[str, str]:
     statements = {claim.id: claim.statement for claim in catalogue.claims}
     if unknown := sorted(set(ids) - set(statements)):
         raise ConfigError(f"--confirm {unknown[0]}: unknown claim; the claims are {seed_range(statements)}")
-    return {str(number): statements[number] for number in sorted(ids)}
+    return {str(claim_id): statements[claim_id] for claim_id in sorted(ids)}
 
 
 def declared_in(plan: Mapping[str, Any] | None) -> Mapping[str, str]:

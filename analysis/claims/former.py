@@ -33,8 +33,8 @@ def in_todays_form(content: Any, path: Path, built_in: Path) -> Any:
     if not isinstance(content, dict) or "relevant" in content or not content.keys() >= SECTIONS:
         return content
     hint(f"{path} has the format of an earlier release; `relevant` now sets the smallest difference that matters")
-    usual = read_yaml(built_in)["relevant"]
-    return {**content, "relevant": {**_FORMER_RELEVANT, **usual, **_margins(content["claims"])}}
+    defaults = read_yaml(built_in)["relevant"]
+    return {**content, "relevant": {**_FORMER_RELEVANT, **defaults, **_margins(content["claims"])}}
 
 
 def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
@@ -47,7 +47,7 @@ def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
 
 
 def former_test_columns(finding: Finding) -> dict[str, Any]:
-    """`former_columns` for a test. smallest_margin: the smallest margin that would show equivalence."""
+    """The columns of a test in earlier releases. smallest_margin is the smallest that shows equivalence."""
     margin = math.nan
     if finding.request.test is Kind.equivalence and finding.measured and finding.measured.estimate.is_shown:
         margin = max(abs(as_float(end)) for end in finding.measured.estimate.interval(1 - 2 * ALPHA))
@@ -75,5 +75,5 @@ def _margins(claims: Any) -> dict[str, dict[str, Any]]:
 
 
 def _tests(claim: Any) -> list[Mapping[str, Any]]:
-    listed = [claim.get(key) for key in ("tests", "beside")] if isinstance(claim, dict) else []
-    return [test for tests in listed if isinstance(tests, list) for test in tests if isinstance(test, dict)]
+    sections = [claim.get(key) for key in ("tests", "beside")] if isinstance(claim, dict) else []
+    return [test for tests in sections if isinstance(tests, list) for test in tests if isinstance(test, dict)]

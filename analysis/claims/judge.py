@@ -56,7 +56,10 @@ def verdicts_on(
     unpaired: bool = False,
     is_thorough: bool = False,
 ) -> list[ClaimVerdict]:
-    """`judge`, with the next step for each undecided claim. is_thorough: also at other budgets and values of axes."""
+    """Tests the claims, and adds the next step for each undecided one.
+
+    is_thorough: also tests at other budgets and at each value of the axes.
+    """
     sources = drafts.settled(sources, "a verdict")
     budgets = COMPARED if is_thorough else ()
     verdicts = judge(sources, catalogue, accept, about, budgets, is_thorough, confirm=confirm, unpaired=unpaired)
@@ -80,7 +83,7 @@ def with_next_steps(
     widths, advice = Widths(sources), Advice(sources, catalogue, options)
     findings = [finding for verdict in verdicts for finding in (*verdict.findings, *verdict.beside) if finding.measured]
     for endpoint in dict.fromkeys(finding.request.endpoint for finding in findings):
-        widths.read(endpoint, [each.pairs for each in findings if each.request.endpoint == endpoint])
+        widths.read(endpoint, [finding.pairs for finding in findings if finding.request.endpoint == endpoint])
     return with_outlooks([with_needed(with_widths(verdict, widths), advice) for verdict in verdicts], advice)
 
 
@@ -121,7 +124,7 @@ def judge(
     catalogue = (catalogue or load_claims()).allowing(studied(sources), tuned)
     if confirms := confirmed(sources, catalogue, confirm):
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
-    families = {question: len(claims) for question, claims in catalogue.by_question.items()}
+    family_sizes = {question: len(claims) for question, claims in catalogue.by_question.items()}
     if only is not None:
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in only))
     reject_tuning(pooled)
@@ -130,16 +133,18 @@ def judge(
     measure_test = partial(measure, looks=looks_of(sources), about=about)
     runs = with_untrained(pooled, catalogue.roles.values())
     options = Options(unpaired, accept)
-    verdicts_of = partial(_judge, runs, advice=Advice(sources, catalogue), measure_test=measure_test, families=families)
-    verdicts = [replace(each, tuned=tuned, confirms=confirms) for each in verdicts_of(options, catalogue)]
+    compute_verdicts = partial(
+        _judge, runs, advice=Advice(sources, catalogue), measure_test=measure_test, families=family_sizes
+    )
+    verdicts = [replace(verdict, tuned=tuned, confirms=confirms) for verdict in compute_verdicts(options, catalogue)]
     for budget in budgets:
         if catalogue.budget is XAxis.step and has_logged(runs, budget):
-            others = verdicts_of(options, catalogue.at_budget(budget), plans=False)
-            verdicts = [with_budget(each, other, budget) for each, other in zip(verdicts, others, strict=True)]
+            others = compute_verdicts(options, catalogue.at_budget(budget), plans=False)
+            verdicts = [with_budget(verdict, other, budget) for verdict, other in zip(verdicts, others, strict=True)]
     if by_value:
         for axis, values in averaged_axes(pooled).items():
             at_values = [
-                (value, verdicts_of(options, at_value(catalogue, axis, value), plans=False)) for value in values
+                (value, compute_verdicts(options, at_value(catalogue, axis, value), plans=False)) for value in values
             ]
             verdicts = [
                 with_values(verdict, axis, [(value, others[row]) for value, others in at_values])
@@ -147,7 +152,7 @@ def judge(
             ]
     if not pooled.runs["state"].isin(keys.ENDED_EARLY).any():
         return verdicts
-    with_zeros = verdicts_of(replace(options, after_stop="zero"), catalogue)
+    with_zeros = compute_verdicts(replace(options, after_stop="zero"), catalogue)
     return [
         replace(verdict, without_carrying=other.status) if other.status is not verdict.status else verdict
         for verdict, other in zip(verdicts, with_zeros, strict=True)
@@ -163,17 +168,20 @@ def _judge(
     families: Mapping[str, int],
     plans: bool = True,
 ) -> list[ClaimVerdict]:
-    """families: the number of claims in each question. plans: whether to calculate the units that claims need."""
+    """Tests each claim, and decides the claims of each question together.
+
+    families: the number of claims in each question. plans: whether to compute the sample size that claims need.
+    """
     by_id: dict[int, ClaimVerdict] = {}
-    finding = partial(_finding, runs, options, catalogue, measure_test)
+    run_test = partial(_finding, runs, options, catalogue, measure_test)
     for question, claims in catalogue.by_question.items():
-        findings = {claim.id: [finding(claim, test) for test in claim.tests] for claim in claims}
-        tested = [claim for claim in claims if all(each.measured for each in findings[claim.id])]
+        findings = {claim.id: [run_test(claim, test) for test in claim.tests] for claim in claims}
+        tested = [claim for claim in claims if all(finding.measured for finding in findings[claim.id])]
         estimates = [estimates_of(findings[claim.id]) for claim in tested]
         decision = decide(estimates, family=families[question]) if tested else None
         for claim in claims:
             decided = (decision, tested.index(claim)) if decision and claim in tested else None
-            beside = tuple(finding(claim, test) for test in claim.beside)
+            beside = tuple(run_test(claim, test) for test in claim.beside)
             verdict = _verdict(claim, findings[claim.id], beside, runs, catalogue, decided, advice, families[question])
             if plans and verdict.status is ClaimStatus.undecided and verdict.doubt is None:
                 verdict = replace(verdict, needed=units_to_decide(verdict.findings, verdict.level))
@@ -191,7 +199,10 @@ def _verdict(
     advice: Advice,
     family: int,
 ) -> ClaimVerdict:
-    """decided: the decision on the claim's question and the claim's index in it; None if the claim was not tested."""
+    """Builds a claim's verdict from the results of its tests.
+
+    decided: the decision on the claim's question and the claim's index in it; None if the claim was not tested.
+    """
     pairs = [finding.pairs for finding in findings]
     status = ClaimStatus.not_tested
     p = math.nan
@@ -215,8 +226,8 @@ def _verdict(
         beside=beside,
         p=p,
         needed=None,
-        diverged={role: (of_role.count("diverged"), len(of_role)) for role, of_role in states.items()},
-        stopped={role: (of_role.count("stopped"), len(of_role)) for role, of_role in states.items()},
+        diverged={role: (role_states.count("diverged"), len(role_states)) for role, role_states in states.items()},
+        stopped={role: (role_states.count("stopped"), len(role_states)) for role, role_states in states.items()},
         sweeps=tuple(dict.fromkeys(ended["sweep"].astype(str))),
         kinds=tuple(kinds_of(runs, {catalogue.roles[role] for role in claim.roles} & existing)),
         to_run=advice.runs_for(claim, pairs),
@@ -280,5 +291,5 @@ def _opposite(findings: Sequence[Finding], level: float) -> float:
 
     One failed test is enough, so it is Bonferroni-corrected for the number of tests.
     """
-    fails = [as_float(each.measured.evidence.fails) for each in findings if each.measured]
+    fails = [as_float(finding.measured.evidence.fails) for finding in findings if finding.measured]
     return min(1.0, len(fails) * min(fails) * ALPHA / level)

@@ -101,8 +101,8 @@ def judge_literature(sources: Sequence[Runs]) -> dict[str, PaperVerdicts]:
     which its claim holds. Raises `ConfigError` if `sources` can test no claim.
     """
     catalogues = {name: load_claims(path) for name, path in {"claims": CLAIMS_FILE, **of_other_papers()}.items()}
-    for test in (_on_named_sweeps, _on_any_sweeps):
-        papers = {name: test(catalogue, sources) for name, catalogue in catalogues.items()}
+    for evaluate_paper in (_on_named_sweeps, _on_any_sweeps):
+        papers = {name: evaluate_paper(catalogue, sources) for name, catalogue in catalogues.items()}
         if any(paper.verdicts for paper in papers.values()):
             return papers
     raise ConfigError(
@@ -114,9 +114,9 @@ def judge_literature(sources: Sequence[Runs]) -> dict[str, PaperVerdicts]:
 def _on_named_sweeps(catalogue: Catalogue, sources: Sequence[Runs]) -> PaperVerdicts:
     untuned = _verdicts(catalogue, sources)
     tuned = _tuned_verdicts(catalogue, sources)
-    both = untuned | tuned
-    verdicts = [both[claim.id] for claim in catalogue.claims if claim.id in both]
-    replaced = {number: untuned[number].status for number in untuned.keys() & tuned.keys()}
+    by_id = untuned | tuned
+    verdicts = [by_id[claim.id] for claim in catalogue.claims if claim.id in by_id]
+    replaced = {claim_id: untuned[claim_id].status for claim_id in untuned.keys() & tuned.keys()}
     return PaperVerdicts(catalogue, _with_learning_rates(verdicts, catalogue, sources), replaced)
 
 
@@ -135,8 +135,8 @@ def _verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, ClaimV
     Sweeps are pooled only where a claim needs several, because they may have other base models and evaluations. If a
     claim's sweeps are missing, the other sweeps of the file may have its variants.
     """
-    named = {sweep for claim in catalogue.claims for sweep in claim.sweeps}
-    available = named & {source.sweep for source in sources}
+    named_sweeps = {sweep for claim in catalogue.claims for sweep in claim.sweeps}
+    available = named_sweeps & {source.sweep for source in sources}
     return _tested(catalogue, sources, lambda claim: claim.sweeps if available.issuperset(claim.sweeps) else available)
 
 
@@ -144,21 +144,21 @@ def _tuned_verdicts(catalogue: Catalogue, sources: Sequence[Runs]) -> dict[int, 
     """The verdicts on the claims that tuned sweeps can test, by id."""
     available = {source.sweep for source in sources}
 
-    def sweeps_of(claim: Claim) -> Collection[str]:
+    def choose_sweeps(claim: Claim) -> Collection[str]:
         tuned = {sweep + TUNED for sweep in claim.sweeps}
         return tuned if tuned <= available else {RANKING + TUNED}
 
-    by_id = _tested(catalogue, sources, sweeps_of)
-    return {number: verdict for number, verdict in by_id.items() if verdict.status is not ClaimStatus.not_tested}
+    by_id = _tested(catalogue, sources, choose_sweeps)
+    return {claim_id: verdict for claim_id, verdict in by_id.items() if verdict.status is not ClaimStatus.not_tested}
 
 
 def _tested(
-    catalogue: Catalogue, sources: Sequence[Runs], sweeps_of: Callable[[Claim], Collection[str]]
+    catalogue: Catalogue, sources: Sequence[Runs], choose_sweeps: Callable[[Claim], Collection[str]]
 ) -> dict[int, ClaimVerdict]:
     """The verdicts by id. Each claim is tested on its own sweeps, if any of them is among `sources`."""
     tested_on: dict[frozenset[str], list[int]] = {}
     for claim in catalogue.claims:
-        tested_on.setdefault(frozenset(sweeps_of(claim)), []).append(claim.id)
+        tested_on.setdefault(frozenset(choose_sweeps(claim)), []).append(claim.id)
     by_id: dict[int, ClaimVerdict] = {}
     for sweeps, ids in tested_on.items():
         if matching := [source for source in sources if source.sweep in sweeps]:
@@ -175,13 +175,19 @@ def _with_learning_rates(
         return verdicts
     trained = set(sweeps[0].runs["variant"])
     ids = [claim.id for claim in catalogue.claims if trained.issuperset(catalogue.roles[role] for role in claim.roles)]
-    by_id = {each.claim.id: each.by_value for each in judge(sweeps, catalogue, by_value=True, only=ids)} if ids else {}
+    by_id = (
+        {verdict.claim.id: verdict.by_value for verdict in judge(sweeps, catalogue, by_value=True, only=ids)}
+        if ids
+        else {}
+    )
     return [replace(verdict, by_value=by_id.get(verdict.claim.id, {})) for verdict in verdicts]
 
 
 def disagreements(papers: Mapping[str, PaperVerdicts]) -> dict[str, list[Statement]]:
     """For each question, the claims that answer it differently."""
     return {
-        entry["question"]: [papers[name].statements[number] for name, ids in entry["claims"].items() for number in ids]
+        entry["question"]: [
+            papers[name].statements[claim_id] for name, ids in entry["claims"].items() for claim_id in ids
+        ]
         for entry in read_yaml(DISAGREEMENTS)
     }

@@ -30,6 +30,6 @@ def measure(test: Request, pairs: Values, looks: Looks, about: About | None = No
     """Estimates the mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
     about = (about or subject(pairs.bases)) if pairs.samples is None else pairs.samples.about
     estimate = pairs.estimate(looks, about)
-    spread = heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
-    without = None if pairs.without is None else pairs.without.estimate(looks, about)
-    return EstimatedTest(estimate, about, evidence(test, estimate), spread, without)
+    base_variation = heterogeneity(pairs.values, pairs.bases) if pairs.samples is None else None
+    without_collapsed = None if pairs.without is None else pairs.without.estimate(looks, about)
+    return EstimatedTest(estimate, about, evidence(test, estimate), base_variation, without_collapsed)

@@ -41,8 +41,8 @@ def _have_not_moved(runs: Runs, variants: Collection[str]) -> bool:
     ended = runs.runs[runs.runs["state"].isin(keys.ENDED) & runs.runs["variant"].isin(variants)]
     if ended.empty or (ended["state"] == "diverged").any():
         return False
-    points = ended.groupby("point", observed=True)["run_id"]
-    return all(_is_like_base(Histories(runs).among(list(run_ids))) for _, run_ids in points)
+    cells = ended.groupby("point", observed=True)["run_id"]
+    return all(_is_like_base(Histories(runs).among(list(run_ids))) for _, run_ids in cells)
 
 
 def _is_like_base(histories: Histories) -> bool:
@@ -68,15 +68,15 @@ def _late_kl(histories: Histories) -> Array:
 def _changes(histories: Histories) -> list[Array]:
     """For each logged curve, how far the runs end from their start [runs], in units of the smallest change."""
 
-    def values(endpoint: str) -> Array:
+    def measure_endpoint(endpoint: str) -> Array:
         return histories.values(endpoint_of(endpoint))
 
     score_before = histories.curve(HELD_OUT).reindex(columns=[0]).to_numpy(dtype=float)[:, 0]
     with np.errstate(divide="ignore", invalid="ignore"):
         changes = [
-            (values("score") - score_before) / MIN_ACCURACY_CHANGE,
-            (values("accuracy_late") - values("accuracy_early")) / MIN_ACCURACY_CHANGE,
-            np.log(values("entropy_late") / values("entropy_early")) / MIN_ENTROPY_CHANGE,
+            (measure_endpoint("score") - score_before) / MIN_ACCURACY_CHANGE,
+            (measure_endpoint("accuracy_late") - measure_endpoint("accuracy_early")) / MIN_ACCURACY_CHANGE,
+            np.log(measure_endpoint("entropy_late") / measure_endpoint("entropy_early")) / MIN_ENTROPY_CHANGE,
         ]
     return [_finite(change) for change in changes if np.isfinite(change).any()]
 

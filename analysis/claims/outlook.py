@@ -53,24 +53,26 @@ class Undecided:
     @cached_property
     def weakest(self) -> tuple[Request, Estimate]:
         """The test with the least power, which limits the power of the claim."""
-        return min(self.tests, key=lambda each: self._forecast(each[0], each[1], max(MORE), 1, False).chance)
+        return min(self.tests, key=lambda pair: self._forecast_test(pair[0], pair[1], max(MORE), 1, False).chance)
 
-    def new_seeds(self, more: int, together: int, pooled: bool = False) -> NewSeeds:
-        """What `more` seeds give for the weakest test, after correction for `together` claims."""
-        return self._forecast(*self.weakest, more, together, pooled)
+    def new_seeds(self, num_seeds: int, family_size: int, pooled: bool = False) -> NewSeeds:
+        """What `num_seeds` seeds give for the weakest test, after correction for `family_size` claims."""
+        return self._forecast_test(*self.weakest, num_seeds, family_size, pooled)
 
-    def gains(self, more: int, together: int, power: float) -> bool:
-        """Whether `more` seeds have this power, and a clearly narrower interval than the present runs."""
+    def gains(self, num_seeds: int, family_size: int, power: float) -> bool:
+        """Whether `num_seeds` seeds have this power, and a clearly narrower interval than the present runs."""
         estimate = self.weakest[1]
-        new = design(estimate, more, bases=self.bases)
-        narrows = is_narrower(new, estimate, claim_level(together), claim_level(self.family))
-        return narrows and not self.is_confirmation and self.new_seeds(more, together).chance >= power
+        follow_up = design(estimate, num_seeds, bases=self.bases)
+        narrows = is_narrower(follow_up, estimate, claim_level(family_size), claim_level(self.family))
+        return narrows and not self.is_confirmation and self.new_seeds(num_seeds, family_size).chance >= power
 
-    def _forecast(self, test: Request, estimate: Estimate, more: int, together: int, pooled: bool) -> NewSeeds:
+    def _forecast_test(
+        self, test: Request, estimate: Estimate, num_seeds: int, family_size: int, pooled: bool
+    ) -> NewSeeds:
         assert test.relevant is not None
-        new = design(estimate, more, pooled, self.bases)
-        power = new.power(test.relevant, claim_level(together), test.test is Kind.equivalence)
-        return NewSeeds(more, power, None, test.relevant, new.half_width())
+        follow_up = design(estimate, num_seeds, pooled, self.bases)
+        power = follow_up.power(test.relevant, claim_level(family_size), test.test is Kind.equivalence)
+        return NewSeeds(num_seeds, power, None, test.relevant, follow_up.half_width())
 
 
 def outlooks(undecided: Sequence[Undecided]) -> dict[int, Outlook]:
@@ -80,28 +82,40 @@ def outlooks(undecided: Sequence[Undecided]) -> dict[int, Outlook]:
     fewest seeds that give each of them a power of `POWER`, or else the most. The power of any other claim is the one
     that it would have if it were added.
     """
-    questions = {each.question for each in undecided}
-    chosen = [it for name in questions for it in _confirmable([each for each in undecided if each.question == name])]
-    ids = {each.id for each in chosen}
-    together = {it.id: len({it.id, *(each.id for each in chosen if each.question == it.question)}) for it in undecided}
-    seeds = next((more for more in MORE if all(it.gains(more, together[it.id], POWER) for it in chosen)), max(MORE))
+    questions = {claim.question for claim in undecided}
+    confirmable: list[Undecided] = []
+    for question in questions:
+        confirmable += _confirmable([claim for claim in undecided if claim.question == question])
+    ids = {claim.id for claim in confirmable}
+    family_sizes = {}
+    for claim in undecided:
+        same_question = {other.id for other in confirmable if other.question == claim.question}
+        family_sizes[claim.id] = len(same_question | {claim.id})
+    seeds = next(
+        (
+            num_seeds
+            for num_seeds in MORE
+            if all(claim.gains(num_seeds, family_sizes[claim.id], POWER) for claim in confirmable)
+        ),
+        max(MORE),
+    )
     return {
-        each.id: Outlook(
-            tuple(each.new_seeds(more, together[each.id]) for more in MORE),
-            each.weakest[0],
-            tuple(sorted({*ids, each.id})),
-            seeds if each.id in ids else None,
+        claim.id: Outlook(
+            tuple(claim.new_seeds(num_seeds, family_sizes[claim.id]) for num_seeds in MORE),
+            claim.weakest[0],
+            tuple(sorted({*ids, claim.id})),
+            seeds if claim.id in ids else None,
         )
-        for each in undecided
+        for claim in undecided
     }
 
 
 def _confirmable(question: Sequence[Undecided]) -> list[Undecided]:
     """The largest set of a question's claims in which each has a power of `WORTH`, after correction for the set."""
     for size in range(len(question), 0, -1):
-        able = [each for each in question if each.gains(max(MORE), size, WORTH)]
-        if len(able) >= size:
-            return sorted(able, key=lambda each: -each.new_seeds(max(MORE), size).chance)[:size]
+        candidates = [claim for claim in question if claim.gains(max(MORE), size, WORTH)]
+        if len(candidates) >= size:
+            return sorted(candidates, key=lambda claim: -claim.new_seeds(max(MORE), size).chance)[:size]
     return []
 
 
@@ -116,24 +130,27 @@ def with_outlooks(verdicts: Sequence[ClaimVerdict], advice: Advice) -> list[Clai
             groups.setdefault((id(advice.source(verdict)), verdict.is_about_recipe), []).append(undecided)
         elif undecided.bases == 1:  # looks count seeds, and a pooled estimate counts seeds times base models
             test, estimate = undecided.weakest
-            more = max(estimate.looks.sizes) - verdict.deciding.n
-            last = Outlook((undecided.new_seeds(more, verdict.family, pooled=True),), test, seeds=more)
-            by_id[undecided.id] = replace(verdict, outlook=last.timed(advice.seconds([verdict], whole=True)))
+            num_seeds = max(estimate.looks.sizes) - verdict.deciding.n
+            last_look = Outlook((undecided.new_seeds(num_seeds, verdict.family, pooled=True),), test, seeds=num_seeds)
+            by_id[undecided.id] = replace(verdict, outlook=last_look.timed(advice.seconds([verdict], whole=True)))
     for group in groups.values():
-        for number, outlook in outlooks(group).items():
-            together = [by_id[each] for each in outlook.claims]
-            planned = replace(outlook.timed(advice.seconds(together)), variants=advice.variants(together))
-            run = None if outlook.seeds is None else advice.confirmation(together, outlook.seeds)
-            by_id[number] = replace(by_id[number], outlook=planned, more_seeds=run)
+        for claim_id, outlook in outlooks(group).items():
+            joint_verdicts = [by_id[other_id] for other_id in outlook.claims]
+            planned = replace(outlook.timed(advice.seconds(joint_verdicts)), variants=advice.variants(joint_verdicts))
+            confirm_commands = None if outlook.seeds is None else advice.confirmation(joint_verdicts, outlook.seeds)
+            by_id[claim_id] = replace(by_id[claim_id], outlook=planned, more_seeds=confirm_commands)
     return list(by_id.values())
 
 
 def _undecided(verdict: ClaimVerdict) -> Undecided | None:
-    """None if new seeds are no remedy, if another step comes first, or if no test has a spread."""
+    """Prepares a claim for a forecast of new seeds.
+
+    None if new seeds are no remedy, if another step comes first, or if no test has a spread.
+    """
     varying = [(test, estimate) for test, estimate in estimates_of(verdict.findings) if has_spread(estimate)]
     if not verdict.is_open or verdict.has_few_units or verdict.unfinished or not varying:
         return None
-    bases = 1 if verdict.is_about_recipe else max(1, min(len(each.pairs.by_base) for each in verdict.findings))
+    bases = 1 if verdict.is_about_recipe else max(1, min(len(finding.pairs.by_base) for finding in verdict.findings))
     return Undecided(verdict.claim.id, verdict.claim.question, varying, verdict.family, bases, bool(verdict.confirms))
 
 
@@ -145,35 +162,35 @@ def next_step(verdict: ClaimVerdict, ending: str | None = None) -> str:
 
     ending: ends a step that comes before any confirmation, in place of its commands and the full stop.
     """
-    run = f": {verdict.more_seeds}." if verdict.more_seeds else "."
+    suffix = f": {verdict.more_seeds}." if verdict.more_seeds else "."
     if ending is not None:
-        run = ending
+        suffix = ending
     if verdict.unfinished:
-        return f"Finish the planned trials first{run}"
+        return f"Finish the planned trials first{suffix}"
     if verdict.is_open and verdict.has_few_units:
-        return f"Too few runs to estimate the spread. Add seeds for a first test{run}"
+        return f"Too few runs to estimate the spread. Add seeds for a first test{suffix}"
     outlook = verdict.outlook
     if outlook is None and verdict.more_seeds:
-        return f"Continue to the next planned look{run}"
+        return f"Continue to the next planned look{suffix}"
     if outlook is None:
         is_constant = verdict.is_open and not any(estimate.se for _, estimate in estimates_of(verdict.findings))
-        return f"Check that the seed changes the runs: their differences do not vary{run}" if is_constant else ""
+        return f"Check that the seed changes the runs: their differences do not vary{suffix}" if is_constant else ""
     test = outlook.test
-    which = f" in {test.measured.words} ({test.pair})" if len(verdict.findings) > 1 else ""
+    test_suffix = f" in {test.measured.words} ({test.pair})" if len(verdict.findings) > 1 else ""
     if not outlook.claims:
-        return f"At the last planned look, {precision(verdict, outlook.options)}{which}{run}"
-    gives = f"{precision(verdict, outlook.options)}{which}."
+        return f"At the last planned look, {precision(verdict, outlook.options)}{test_suffix}{suffix}"
+    forecast_text = f"{precision(verdict, outlook.options)}{test_suffix}."
     if outlook.seeds is None:
-        return f"{gives} Differences outside the intervals are already excluded.{_noise(verdict)}"
+        return f"{forecast_text} Differences outside the intervals are already excluded.{_noise(verdict)}"
     confirm = f"Confirm {claims(outlook.claims)} on {outlook.seeds} new {units(verdict)} of {listed(outlook.variants)}"
-    return f"{gives} {confirm}{run}"
+    return f"{forecast_text} {confirm}{suffix}"
 
 
 def precision(verdict: ClaimVerdict, options: Sequence[NewSeeds]) -> str:
     """``10 new seeds (2.7 h) would give about ± 2.0 points``, for options of the claim's outlook."""
     assert verdict.outlook is not None
-    what = f"{'new' if verdict.outlook.claims else 'more'} {units(verdict)}"
-    return would_give(options, _widths(verdict.outlook, options), what)
+    seeds_label = f"{'new' if verdict.outlook.claims else 'more'} {units(verdict)}"
+    return would_give(options, _widths(verdict.outlook, options), seeds_label)
 
 
 def cell(verdict: ClaimVerdict) -> str:
@@ -186,8 +203,8 @@ def _widths(outlook: Outlook, options: Sequence[NewSeeds]) -> list[str]:
     """The half width of each option as text. Only the last one has the unit."""
     unit = outlook.test.measured.unit
     name = "points" if unit == SHARE else unit
-    of_others = name if unit == LOG_RATIO else ""  # a ratio is written in percent
-    widths = [plus_minus(each.half_width, rounded(each.half_width, unit), of_others) for each in options[:-1]]
+    inner_unit = name if unit == LOG_RATIO else ""  # a ratio is written in percent
+    widths = [plus_minus(option.half_width, rounded(option.half_width, unit), inner_unit) for option in options[:-1]]
     return [*widths, plus_minus(options[-1].half_width, rounded(options[-1].half_width, unit), name)]
 
 
@@ -197,9 +214,9 @@ def rounded(value: float, unit: str, sign: str = "", half_width: float = 0.0) ->
     There are more decimals if `half_width`, or without one the value, would look like 0.
     """
     scale = 100 if unit == SHARE else 1
-    usual = 1 if unit in (SHARE, STEPS, TOKENS) else 3
+    min_decimals = 1 if unit in (SHARE, STEPS, TOKENS) else 3
     size = abs(half_width or value) * scale
-    decimals = next((each for each in range(usual, usual + 4) if round(size, each)), usual)
+    decimals = next((digits for digits in range(min_decimals, min_decimals + 4) if round(size, digits)), min_decimals)
     return f"{round(value * scale, decimals) + 0.0:{sign}.{decimals}f}"  # adding 0.0 removes the sign of -0.0
 
 

@@ -17,16 +17,18 @@ from minrl.core.text_table import TextTable
 def at_value(catalogue: Catalogue, axis: str, value: Any) -> Catalogue:
     """The same claims at one value of an axis, except for tests that name a value themselves."""
 
-    def moved(tests: Sequence[Request]) -> tuple[Request, ...]:
-        return tuple(each if axis in each.at else replace(each, at={**each.at, axis: value}) for each in tests)
+    def restrict_tests(tests: Sequence[Request]) -> tuple[Request, ...]:
+        return tuple(test if axis in test.at else replace(test, at={**test.at, axis: value}) for test in tests)
 
-    claims = [replace(each, tests=moved(each.tests), beside=()) for each in catalogue.claims]
+    claims = [replace(claim, tests=restrict_tests(claim.tests), beside=()) for claim in catalogue.claims]
     return replace(catalogue, claims=tuple(claims))
 
 
 def with_values(verdict: ClaimVerdict, axis: str, at_values: Sequence[tuple[Any, ClaimVerdict]]) -> ClaimVerdict:
     """Adds the verdicts on the same claim at each value of `axis`, if it was tested at two or more."""
-    tested = {as_written(value): each.status for value, each in at_values if each.status is not ClaimStatus.not_tested}
+    tested = {
+        as_written(value): other.status for value, other in at_values if other.status is not ClaimStatus.not_tested
+    }
     names_a_value = any(axis in test.at for test in verdict.claim.tests)  # it is then not about the other values
     if len(tested) < 2 or verdict.status is ClaimStatus.not_tested or names_a_value:
         return verdict
@@ -37,18 +39,20 @@ def values_tables(verdicts: Sequence[ClaimVerdict], catalogue: Catalogue) -> lis
     """One table for each axis on which verdicts depend: those at each value, and at how many of them a claim holds."""
     tables = []
     for axis in dict.fromkeys(axis for verdict in verdicts for axis in verdict.by_value):
-        shown = [
-            (each.claim, each.by_value[axis]) for each in verdicts if len(set(each.by_value.get(axis, {}).values())) > 1
+        varying = [
+            (verdict.claim, verdict.by_value[axis])
+            for verdict in verdicts
+            if len(set(verdict.by_value.get(axis, {}).values())) > 1
         ]
-        if not shown:
+        if not varying:
             continue
-        values = list(dict.fromkeys(value for _, statuses in shown for value in statuses))
-        usual = as_written(catalogue.reference[axis]) if axis in catalogue.reference else None
-        used = usual if usual in values else "means"
-        head = ["claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at"]
+        values = list(dict.fromkeys(value for _, statuses in varying for value in statuses))
+        reference_value = as_written(catalogue.reference[axis]) if axis in catalogue.reference else None
+        used = reference_value if reference_value in values else "means"
+        header = ["claim", *(f"{axis.rsplit('.', 1)[-1]} = {value}" for value in values), "holds at"]
         rows = []
-        for claim, statuses in shown:
+        for claim, statuses in varying:
             cells = [label(statuses[value], claim) if value in statuses else "-" for value in values]
             rows.append([str(claim.id), *cells, holds_at(statuses)])
-        tables.append(TextTable(head, rows, title=f"Verdicts that change with {axis} (above: {used}):"))
+        tables.append(TextTable(header, rows, title=f"Verdicts that change with {axis} (above: {used}):"))
     return tables

@@ -36,11 +36,11 @@ def explanation(verdict: ClaimVerdict) -> str:
     deciding = verdict.deciding
     evidence = shown(verdict) if verdict.status is ClaimStatus.undecided else []
     if evidence:
-        parts = [*(f"{each.capitalized}." for each in evidence), f"Joint intervals; {units(deciding)}."]
+        parts = [*(f"{statement.capitalized}." for statement in evidence), f"Joint intervals; {units(deciding)}."]
     else:
         weakest = "weakest" if verdict.status in (ClaimStatus.supported, ClaimStatus.undecided) else "clearest"
-        which = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
-        parts = [f"{which}{fact(deciding)}."]
+        prefix = f"{weakest} of {len(verdict.findings)} tests: " if len(verdict.findings) > 1 else ""
+        parts = [f"{prefix}{fact(deciding)}."]
     if confirmation := confirming([verdict]):
         parts.append(confirmation)
     if step := next_step(verdict):
@@ -48,9 +48,11 @@ def explanation(verdict: ClaimVerdict) -> str:
     if verdict.marks:
         parts.append(f"Runs: {verdict.marks}.")
     parts += cautions(verdict)
-    differing = deciding.bases_differ
-    if differing is not None:
-        parts.append(f"It varies between base models, with a standard deviation of {_size(differing.sd, deciding)}.")
+    heterogeneity = deciding.bases_differ
+    if heterogeneity is not None:
+        parts.append(
+            f"It varies between base models, with a standard deviation of {_size(heterogeneity.sd, deciding)}."
+        )
     if ended_early(verdict):
         parts.append(f"This {ended_early(verdict)}.")
     parts += at_other_budgets(verdict)
@@ -76,8 +78,8 @@ def subject(finding: Finding) -> str:
     """What a result applies to, such as ``on these 2 base models``."""
     if finding.measured is not None and finding.measured.about is About.recipe:
         return "for base models trained this way"
-    several = len(finding.pairs.by_base)
-    return "on this base model" if several == 1 else f"on these {several} base models"
+    num_bases = len(finding.pairs.by_base)
+    return "on this base model" if num_bases == 1 else f"on these {num_bases} base models"
 
 
 def fact(finding: Finding) -> str:
@@ -88,13 +90,13 @@ def fact(finding: Finding) -> str:
     test, words = finding.request, finding.request.endpoint_words
     if test.test is Kind.description:
         return f"{test.pair}: {words} {number(finding.effect, finding)} ({units(finding)})"
-    spread = "" if math.isnan(finding.interval[0]) else f"{interval(finding)}; "
-    size = f"{number(finding.effect, finding, signed=True)} ({spread}{units(finding)})"
+    interval_text = "" if math.isnan(finding.interval[0]) else f"{interval(finding)}; "
+    effect_text = f"{number(finding.effect, finding, signed=True)} ({interval_text}{units(finding)})"
     if test.name is not None:
-        return f"the {test.name}, in {words}: {size}"
+        return f"the {test.name}, in {words}: {effect_text}"
     of, against = (" and ".join(side) for side in (test.of, test.against))
-    together = "is" if len(test.of) == 1 else "are together"
-    return f"{of} {together} {_relation(finding)} {against} in {words}: {size}{_relevance(finding)}"
+    verb = "is" if len(test.of) == 1 else "are together"
+    return f"{of} {verb} {_relation(finding)} {against} in {words}: {effect_text}{_relevance(finding)}"
 
 
 def _relation(finding: Finding) -> str:
@@ -121,7 +123,7 @@ def _relevance(finding: Finding) -> str:
 
 def confirming(verdicts: Sequence[ClaimVerdict]) -> str:
     """A sentence on what the verdicts of a confirmation are corrected for; "" for an ordinary study."""
-    ids = next((each.confirms for each in verdicts), ())
+    ids = next((verdict.confirms for verdict in verdicts), ())
     if not ids:
         return ""
     return f"Confirmation of {claims(ids)}: not corrected for other claims, so valid only if chosen before training."
@@ -153,12 +155,14 @@ def _signed(finding: Finding, value: float) -> str:
     return number(value, finding, signed=True)
 
 
-def unusual(verdict: ClaimVerdict, write: Callable[[Finding, float], str] = _signed) -> list[str]:
-    """Sentences on a test without pairs, and on what collapsed runs change. write: formats a difference."""
-    sentences = ["Welch's test: the runs are not paired."] if any(each.is_welch for each in verdict.findings) else []
+def unusual(verdict: ClaimVerdict, format_effect: Callable[[Finding, float], str] = _signed) -> list[str]:
+    """Sentences on a test without pairs, and on what collapsed runs change."""
+    sentences = (
+        ["Welch's test: the runs are not paired."] if any(finding.is_welch for finding in verdict.findings) else []
+    )
     for finding in verdict.findings:
         if finding.measured is not None and (without := finding.measured.without_collapsed) is not None:
-            sizes = [write(finding, each) for each in (finding.effect, as_float(without.mean))]
+            sizes = [format_effect(finding, effect) for effect in (finding.effect, as_float(without.mean))]
             words = f"{finding.request.pair} in {finding.request.measured.words}"
             sentences.append(f"{words} is {sizes[0]} with the collapsed runs, and {sizes[1]} without.")
     return sentences
@@ -166,8 +170,10 @@ def unusual(verdict: ClaimVerdict, write: Callable[[Finding, float], str] = _sig
 
 def method(verdicts: Sequence[ClaimVerdict]) -> str:
     """``Paired t tests``: the tests behind these verdicts; "" if there are too few runs for any."""
-    tested = [each for verdict in verdicts if verdict.status is not ClaimStatus.not_tested for each in verdict.findings]
-    kinds = {each.is_welch for each in tested if each.measured and each.measured.estimate.is_shown}
+    tested = [
+        finding for verdict in verdicts if verdict.status is not ClaimStatus.not_tested for finding in verdict.findings
+    ]
+    kinds = {finding.is_welch for finding in tested if finding.measured and finding.measured.estimate.is_shown}
     names = [name for is_welch, name in ((False, "Paired"), (True, "Welch's")) if is_welch in kinds]
     return f"{' and '.join(names)} t tests" if names else ""
 
@@ -188,7 +194,7 @@ def cautions(verdict: ClaimVerdict) -> list[str]:
 
 def skewed(verdict: ClaimVerdict) -> list[str]:
     """A sentence if a verdict rests on skewed differences."""
-    endpoints = [each.request.measured.words for each in verdict.findings if is_skewed(each.pairs.values)]
+    endpoints = [finding.request.measured.words for finding in verdict.findings if is_skewed(finding.pairs.values)]
     if not endpoints or verdict.status in (ClaimStatus.undecided, ClaimStatus.not_tested):
         return []
     words = " and ".join(dict.fromkeys(endpoints))
@@ -202,12 +208,12 @@ def units(finding: Finding, is_short: bool = False) -> str:
     """
     if finding.pairs.samples is not None and not finding.pairs.weights:
         return "{} and {} runs".format(*finding.pairs.counts)
-    several = len(finding.pairs.by_base)
-    bases = f"{several} bases" if is_short else f"{several} base models"
-    if several > 1 and several == finding.n:
+    num_bases = len(finding.pairs.by_base)
+    bases = f"{num_bases} bases" if is_short else f"{num_bases} base models"
+    if num_bases > 1 and num_bases == finding.n:
         return bases
     seeds = str(finding.n) if is_short else plural(finding.n, "seed")
-    return f"{seeds} on {bases}" if several > 1 else seeds
+    return f"{seeds} on {bases}" if num_bases > 1 else seeds
 
 
 def number(value: float, finding: Finding, signed: bool = False) -> str:

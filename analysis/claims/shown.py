@@ -37,11 +37,11 @@ def shown(verdict: ClaimVerdict, with_budget: bool = True) -> list[Evidence]:
             if joint.status not in (ClaimStatus.supported, ClaimStatus.undecided)
         ]
     evidence = [
-        Evidence(joint, _text(it, joint, "the", with_budget), _text(it, joint, "The", with_budget))
-        for it, joint in joints
+        Evidence(joint, _text(finding, joint, "the", with_budget), _text(finding, joint, "The", with_budget))
+        for finding, joint in joints
         if math.isfinite(joint.high - joint.low)
     ]
-    return sorted(evidence, key=lambda each: not each.joint.has_result)
+    return sorted(evidence, key=lambda statement: not statement.joint.has_result)
 
 
 def progress(verdict: ClaimVerdict) -> str:
@@ -61,10 +61,13 @@ def headline(verdict: ClaimVerdict) -> str:
 
 
 def _text(finding: Finding, joint: Joint, article: str, with_budget: bool) -> str:
-    """article: precedes the name of a test. with_budget: the endpoint names its budget."""
+    """Describes what the joint interval of one test shows.
+
+    article: precedes the name of a test. with_budget: the endpoint names its budget.
+    """
     test = finding.request if with_budget else replace(finding.request, budget=XAxis.step)
     relevant = test.relevant or 0.0
-    ends = f"{_end(joint.low, test)} to {_end(joint.high, test)}"
+    bounds = f"{_end(joint.low, test)} to {_end(joint.high, test)}"
     if -relevant < joint.low and joint.high < relevant:
         relation = f"within {test.margin_words} of"
     elif joint.direction:
@@ -77,7 +80,7 @@ def _text(finding: Finding, joint: Joint, article: str, with_budget: bool) -> st
     if test.name is not None:
         of, against = f"{article} {test.name}", as_factor(0.0, 0) if test.measured.unit == LOG_RATIO else "0"
     verb = "is" if test.name is not None or len(test.of) == 1 else "are together"
-    text = f"{of} {verb} {relation} {against} in {test.endpoint_words} ({ends})"
+    text = f"{of} {verb} {relation} {against} in {test.endpoint_words} ({bounds})"
     is_open = joint.direction and joint.status is ClaimStatus.undecided and test.test is not Kind.superiority
     if is_open and _nearest(joint) < relevant:
         return f"{text}; a gap above {test.margin_words} is not shown"
@@ -92,7 +95,10 @@ def _end(value: float, test: Request) -> str:
     """An end of an interval, with more digits if it would otherwise look like 0 or like the relevant difference."""
     if test.measured.unit == LOG_RATIO:
         return as_factor(value, 3)
-    usual = 1 if test.measured.unit == STEPS else 3
+    min_decimals = 1 if test.measured.unit == STEPS else 3
     limits = (0.0, test.relevant)
-    digits = next((each for each in range(usual, usual + 3) if round(abs(value), each) not in limits), usual)
+    digits = next(
+        (decimals for decimals in range(min_decimals, min_decimals + 3) if round(abs(value), decimals) not in limits),
+        min_decimals,
+    )
     return f"{value:.{digits}f}".replace("-", "\N{MINUS SIGN}")

@@ -34,7 +34,10 @@ _WIDE = 10.0
 
 @dataclass(frozen=True)
 class Noise:
-    """variance: what sampled responses add to a unit's variance. left: the share of it that new units will have."""
+    """The evaluation noise of a unit, now and in a new study.
+
+    variance: what sampled responses add to a unit's variance. left: the share of it that new units will have.
+    """
 
     variance: float = 0.0
     left: float = 1.0
@@ -45,13 +48,18 @@ def units_to_plan(findings: Sequence[Finding], level: float, noise: Sequence[Noi
 
     noise: for each test. None as in `units_to_decide`.
     """
-    k, by_test = len(findings), []
-    for finding, each in zip(findings, noise, strict=True):
+    num_tests = len(findings)
+    by_test = []
+    for finding, test_noise in zip(findings, noise, strict=True):
         measured, relevant = finding.measured, finding.request.relevant
         if measured is None or not measured.estimate.is_shown or relevant is None:
             return None
         sd, df = as_float(measured.estimate.sd), measured.estimate.df
-        by_test.append(units_expected(relevant, sd, df, level / k, 1 - (1 - POWER) / k, each.variance, each.left))
+        by_test.append(
+            units_expected(
+                relevant, sd, df, level / num_tests, 1 - (1 - POWER) / num_tests, test_noise.variance, test_noise.left
+            )
+        )
     return None if None in by_test else max(filter(None, by_test))
 
 
@@ -64,18 +72,21 @@ def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int
     Returns None if 10,000 units are not enough, or if there are too few units to know the spread. For a claim with k
     tests, each test gets power 1 - 0.2 / k, so that all of them together have a power of at least 0.8.
     """
-    k, by_test = len(findings), []
+    num_tests = len(findings)
+    by_test = []
     for finding in findings:
         test, measured = finding.request, finding.measured
         if measured is None or not measured.estimate.is_shown or test.relevant is None:
             return None
         sd = as_float(measured.estimate.sd)
         spreads = (sd, upper_sd(sd, measured.estimate.df))
-        nominal = _nominal(measured.estimate, finding.n, level / k)
-        by_test.append([units_to_tell(test.relevant, each, nominal, 1 - (1 - POWER) / k) for each in spreads])
-    least = max(each[0] or MOST_UNITS + 1 for each in by_test)
-    most = max(each[1] or MOST_UNITS for each in by_test)
-    return None if least > MOST_UNITS else (least, most)
+        nominal = _nominal(measured.estimate, finding.n, level / num_tests)
+        by_test.append(
+            [units_to_tell(test.relevant, spread, nominal, 1 - (1 - POWER) / num_tests) for spread in spreads]
+        )
+    min_units = max(bounds[0] or MOST_UNITS + 1 for bounds in by_test)
+    max_units = max(bounds[1] or MOST_UNITS for bounds in by_test)
+    return None if min_units > MOST_UNITS else (min_units, max_units)
 
 
 def units_for_noise(findings: Sequence[Finding], level: float, variances: Sequence[float]) -> float:
@@ -83,13 +94,14 @@ def units_for_noise(findings: Sequence[Finding], level: float, variances: Sequen
 
     variances: this part, for each test. The result does not depend on the other parts, nor on any difference.
     """
-    k, by_test = len(findings), [0.0]
+    num_tests = len(findings)
+    by_test = [0.0]
     for finding, variance in zip(findings, variances, strict=True):
         measured, relevant = finding.measured, finding.request.relevant
         if measured is None or relevant is None:
             continue
-        alpha = _nominal(measured.estimate, finding.n, level / k)
-        units = units_to_tell(1.0, _WIDE, alpha, 1 - (1 - POWER) / k) or MOST_UNITS
+        alpha = _nominal(measured.estimate, finding.n, level / num_tests)
+        units = units_to_tell(1.0, _WIDE, alpha, 1 - (1 - POWER) / num_tests) or MOST_UNITS
         by_test.append(units * variance / (relevant * _WIDE) ** 2)
     return max(by_test)
 
@@ -101,7 +113,10 @@ def _nominal(estimate: Estimate, n: int, alpha: float) -> float:
 
 @dataclass(frozen=True, order=True)
 class SeedPlan:
-    """seconds: for training the new seeds and for evaluating all seeds. responses: 0 without another evaluation."""
+    """A number of seeds and an evaluation size, with the time that they take.
+
+    seconds: for training the new seeds and for evaluating all seeds. responses: 0 without another evaluation.
+    """
 
     seconds: float
     units: int
@@ -109,7 +124,7 @@ class SeedPlan:
 
 
 def with_needed(verdict: ClaimVerdict, advice: Advice) -> ClaimVerdict:
-    """Adds `needed_if_reevaluated`."""
+    """Adds the sample size that the claim needs with a more precise evaluation, if that takes less time."""
     source = None if verdict.needed is None or verdict.is_interim or verdict.unfinished else advice.source(verdict)
     best = None if source is None else min(_plans(verdict, source, advice.cost(source)), default=None)
     return replace(verdict, needed_if_reevaluated=best.units) if best and best.responses else verdict
@@ -132,8 +147,8 @@ def plan_with(responses: int, verdict: ClaimVerdict, source: Runs, cost: Cost, e
 
     earlier: the number of seeds that are only evaluated again.
     """
-    drawn = [responses if test.endpoint in REEVALUATED else 0 for test in verdict.claim.tests]
-    noise = [_noise(each, source, k, cost.problems) for each, k in zip(verdict.findings, drawn, strict=True)]
+    k_by_test = [responses if test.endpoint in REEVALUATED else 0 for test in verdict.claim.tests]
+    noise = [_noise(finding, source, k, cost.problems) for finding, k in zip(verdict.findings, k_by_test, strict=True)]
     units = units_to_plan(verdict.findings, verdict.level, noise)
     if units is None:
         return None
@@ -154,8 +169,8 @@ def _noise(finding: Finding, source: Runs, responses: int, problems: float) -> N
     else:
         new = used if finding.request.endpoint == "score" else _configured_size(source, used, problems)
     variance = parts.responses + parts.problems
-    left = parts.responses * used.drawn / new.drawn + parts.problems * used.problems / new.problems
-    return Noise(variance * finding.measured.estimate.n, left / variance if variance else 1.0)
+    remaining = parts.responses * used.drawn / new.drawn + parts.problems * used.problems / new.problems
+    return Noise(variance * finding.measured.estimate.n, remaining / variance if variance else 1.0)
 
 
 @dataclass(frozen=True)
@@ -173,13 +188,13 @@ class _Size:
 def _configured_size(source: Runs, used: _Size, problems: float) -> _Size:
     """The evaluations behind the final accuracy of a new run, before `minrl reevaluate`; `used` if unknown."""
     names = ("evaluation.final_k", "evaluation.final_problems", "evaluation.k", "evaluation.every", "trainer.steps")
-    first = source.runs.iloc[0]
-    final_k, final_problems, k, every, steps = (_number(first.get(name)) for name in names)
+    first_run = source.runs.iloc[0]
+    final_k, final_problems, k, every, steps = (_number(first_run.get(name)) for name in names)
     if final_k:
         available = problems or used.problems
         return _Size(final_k, min(final_problems or available, available))
-    late = steps // every - (1 - keys.LATE_SHARE) * steps // every if every else 0
-    return _Size(k * late or used.responses, _number(first.get("heldout")) or used.problems)
+    num_late_evaluations = steps // every - (1 - keys.LATE_SHARE) * steps // every if every else 0
+    return _Size(k * num_late_evaluations or used.responses, _number(first_run.get("heldout")) or used.problems)
 
 
 def _number(value: Any) -> float:
@@ -189,7 +204,8 @@ def _number(value: Any) -> float:
 
 def with_widths(verdict: ClaimVerdict, widths: Widths) -> ClaimVerdict:
     """Adds the sources of each interval's width."""
-    findings, beside = (tuple(_with_width(f, widths) for f in each) for each in (verdict.findings, verdict.beside))
+    findings = tuple(_with_width(finding, widths) for finding in verdict.findings)
+    beside = tuple(_with_width(finding, widths) for finding in verdict.beside)
     return replace(verdict, findings=findings, beside=beside)
 
 
@@ -208,17 +224,19 @@ def responses_before_test(verdicts: Sequence[ClaimVerdict], source: Runs) -> int
     cost = cost_of(source)
     if not cost.response or is_custom(source):
         return 0
-    widths, units, drawn = Widths([source]), 0.0, 0
+    widths = Widths([source])
+    units = 0.0
+    total_responses = 0
     for verdict in verdicts:
         pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
         sampled = [
             widths.sampled(finding.request.endpoint, finding.pairs) if test.endpoint in REEVALUATED else None
             for test, finding in pairs
         ]
-        noise = [0.0 if each is None else each.noise for each in sampled]
+        noise = [0.0 if test_noise is None else test_noise.noise for test_noise in sampled]
         units = max(units, units_for_noise(verdict.findings, verdict.level, noise))
-        drawn = max([drawn, *(each.responses for each in sampled if each)])
-    return fastest(units, drawn / cost.problems, cost, source.runs["seed"].nunique())
+        total_responses = max([total_responses, *(test_noise.responses for test_noise in sampled if test_noise)])
+    return fastest(units, total_responses / cost.problems, cost, source.runs["seed"].nunique())
 
 
 def fastest(units: float, responses: float, cost: Cost, seeds: int) -> int:
@@ -228,7 +246,7 @@ def fastest(units: float, responses: float, cost: Cost, seeds: int) -> int:
     seeds: how many would be evaluated again.
     """
 
-    def seconds(new: int) -> float:
-        return cost.training * units * (responses / new if new else 1.0) + cost.response * new * seeds
+    def total_seconds(new_k: int) -> float:
+        return cost.training * units * (responses / new_k if new_k else 1.0) + cost.response * new_k * seeds
 
-    return min((0, *OFFERED), key=seconds)
+    return min((0, *OFFERED), key=total_seconds)

@@ -125,7 +125,9 @@ class Outlook:
 
     def timed(self, seconds: float) -> Outlook:
         """With the time of each option. seconds: for one seed; 0 if unknown."""
-        return replace(self, options=tuple(replace(it, seconds=seconds * it.seeds or None) for it in self.options))
+        return replace(
+            self, options=tuple(replace(option, seconds=seconds * option.seeds or None) for option in self.options)
+        )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -251,17 +253,17 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
     @property
     def has_few_units(self) -> bool:
         """Whether there are too few units for a test and for an estimate of the spread."""
-        return any(each.measured is not None and not each.measured.estimate.is_shown for each in self.findings)
+        return any(finding.measured is not None and not finding.measured.estimate.is_shown for finding in self.findings)
 
     @property
     def is_about_recipe(self) -> bool:
-        return any(each.measured is not None and each.measured.about is About.recipe for each in self.findings)
+        return any(finding.measured is not None and finding.measured.about is About.recipe for finding in self.findings)
 
     @property
     def needs_new_bases(self) -> bool:
         """Whether base models are the units, and new seeds would start from the same ones."""
         return self.is_about_recipe and any(
-            len(set(each.pairs.bases)) < len(each.pairs.bases) for each in self.findings
+            len(set(finding.pairs.bases)) < len(finding.pairs.bases) for finding in self.findings
         )
 
     @property
@@ -277,10 +279,11 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
             return self.findings[0]
         if self.status is ClaimStatus.contradicted:
             return min(
-                tested, key=lambda each: (each.status is not ClaimStatus.contradicted, float(_evidence(each).fails))
+                tested,
+                key=lambda finding: (finding.status is not ClaimStatus.contradicted, float(_evidence(finding).fails)),
             )
         if self.status in (ClaimStatus.irrelevant, ClaimStatus.partial):
-            return min(tested, key=lambda each: float(_evidence(each).negligible))
+            return min(tested, key=lambda finding: float(_evidence(finding).negligible))
         return max(tested, key=lambda finding: finding.p)
 
     @property
@@ -289,11 +292,17 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
         absent: dict[str, dict[str, None]] = {}
         for finding in self.findings:
             absent.setdefault(place(finding.request.at), {}).update(dict.fromkeys(finding.pairs.absent))
-        places: dict[tuple[str, ...], list[str]] = {}
-        for where, labels in absent.items():
-            places.setdefault(tuple(labels), []).append(where)
-        lines = [no_run_of(labels, " and".join(where)) for labels, where in places.items() if labels]
-        others = [f.pairs.missing for f in self.findings if f.pairs.missing and not f.pairs.absent]
+        suffixes_by_variants: dict[tuple[str, ...], list[str]] = {}
+        for axis_suffix, labels in absent.items():
+            suffixes_by_variants.setdefault(tuple(labels), []).append(axis_suffix)
+        lines = [
+            no_run_of(labels, " and".join(axis_suffix))
+            for labels, axis_suffix in suffixes_by_variants.items()
+            if labels
+        ]
+        others = [
+            finding.pairs.missing for finding in self.findings if finding.pairs.missing and not finding.pairs.absent
+        ]
         return tuple(dict.fromkeys([*lines, *others]))
 
     @property
@@ -304,19 +313,19 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
 
 def estimates_of(findings: Sequence[Finding]) -> list[tuple[Request, Estimate]]:
     """The tests that have runs, each with its estimate."""
-    return [(each.request, each.measured.estimate) for each in findings if each.measured]
+    return [(finding.request, finding.measured.estimate) for finding in findings if finding.measured]
 
 
-def joint(test: Request, estimate: Estimate, several: int) -> Joint:
-    """What a test shows after correction for `several` tests. The interval also covers those of its checks."""
-    missed = ALPHA / several
+def joint(test: Request, estimate: Estimate, num_tests: int) -> Joint:
+    """What a test shows after correction for `num_tests` tests. The interval also covers those of its checks."""
+    alpha = ALPHA / num_tests
     # Equal differences have a single point as their interval. It only counts if their p is small enough.
-    is_exact = as_float(estimate.se) > 0 or as_float(estimate.looks.corrected(0.5**estimate.n)) <= missed / 2
+    is_exact = as_float(estimate.se) > 0 or as_float(estimate.looks.corrected(0.5**estimate.n)) <= alpha / 2
     if not estimate.is_shown or not is_exact:
         return Joint()
-    low, high = map(as_float, estimate.interval(1 - missed))
+    low, high = map(as_float, estimate.interval(1 - alpha))
     for check in estimate.checks:
-        lower, higher = map(as_float, check.estimate.interval(1 - missed))
+        lower, higher = map(as_float, check.estimate.interval(1 - alpha))
         if check.is_for_sign:  # its values may have another unit, so it only decides whether 0 is excluded
             lower = low if lower > 0 else 0.0
             higher = high if higher < 0 else 0.0
@@ -324,7 +333,7 @@ def joint(test: Request, estimate: Estimate, several: int) -> Joint:
             low = min(low, lower)
         if check.below:
             high = max(high, higher)
-    return Joint(low, high, decide([[(test, estimate)]], several).status(0))
+    return Joint(low, high, decide([[(test, estimate)]], num_tests).status(0))
 
 
 def _evidence(finding: Finding) -> PValues:
@@ -335,16 +344,16 @@ def _evidence(finding: Finding) -> PValues:
 def counted(verdicts: Sequence[ClaimVerdict]) -> list[tuple[ClaimStatus, str]]:
     """``4 supported`` for each label that occurs, with its status, in the order of `ClaimStatus`."""
     counts = Counter((verdict.status, verdict.label) for verdict in verdicts)
-    order = sorted(counts, key=lambda each: (list(ClaimStatus).index(each[0]), -counts[each], each[1]))
+    order = sorted(counts, key=lambda key: (list(ClaimStatus).index(key[0]), -counts[key], key[1]))
     return [(status, f"{counts[status, name]} {name}") for status, name in order]
 
 
 def all_of(verdicts: Sequence[ClaimVerdict]) -> str:
     """A description of the runs behind all verdicts."""
-    of = description_of(kind for verdict in verdicts for kind in verdict.kinds)
-    if of and all(verdict.tuned for verdict in verdicts):
-        return f"{of}; {' and '.join(verdicts[0].tuned)} tuned for each variant"
-    return of
+    description = description_of(kind for verdict in verdicts for kind in verdict.kinds)
+    if description and all(verdict.tuned for verdict in verdicts):
+        return f"{description}; {' and '.join(verdicts[0].tuned)} tuned for each variant"
+    return description
 
 
 def heading(verdicts: Sequence[ClaimVerdict]) -> str:

@@ -175,21 +175,21 @@ def _side(variants: Sequence[str]) -> Side:
 
 
 def _assignments(effect: PartEffect) -> list[str]:
-    """``["normalize=none"]``, with names as short as possible."""
+    """Formats the part's settings as ``["normalize=none"]``, with names as short as possible."""
     names = [text.partition("=")[0] for text in settings(dict.fromkeys(effect.changes, 0))]
     return [f"{name}={value}" for name, value in zip(names, effect.changes.values(), strict=True)]
 
 
 def _write_row(effect: PartEffect) -> dict[str, str]:
     difference = effect.ranked.difference
-    further = len(difference.sides[0]) - 1
-    more = f" and {further} more" if further else ""
+    num_others = len(difference.sides[0]) - 1
+    suffix = f" and {num_others} more" if num_others else ""
     doubt = f"depends on {difference.doubt}" if effect.ranked.is_in_doubt else ""
     return {
         "change": _assignments(effect)[0] if len(effect.changes) == 1 else f"{len(effect.changes)} settings",
-        "variant": effect.label + more,
+        "variant": effect.label + suffix,
         "result": in_points(difference, effect.level, "") if isfinite(effect.level) else "",
-        "baseline": difference.sides[1][0] + more,
+        "baseline": difference.sides[1][0] + suffix,
         "effect": _write_effect(effect.ranked),
         "cost": f"{TIMES}{difference.cost.factor} {difference.cost.resource.split()[-1]}" if difference.cost else "",
         "at equal tokens": _write_effect(effect.at_equal_tokens) if effect.at_equal_tokens else "",

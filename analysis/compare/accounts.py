@@ -60,45 +60,45 @@ class Account:
 
 
 def is_single(accounts: Sequence[Account]) -> bool:
-    """Whether each point has only one run."""
-    return 0 < len(accounts) == len({each.point for each in accounts})
+    """Whether each grid cell has only one run."""
+    return 0 < len(accounts) == len({run.point for run in accounts})
 
 
 def _has_seeds(accounts: Sequence[Account]) -> bool:
     """Whether texts name the seeds. Single runs of another trainer often have none, and need none."""
-    return not is_single(accounts) or all(each.is_planned for each in accounts)
+    return not is_single(accounts) or all(run.is_planned for run in accounts)
 
 
 Reasons = list[tuple[Account, str]]
 
 
 def _why_unused(accounts: Sequence[Account]) -> Reasons:
-    variants = dict.fromkeys(each.variant for each in accounts)
+    variants = dict.fromkeys(run.variant for run in accounts)
 
-    def reason(run: Account) -> str:
+    def describe_reason(run: Account) -> str:
         others = " or ".join(name for name in variants if name != run.variant)
         return f"{NO_PARTNER} in {others}" if run.unused == NO_PARTNER and others else run.unused
 
-    unused = [each for each in accounts if each.unused]
+    unused = [run for run in accounts if run.unused]
     if not _has_seeds(accounts):  # a single run that has failed explains why the other has no partner
-        unused = [each for each in unused if each.unused != NO_PARTNER] or unused
-    return [(each, reason(each)) for each in unused]
+        unused = [run for run in unused if run.unused != NO_PARTNER] or unused
+    return [(run, describe_reason(run)) for run in unused]
 
 
 def _why_flawed(accounts: Sequence[Account]) -> Reasons:
-    return [(each, each.flaw) for each in accounts if each.used and each.flaw]
+    return [(run, run.flaw) for run in accounts if run.used and run.flaw]
 
 
 def _why_thin(accounts: Sequence[Account]) -> Reasons:
-    return [(each, "lacks steps") for each in accounts if each.used and each.thin and each.condition == Status.complete]
+    return [(run, "lacks steps") for run in accounts if run.used and run.thin and run.condition == Status.complete]
 
 
 def _why_collapsed(accounts: Sequence[Account]) -> Reasons:
-    return [(each, each.collapse.words) for each in accounts if each.collapse]
+    return [(run, run.collapse.words) for run in accounts if run.collapse]
 
 
 def left_out(accounts: Sequence[Account]) -> tuple[str, ...]:
-    """The runs that are not used: ``raft seeds 3-4 (diverged, last step 42)``, one text for each point and reason."""
+    """Describes the unused runs by grid cell and reason: ``raft seeds 3-4 (diverged, last step 42)``."""
     return described(_why_unused(accounts), _has_seeds(accounts))
 
 
@@ -119,16 +119,16 @@ def collapsed(accounts: Sequence[Account]) -> tuple[str, ...]:
 
 def collapses_of(accounts: Iterable[Account], variant: str) -> tuple[int, int]:
     """How many runs of the variant have collapsed, and how many it has."""
-    runs = [each for each in accounts if each.variant == variant and each.run_id is not None]
-    return sum(each.collapse is not None for each in runs), len(runs)
+    runs = [run for run in accounts if run.variant == variant and run.run_id is not None]
+    return sum(run.collapse is not None for run in runs), len(runs)
 
 
 def collapse_count(accounts: Iterable[Account], variant: str) -> str:
     """``1 of 5 collapsed``, or ``collapsed`` for a single run; "" if no run of the variant has."""
-    number, runs = collapses_of(accounts, variant)
-    if not number:
+    num_collapsed, num_runs = collapses_of(accounts, variant)
+    if not num_collapsed:
         return ""
-    return COLLAPSED if runs == 1 else f"{number} of {runs} {COLLAPSED}"
+    return COLLAPSED if num_runs == 1 else f"{num_collapsed} of {num_runs} {COLLAPSED}"
 
 
 def notes(accounts: Sequence[Account]) -> tuple[Note, ...]:
@@ -151,11 +151,11 @@ def mark(accounts: Sequence[Account], variant: str, partners: bool = True, state
     partners: also counts runs that are left out of this pair of variants only. The baseline's row omits them, because
     it belongs to many pairs. stated: statuses that the row already shows.
     """
-    runs = [each for each in accounts if each.variant == variant and (partners or each.condition != Status.not_run)]
-    complete = [each for each in runs if each.condition == Status.complete]
+    runs = [run for run in accounts if run.variant == variant and (partners or run.condition != Status.not_run)]
+    complete = [run for run in runs if run.condition == Status.complete]
     reasons = [_reason_for_mark(run) for run in complete if partners or run.thin or run.flaw]
     others = (f"{reasons.count(reason)} {reason}" for reason in dict.fromkeys(reasons) if reason)
-    statuses = counted(each.condition for each in runs if each.condition not in stated)
+    statuses = counted(run.condition for run in runs if run.condition not in stated)
     return ", ".join(filter(None, (statuses, *others, collapse_count(runs, variant))))
 
 
@@ -170,12 +170,12 @@ def _reason_for_mark(run: Account) -> str:
 
 def marks(accounts: Sequence[Account]) -> list[str]:
     """``raft: 2 diverged``, for each variant that has a `mark`."""
-    variants = dict.fromkeys(each.variant for each in accounts)
+    variants = dict.fromkeys(run.variant for run in accounts)
     return [f"{variant}: {text}" for variant in variants if (text := mark(accounts, variant))]
 
 
 def described(reasons: Iterable[tuple[Account, str]], seeds: bool = True) -> tuple[str, ...]:
-    """One text for each point and reason, with the seeds of its runs."""
+    """One text for each grid cell and reason, with the seeds of its runs."""
     return tuple(_runs_text(runs, reason, seeds) for runs, reason in _grouped(reasons))
 
 
@@ -192,7 +192,7 @@ def _runs_text(runs: Sequence[Account], reason: str, seeds: bool) -> str:
 
 
 def _steps(reason: str, accounts: Sequence[Account]) -> str:
-    steps = sorted({each.step for each in accounts if each.step is not None})
+    steps = sorted({run.step for run in accounts if run.step is not None})
     if reason not in _WITH_STEP or not steps:
         return ""
     return f", last step {steps[0]}" if len(steps) == 1 else f", last steps {steps[0]} to {steps[-1]}"
@@ -201,11 +201,12 @@ def _steps(reason: str, accounts: Sequence[Account]) -> str:
 def _seeds(accounts: Sequence[Account]) -> str:
     """``seeds 0-4 of base 1``. The base model is left out if it is the only one, or has the number of the seed."""
     by_base: dict[str | None, set[int]] = {}
-    for each in accounts:
-        by_base.setdefault(each.base, set()).add(each.seed)
-    if all(each.base in (None, str(each.seed)) for each in accounts) and len(by_base) > 1:
-        by_base = {None: {each.seed for each in accounts}}
-    return f"seed{'s' if len(accounts) > 1 else ''} {', '.join(_of_base(*each) for each in by_base.items())}"
+    for run in accounts:
+        by_base.setdefault(run.base, set()).add(run.seed)
+    if all(run.base in (None, str(run.seed)) for run in accounts) and len(by_base) > 1:
+        by_base = {None: {run.seed for run in accounts}}
+    ranges = ", ".join(_of_base(base, seeds) for base, seeds in by_base.items())
+    return f"seed{'s' if len(accounts) > 1 else ''} {ranges}"
 
 
 def _of_base(base: str | None, seeds: Iterable[int]) -> str:
@@ -215,27 +216,27 @@ def _of_base(base: str | None, seeds: Iterable[int]) -> str:
 def merged(by_endpoint: Mapping[str, Iterable[Note]]) -> list[Note]:
     """The notes of several endpoints, with one for each label. Those of only some endpoints name them."""
     endpoints_by_note: dict[Note, dict[str, None]] = {}
-    for endpoint, of_endpoint in by_endpoint.items():
-        for note in of_endpoint:
+    for endpoint, endpoint_notes in by_endpoint.items():
+        for note in endpoint_notes:
             endpoints_by_note.setdefault(note, {})[endpoint] = None
     groups: dict[tuple[NoteKind, str, str], list[Note]] = {}
     for note, endpoints in endpoints_by_note.items():
-        where = "" if len(endpoints) == len(by_endpoint) or note.kind is NoteKind.cost else f" in {listed(endpoints)}"
-        groups.setdefault((note.kind, note.label or note.text, where), []).append(note)
-    return [_as_one(group, where) for (_, _, where), group in groups.items()]
+        suffix = "" if len(endpoints) == len(by_endpoint) or note.kind is NoteKind.cost else f" in {listed(endpoints)}"
+        groups.setdefault((note.kind, note.label or note.text, suffix), []).append(note)
+    return [_as_one(group, suffix) for (_, _, suffix), group in groups.items()]
 
 
-def _as_one(group: Sequence[Note], where: str) -> Note:
+def _as_one(group: Sequence[Note], suffix: str) -> Note:
     first = group[0]
     if first.kind is NoteKind.before_training:  # it names its own metric
         return first
     if not first.label:
-        return Note(first.kind, first.variants, first.text + where)
+        return Note(first.kind, first.variants, first.text + suffix)
     variants = dict.fromkeys(variant for note in group for variant in note.variants)
-    return Note(first.kind, variants, "; ".join(note.text for note in group), first.label + where)
+    return Note(first.kind, variants, "; ".join(note.text for note in group), first.label + suffix)
 
 
 def listed(items: Iterable[object], last: str = "and") -> str:
-    """``a, b and c``."""
+    """Joins the items as ``a, b and c``."""
     words = list(map(str, items))
     return f" {last} ".join([", ".join(words[:-1]), words[-1]] if len(words) > 1 else words)

@@ -53,25 +53,29 @@ def next_step(ranked: Ranked, seconds: float | None = None) -> NextStep | None:
         return None
     if difference.failure is not None:
         return NextStep(Action.evaluate, f"{difference.failure.remedy}.")
-    if (broken := _failed_variants(difference)) and (difference.is_tested or difference.method is Method.repeats):
-        return NextStep(Action.inspect, f"find out why runs of {broken} failed or collapsed, before you add seeds.")
+    if (failed_variants := _failed_variants(difference)) and (
+        difference.is_tested or difference.method is Method.repeats
+    ):
+        return NextStep(
+            Action.inspect, f"find out why runs of {failed_variants} failed or collapsed, before you add seeds."
+        )
     if ranked.is_in_doubt and (doubt := difference.doubt) is not None:
         return NextStep(Action.inspect, f"the difference of {difference.of} depends on {doubt}: {doubt.remedy}.")
     if difference.is_tested and is_interim(difference.estimate, difference.n):
         return NextStep(Action.finish, "continue the sweep to its next planned look.")
-    options = forecast(difference, seconds)
+    forecasts = forecast(difference, seconds)
     if not difference.is_tested:
-        return NextStep(Action.repeat, repeats_needed(difference), options)
-    if not options:
+        return NextStep(Action.repeat, repeats_needed(difference), forecasts)
+    if not forecasts:
         return NextStep(Action.inspect, f"check that the seed changes the runs of {difference.of}: they do not vary.")
-    if per_point(difference) is not None and 2 * difference.half_width <= options[-1].difference:
-        return NextStep(Action.stop, f"report the interval of {difference.of}: it is already narrow.", options)
-    if is_narrower(design(difference.estimate, options[-1].seeds), difference.estimate):
+    if per_point(difference) is not None and 2 * difference.half_width <= forecasts[-1].difference:
+        return NextStep(Action.stop, f"report the interval of {difference.of}: it is already narrow.", forecasts)
+    if is_narrower(design(difference.estimate, forecasts[-1].seeds), difference.estimate):
         trained = dict.fromkeys(name for name in (difference.of, difference.against) if name != UNTRAINED)
-        sentence = most_seeds(difference, options, f"new seeds of {' and '.join(trained)}")
-        return NextStep(Action.new_seeds, f"{sentence}. {ALONE}", options)
-    sentence = most_seeds(difference, options, "new seeds")
-    return NextStep(Action.stop, f"report the interval of {difference.of}: {sentence}.", options)
+        sentence = most_seeds(difference, forecasts, f"new seeds of {' and '.join(trained)}")
+        return NextStep(Action.new_seeds, f"{sentence}. {ALONE}", forecasts)
+    sentence = most_seeds(difference, forecasts, "new seeds")
+    return NextStep(Action.stop, f"report the interval of {difference.of}: {sentence}.", forecasts)
 
 
 def _failed_variants(difference: PairedDifference) -> str:
@@ -81,14 +85,15 @@ def _failed_variants(difference: PairedDifference) -> str:
 
 def repeats_needed(difference: PairedDifference) -> str:
     """A sentence on which runs to add to a comparison that has too few for a test."""
-    of, against = difference.counts
-    trained = not any(run.is_untrained for run in difference.accounts if run.variant == difference.against)
-    if min(of, against) >= LEAST:
+    num_runs, num_baseline_runs = difference.counts
+    is_baseline_trained = not any(run.is_untrained for run in difference.accounts if run.variant == difference.against)
+    if min(num_runs, num_baseline_runs) >= LEAST:
         return f"run {difference.of} and {difference.against} on the same base models."
-    if against < LEAST and trained:
-        gain = "gives a test" if of >= LEAST else "shows how much runs differ by chance, for all variants"
-        return f"repeat the baseline {difference.against} {_times(LEAST - against)} with other seeds. This {gain}."
-    return f"repeat {difference.of} {_times(LEAST - of)} with other seeds. This gives a test."
+    if num_baseline_runs < LEAST and is_baseline_trained:
+        gain = "gives a test" if num_runs >= LEAST else "shows how much runs differ by chance, for all variants"
+        times = _times(LEAST - num_baseline_runs)
+        return f"repeat the baseline {difference.against} {times} with other seeds. This {gain}."
+    return f"repeat {difference.of} {_times(LEAST - num_runs)} with other seeds. This gives a test."
 
 
 def _times(number: int) -> str:
@@ -98,12 +103,12 @@ def _times(number: int) -> str:
 def most_useful(comparisons: Comparisons, ranked: Sequence[Ranked]) -> NextStep | None:
     """The most urgent kind of step, for the variant with the largest gain."""
     steps = []
-    for each in ranked:
-        difference = each.difference
-        if step := next_step(each, comparisons.seconds(*difference.sides[0], *difference.sides[1])):
+    for result in ranked:
+        difference = result.difference
+        if step := next_step(result, comparisons.seconds(*difference.sides[0], *difference.sides[1])):
             gain = np.nan_to_num(difference.effect) * (difference.direction or 1)
             steps.append(((list(Action).index(step.action), -gain), step))
-    return min(steps, key=lambda each: each[0])[1] if steps else None
+    return min(steps, key=lambda candidate: candidate[0])[1] if steps else None
 
 
 def closing_lines(comparisons: Comparisons, ranked: Sequence[Ranked]) -> list[str]:

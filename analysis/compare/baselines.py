@@ -66,10 +66,10 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
         raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
     runs = comparisons.runs.select([variant])
     _check_runs(runs, run_statuses(comparisons.histories), variant)
-    main = list(map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))]))
-    for name in main:
+    endpoints = list(map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))]))
+    for name in endpoints:
         comparisons.measured(name)  # raises for an unknown metric
-    saved_keys = _choose_metrics(comparisons, runs, main)
+    saved_keys = _choose_metrics(comparisons, runs, endpoints)
     first_run = provenance(runs)[runs.runs["run_id"].iloc[0]]
     settings = _shared_settings(runs)
     names = imported_names([source for source in comparisons.sources if variant in source.variants])
@@ -78,7 +78,7 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
         "version": VERSION,
         "from": f"{variant} of {runs.sweep}",
         **{name: next(iter(runs.runs[name].dropna()), None) for name in DESCRIBED if name in runs.runs},
-        "names": {theirs: ours for theirs, ours in names.items() if ours in saved_keys},
+        "names": {original: minrl_name for original, minrl_name in names.items() if minrl_name in saved_keys},
         "benchmarks": imported_plan(runs).get("benchmarks", {}),
         **{key: value for key in _STUDY_FILE_KEYS if (value := imported_plan(runs).get(key))},
         "only_benchmark": first_run.only_benchmark,
@@ -88,29 +88,33 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
         "runs": [_run_record(row, runs, saved_keys, settings) for row in runs.runs.to_dict("records")],
     }
     text = json.dumps(content, indent=1, ensure_ascii=False, allow_nan=False)
-    write_atomically(path, re.sub(r"\[\n[-\d\s,.e+nul]+\]", lambda it: json.dumps(json.loads(it[0])), text) + "\n")
+    write_atomically(
+        path, re.sub(r"\[\n[-\d\s,.e+nul]+\]", lambda match: json.dumps(json.loads(match[0])), text) + "\n"
+    )
     saved = f"Saved {plural(len(runs.runs), 'run')} of {variant} as the baseline {path.stem} in {path}"
-    return [f"{saved}: {few(saved_keys, 6)}.", *_margin_lines(comparisons, variant, main[0], len(runs.runs))]
+    return [f"{saved}: {few(saved_keys, 6)}.", *_margin_lines(comparisons, variant, endpoints[0], len(runs.runs))]
 
 
-def _choose_metrics(comparisons: Comparisons, runs: Runs, main: Sequence[str]) -> list[str]:
-    """The metrics behind the endpoints `main`, and all that the conditions and the gate read."""
-    shown = [*main, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
+def _choose_metrics(comparisons: Comparisons, runs: Runs, endpoints: Sequence[str]) -> list[str]:
+    """The metrics behind the endpoints `endpoints`, and all that the conditions and the gate read."""
+    shown = [*endpoints, *comparisons.benchmarks.values(), *benchmarks(runs).values(), "score", "final_score"]
     if not comparisons.collapses.by_run.keys().isdisjoint(runs.runs["run_id"]):  # any score may show the collapse
         shown += columns(runs)
     needed = {key for key in runs.logged if is_shown_by(key, shown)}
     if is_imported(runs) or is_custom(runs):
-        logged_as = {theirs for theirs, ours in comparisons.names.items() if ours in needed}
+        logged_as = {original for original, minrl_name in comparisons.names.items() if minrl_name in needed}
         needed |= set(filter(is_result, find_other_benchmarks(needed | logged_as, runs.logged)))
         needed |= {part for key in needed for part in parts_of(key, runs.logged)}
         last_steps = runs.metrics.groupby("key", observed=True)["step"].max()
         if last_steps[last_steps.index.isin(needed)].max() < last_steps.max():  # it shows the length of training
             needed.add(str(last_steps.idxmax()))
     needed.update(_CHECKED_METRICS)
-    tests = [counts_problems, counts_training, sets_evaluation, sets_sampling]
+    predicates = [counts_problems, counts_training, sets_evaluation, sets_sampling]
     if runs.has_one_step:
-        tests.append(limits_length)
-    return [key for key in runs.logged if key != MEAN and (key in needed or any(test(key) for test in tests))]
+        predicates.append(limits_length)
+    return [
+        key for key in runs.logged if key != MEAN and (key in needed or any(predicate(key) for predicate in predicates))
+    ]
 
 
 def _problem_id_records(runs: Runs, saved_keys: Sequence[str]) -> dict[str, dict[str, str]]:
@@ -140,11 +144,13 @@ def _check_runs(runs: Runs, statuses: Mapping[str, Status], variant: str) -> Non
     if runs.runs["point"].nunique() > 1:
         raise ConfigError(f"{variant} has runs at several values of {', '.join(runs.axes)}: choose one with --at")
     by_seed = pd.Series([statuses[run] for run in runs.runs["run_id"]], runs.runs["seed"])
-    if len(broken := by_seed[by_seed.isin([*FAILED, Status.unfinished])]):
-        runs_text = few([f"seed {seed} ({condition})" for seed, condition in broken.items()], 5)
+    if len(incomplete := by_seed[by_seed.isin([*FAILED, Status.unfinished])]):
+        runs_text = few([f"seed {seed} ({condition})" for seed, condition in incomplete.items()], 5)
         raise ConfigError(f"{_INCOMPLETE} {variant} has {runs_text}: repeat them, or use --only-seeds")
     provenances = [provenance(runs)[run] for run in runs.runs["run_id"]]
-    if reported := next((each.reported for each in provenances if each.reported not in ("", "unfinished")), None):
+    if reported := next(
+        (recorded.reported for recorded in provenances if recorded.reported not in ("", "unfinished")), None
+    ):
         raise ConfigError(f"{_INCOMPLETE} one of {variant} is marked as {reported}: use --only-seeds")
     if len(by_seed) < 2:
         raise ConfigError(f"{variant} has one run, which shows no spread: repeat it with other seeds, at least twice")
@@ -152,7 +158,7 @@ def _check_runs(runs: Runs, statuses: Mapping[str, Status], variant: str) -> Non
 
 def _shared_settings(runs: Runs) -> dict[str, str]:
     first, *others = (provenance(runs)[run].settings for run in runs.runs["run_id"])
-    return {name: value for name, value in first.items() if all(each.get(name) == value for each in others)}
+    return {name: value for name, value in first.items() if all(settings.get(name) == value for settings in others)}
 
 
 def _run_record(
@@ -160,7 +166,10 @@ def _run_record(
 ) -> dict[str, Any]:
     rows = runs.metrics[(runs.metrics["run_id"] == row["run_id"]) & runs.metrics["key"].isin(saved_keys)]
     curves: dict[str, dict[str, Any]] = {
-        str(key): {"steps": part["step"].tolist(), "values": [it if isfinite(it) else None for it in part["value"]]}
+        str(key): {
+            "steps": part["step"].tolist(),
+            "values": [value if isfinite(value) else None for value in part["value"]],
+        }
         for key, part in rows.groupby("key", observed=True)
     }
     for key, curve in curves.items():
@@ -169,32 +178,45 @@ def _run_record(
             by_name.setdefault(name, []).append(step)
         if by_name:
             curve |= {"problems": by_name}
-    base: dict[str, Any] = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
+    extra_fields: dict[str, Any] = {"base_seed": int(row[BASE_SEED])} if bases(runs) else {}
     recorded = provenance(runs)[row["run_id"]]
     settings = {name: value for name, value in recorded.settings.items() if name not in shared_settings}
     optional = {"status": recorded.reported, "averaged": recorded.is_averaged, "settings": settings}
-    base |= {name: value for name, value in optional.items() if value}
-    return {"seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]), **base, "metrics": curves}
+    extra_fields |= {name: value for name, value in optional.items() if value}
+    return {
+        "seed": None if row["run_id"] in without_seed(runs) else int(row["seed"]),
+        **extra_fields,
+        "metrics": curves,
+    }
 
 
-def _margin_lines(comparisons: Comparisons, variant: str, endpoint: str, runs: int) -> list[str]:
+def _margin_lines(comparisons: Comparisons, variant: str, endpoint: str, num_runs: int) -> list[str]:
     sd, scale = comparisons.spread(variant, endpoint), comparisons.scale(endpoint)
-    mean, spread = (number(each, scale, 3) for each in (comparisons.level(variant, endpoint), sd))
+    mean, spread = (number(value, scale, 3) for value in (comparisons.level(variant, endpoint), sd))
     lines = [f"{comparisons.measured(endpoint).words}: mean {mean}, standard deviation {spread}."]
     table = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
     seeds = dict(zip(table["run_id"], table["seed"], strict=True))
-    fallen = [str(seed) for run, seed in seeds.items() if run in comparisons.collapses.by_run]
-    if fallen:
-        lines.append(f"warning: seed {', '.join(fallen)} collapsed. This widens the spread, so losses go unnoticed.")
+    collapsed_seeds = [str(seed) for run, seed in seeds.items() if run in comparisons.collapses.by_run]
+    if collapsed_seeds:
+        lines.append(
+            f"warning: seed {', '.join(collapsed_seeds)} collapsed. The wider spread can hide regressions."
+        )
     if not sd > 0:
         return [*lines, "warning: the runs do not differ, so they can raise no alarm. Check that the seed is used."]
 
-    def margin(new: int) -> str:
-        fit = fit_for(0.0, sd, sd * np.sqrt(1 / new + 1 / runs), runs - 1 if new < LEAST else min(new, runs) - 1)
-        return f"{number(fit.margin, scale, 3)} with {plural(new, 'new run')}"
+    def describe_margin(num_new_runs: int) -> str:
+        fit = fit_for(
+            0.0,
+            sd,
+            sd * np.sqrt(1 / num_new_runs + 1 / num_runs),
+            num_runs - 1 if num_new_runs < LEAST else min(num_new_runs, num_runs) - 1,
+        )
+        return f"{number(fit.margin, scale, 3)} with {plural(num_new_runs, 'new run')}"
 
-    excess = f"{margin(1)}, {margin(2)}"
-    lines.append(f"A loss beyond the margin raises the alarm in 80% of jobs if it exceeds it by {excess}.")
-    if runs >= LEAST:
-        lines.append(f"An unchanged trainer passes 80% of jobs if the margin is {margin(3)}, {margin(5)}.")
+    excess = f"{describe_margin(1)}, {describe_margin(2)}"
+    lines.append(f"The gate detects a regression in 80% of jobs if it exceeds the margin by {excess}.")
+    if num_runs >= LEAST:
+        lines.append(
+            f"An unchanged trainer passes 80% of jobs if the margin is {describe_margin(3)}, {describe_margin(5)}."
+        )
     return lines

@@ -31,7 +31,7 @@ _ROUNDING = 0.01  # of the scale: other hardware can change a greedy evaluation 
 
 @dataclass(frozen=True)
 class Start:
-    """What step 0 shows.
+    """The result of comparing the scores at step 0.
 
     failure: one base model has different scores. note: the models differ, or may differ.
     scores: of each run, if a setting may have changed them. A test must then also hold for the gains from there.
@@ -52,20 +52,20 @@ def before_training(runs: Compared) -> Start:
         return Start(note=_note(runs, f"has another {model}, so a difference may have been there before training"))
     of, against = (np.array([scores[run] for run in side]) for side in runs.sides)
     gap = float(of.mean() - against.mean())
-    size = f"{100 * gap / runs.top:+.1f} points" if runs.is_accuracy else f"{gap:+.3g}"
-    was_there = f"a difference of {size} from {runs.names[1]} was there before training"
+    gap_text = f"{100 * gap / runs.top:+.1f} points" if runs.is_accuracy else f"{gap:+.3g}"
+    gap_clause = f"a difference of {gap_text} from {runs.names[1]} was there before training"
     if model is not None:
-        return Start(note=_note(runs, f"has another {model}, and {was_there}"))
+        return Start(note=_note(runs, f"has another {model}, and {gap_clause}"))
     setting = runs.differing(lambda name: role_of(name) is Role.unknown if runs.are_minrls else sets_sampling(name))
     to_subtract = scores if setting is not None and gap else None
     if gap and _is_beyond_noise(runs, of, against):
         if not _has_one_base(runs):
-            return Start(note=_note(runs, f"may have another model or evaluation: {was_there}"), scores=to_subtract)
-        reason = f"one base model scores differently before training ({size} at step 0)"
+            return Start(note=_note(runs, f"may have another model or evaluation: {gap_clause}"), scores=to_subtract)
+        reason = f"one base model scores differently before training ({gap_text} at step 0)"
         remedy = f"use the same {setting}" if setting else "check that model, prompts and evaluation are the same"
         return Start(mismatch(MEASURE, reason, remedy, "differs at step 0"))
     if _has_other_copies(runs):
-        return Start(note=_note(runs, f"has another copy of the base model, and {was_there}"), scores=scores)
+        return Start(note=_note(runs, f"has another copy of the base model, and {gap_clause}"), scores=scores)
     return Start(scores=to_subtract)
 
 
@@ -79,8 +79,8 @@ def _curve_keys(runs: Compared) -> list[str]:
     for key in runs.metrics:
         if not key.startswith(keys.AFTER_TRAINING):
             curves.append(key)
-        elif named := SET_ACCURACY.fullmatch(key):
-            curves.append(keys.val(named["set"], keys.AVERAGE_AT))
+        elif match := SET_ACCURACY.fullmatch(key):
+            curves.append(keys.val(match["set"], keys.AVERAGE_AT))
         else:
             curves.append(HELD_OUT)
     return curves
@@ -93,7 +93,9 @@ def _scores(runs: Compared) -> dict[str, float] | None:
         return None
     if runs.differing(lambda name: name == "heldout"):
         return None
-    by_run = dict(zip(runs.histories.run_ids, np.mean([it.values[:, 0] for it in parts], axis=0).tolist(), strict=True))
+    by_run = dict(
+        zip(runs.histories.run_ids, np.mean([part.values[:, 0] for part in parts], axis=0).tolist(), strict=True)
+    )
     scores = {run: by_run[run] for side in runs.sides for run in side}
     return None if np.isnan(list(scores.values())).any() else scores
 
@@ -112,9 +114,10 @@ def _names_base(name: str) -> bool:
 def _has_one_base(runs: Compared) -> bool:
     """Whether the files show that both sides have the same base models, given that no `_other_model` is recorded."""
     if not runs.are_minrls:
-        named = [name for name in runs.provenances(0)[0].settings if _names_base(name)]
+        model_settings = [name for name in runs.provenances(0)[0].settings if _names_base(name)]
         return any(
-            len({it.settings.get(name) for side in (0, 1) for it in runs.provenances(side)}) == 1 for name in named
+            len({run.settings.get(name) for side in (0, 1) for run in runs.provenances(side)}) == 1
+            for name in model_settings
         )
     of, against = _bases(runs)
     return of == against
@@ -139,7 +142,10 @@ def _bases(runs: Compared) -> list[dict[str, float]]:
 
 
 def _is_beyond_noise(runs: Compared, of: Array, against: Array) -> bool:
-    """By the number of responses if the scores show it, and otherwise by the spread of the runs."""
+    """Whether the mean scores of the two sides, each [runs], differ by more than noise.
+
+    The noise comes from the number of responses if the scores show it, and otherwise from the spread of the runs.
+    """
     low, high = sorted((of / runs.top, against / runs.top), key=lambda side: float(side.mean()))
     if high.mean() - low.mean() <= _ROUNDING:
         return False

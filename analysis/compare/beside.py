@@ -62,8 +62,9 @@ class Column:
     @property
     def definition(self) -> Endpoint:
         """The endpoint of most rows. Rows can differ: variants without a final evaluation use the late ones."""
-        differences = [each.difference for each in self.ranked]
-        counts = Counter(each.definition for each in [each for each in differences if each.n] or differences)
+        differences = [result.difference for result in self.ranked]
+        with_pairs = [difference for difference in differences if difference.n]
+        counts = Counter(difference.definition for difference in with_pairs or differences)
         return counts.most_common(1)[0][0]
 
 
@@ -80,17 +81,22 @@ def beside(
     """
     if not endpoints and drafts.questions(comparisons.sources):
         comparisons = comparisons.with_options(names_metric=False)
-    first = set(map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs)))
+    headline_names = set(
+        map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))
+    )
     names = dict.fromkeys(map(comparisons.endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget)))
-    main = {} if endpoints else main_rankings(comparisons, against, of)
+    primary_rankings = {} if endpoints else main_rankings(comparisons, against, of)
     columns = []
     for name in names:
-        ranked, family = (main[name], len(main)) if name in main else (ranking(comparisons, against, name, of=of), 1)
-        levels = [
-            comparisons.level(each, name, against if isinstance(against, str) and not of else None)
-            for each in variants_of(against)
+        ranked = primary_rankings[name] if name in primary_rankings else ranking(comparisons, against, name, of=of)
+        family_size = len(primary_rankings) if name in primary_rankings else 1
+        baseline_means = [
+            comparisons.level(variant, name, against if isinstance(against, str) and not of else None)
+            for variant in variants_of(against)
         ]
-        columns.append(Column(name, sum(levels) / len(levels), ranked, name in first, family))
+        columns.append(
+            Column(name, sum(baseline_means) / len(baseline_means), ranked, name in headline_names, family_size)
+        )
     if not any(map(_has_pairs, columns)):
         raise NoPairError(
             "; ".join([f"no variant can be compared with {side_name(variants_of(against))}", *run_notes(columns[:1])])
@@ -99,7 +105,7 @@ def beside(
 
 
 def _has_pairs(column: Column) -> bool:
-    return any(each.difference.n for each in column.ranked)
+    return any(result.difference.n for result in column.ranked)
 
 
 def shown_endpoints(runs: Runs, budget: XAxis = XAxis.step) -> Sequence[str]:
@@ -119,16 +125,18 @@ def findings(columns: Sequence[Column], names: Mapping[str, str]) -> list[str]:
 
 def note(columns: Sequence[Column]) -> str:
     """The legend below the table of `beside`. It explains only the methods and symbols that occur."""
-    differences = [each.difference for column in columns for each in column.ranked]
+    differences = [result.difference for column in columns for result in column.ranked]
     budget = differences[0].budget
-    is_tested = any(each.is_tested for each in differences)
-    first = "values" if are_single([each for column in columns for each in column.ranked]) else "means over its runs"
+    is_tested = any(difference.is_tested for difference in differences)
+    first = (
+        "values" if are_single([result for column in columns for result in column.ranked]) else "means over its runs"
+    )
     text = f"First line: the baseline's {first}. Below: differences" if budget is XAxis.step else "Differences"
     text = "\n".join(
         [
             *ratio_lines(columns),
             *method_lines(differences),
-            *condition_lines(each.difference for each in columns[0].ranked),
+            *condition_lines(result.difference for result in columns[0].ranked),
             f"{text} from the baseline",
         ]
     )
@@ -143,39 +151,43 @@ def note(columns: Sequence[Column]) -> str:
         text += f", {PLUS_MINUS} half of the 95% interval. *: significant after correction for {scope} (Holm, 5%)"
     if budget is not XAxis.step:
         return f"{text}. {explained(budget)}"
-    return f"{text}. {LATE_NOTE}" if any(each.definition.when == LATE for each in differences) else f"{text}."
+    return (
+        f"{text}. {LATE_NOTE}" if any(difference.definition.when == LATE for difference in differences) else f"{text}."
+    )
 
 
 def ratio_lines(columns: Sequence[Column]) -> list[str]:
     """The ratios that decide the stars of a column."""
     lines = []
     for column in columns:
-        tested = [each.difference for each in column.ranked if each.difference.ratio and each.difference.is_tested]
+        tested = [
+            result.difference for result in column.ranked if result.difference.ratio and result.difference.is_tested
+        ]
         if tested:
-            ratios = "; ".join(" ".join((each.of, *ratio_text(each))) for each in tested)
+            ratios = "; ".join(" ".join((difference.of, *ratio_text(difference))) for difference in tested)
             lines.append(f"Tested as a ratio, {column.words}: {ratios}.")
     return lines
 
 
 def run_notes(columns: Sequence[Column]) -> list[str]:
     """Lines that name every run which is not used, is not complete or has collapsed."""
-    lines = run_notes_of([each.difference for column in columns for each in column.ranked])
+    lines = run_notes_of([result.difference for column in columns for result in column.ranked])
     first_column = columns[0].ranked if columns else ()
-    return [*lines, *collapse_lines([each.difference for each in first_column])]
+    return [*lines, *collapse_lines([result.difference for result in first_column])]
 
 
 def run_notes_of(differences: Sequence[PairedDifference]) -> list[Note]:
     """The notes of these differences, merged over their endpoints."""
-    lines: dict[str, list[Note]] = {}
-    for each in differences:
-        lines.setdefault(endpoint_words(each), []).extend(each.notes)
-    return accounts.merged(lines)
+    notes_by_endpoint: dict[str, list[Note]] = {}
+    for difference in differences:
+        notes_by_endpoint.setdefault(endpoint_words(difference), []).extend(difference.notes)
+    return accounts.merged(notes_by_endpoint)
 
 
 def not_shown(comparisons: Comparisons, endpoints: Sequence[str], hint: str = "choose with --metric") -> str | None:
     """One line with the metrics that these endpoints do not measure, by the names that they were logged under."""
     runs = comparisons.runs
-    logged_as = {ours: name for name, ours in comparisons.names.items()}
+    logged_as = {minrl_name: name for name, minrl_name in comparisons.names.items()}
     shown = [*endpoints, MEAN]
     hidden = [logged_as.get(key, key) for key in (*runs.logged, *runs.unread) if not headlines.is_shown_by(key, shown)]
     if len(hidden) > _MOST_LISTED:
@@ -237,15 +249,18 @@ def marks(columns: Sequence[Column], stated: Mapping[str, Collection[str]] | Non
     against = columns[0].ranked[0].difference.against
     by_variant: dict[str, dict[str, list[str]]] = {}
     for column in columns:
-        differences = [each.difference for each in column.ranked]
-        in_column = {each.of: _mark(each, column, stated.get(each.of, ())) for each in differences}
+        differences = [result.difference for result in column.ranked]
+        in_column = {
+            difference.of: _mark(difference, column, stated.get(difference.of, ())) for difference in differences
+        }
         in_column[against] = accounts.mark(differences[0].accounts, against, False, stated.get(against, ()))
         for variant, mark in in_column.items():
             by_variant.setdefault(variant, {}).setdefault(mark, []).append(_heading(column, unit=False))
     texts = {}
-    for variant, (first, *others) in ((variant, list(each.items())) for variant, each in by_variant.items()):
+    for variant, headings_by_mark in by_variant.items():
+        (first_mark, _), *others = headings_by_mark.items()
         further = [f"{accounts.listed(headings)}: {mark}" for mark, headings in others if mark]
-        texts[variant] = "; ".join(filter(None, [first[0], *further]))
+        texts[variant] = "; ".join(filter(None, [first_mark, *further]))
     return {variant: mark for variant, mark in texts.items() if mark}
 
 
@@ -263,10 +278,10 @@ def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[li
     """
     first = columns[0].ranked[0].difference
     head = [f"minus {names[first.against]}{first.budget.at_equal}", *map(_heading, columns)]
-    rows = {first.against: [written(each.ranked[0].difference, each.level, sign="") for each in columns]}
+    rows = {first.against: [written(column.ranked[0].difference, column.level, sign="") for column in columns]}
     for column in columns:
-        for each in column.ranked:
-            rows.setdefault(each.difference.of, []).append(difference_text(each))
+        for result in column.ranked:
+            rows.setdefault(result.difference.of, []).append(difference_text(result))
     marked = marks(columns)
     if first.budget is not XAxis.step and first.against not in marked:  # the baseline's level differs by pair
         del rows[first.against]
@@ -278,17 +293,17 @@ def beside_rows(columns: Sequence[Column], names: Mapping[str, str]) -> tuple[li
 
 
 def beside_tables(columns: Sequence[Column], names: Mapping[str, str], most: int) -> list[TextTable]:
-    """`beside_rows` as tables with the same rows and `most` columns of numbers each."""
-    order = [each.difference.of for each in columns[0].ranked]
+    """Splits the table of differences into tables with the same rows and up to `most` endpoints each."""
+    order = [result.difference.of for result in columns[0].ranked]
     tables = []
-    for at in range(0, len(columns), most):
-        part = [_in_order(column, order) for column in columns[at : at + most]]
+    for start in range(0, len(columns), most):
+        part = [_in_order(column, order) for column in columns[start : start + most]]
         tables.append(TextTable(*beside_rows(part, names), align=f"l{'r' * len(part)}l"))
     return tables
 
 
 def _in_order(column: Column, variants: Sequence[str]) -> Column:
-    ranked = sorted(column.ranked, key=lambda each: variants.index(each.difference.of))
+    ranked = sorted(column.ranked, key=lambda result: variants.index(result.difference.of))
     return replace(column, ranked=ranked)
 
 

@@ -59,29 +59,29 @@ class Brief:
 
 
 def brief(comparisons: Comparisons, columns: Sequence[Column], are_named: bool = False) -> Brief:
-    """columns: from `beside`. Headlines get a table, and clear differences in other columns get one line.
+    """Summarises the table `columns`. Headlines get a table, and significant differences elsewhere get one line.
 
     are_named: the user has chosen the columns, so each gets a table.
     """
     main = [column for column in columns if column.is_headline] or [columns[0]]
-    ranked = [each for column in main for each in column.ranked]
-    named = columns[1:] if are_named else []
+    ranked = [result for column in main for result in column.ranked]
+    requested_columns = columns[1:] if are_named else []
     if drafts.questions([comparisons.runs], are_named):
-        return _draft(comparisons, [main[0], *named])
-    shown = [*main, *named]
+        return _draft(comparisons, [main[0], *requested_columns])
+    shown = [*main, *requested_columns]
     answer = _answer(main) if columns[0].is_headline else NO_HEADLINE
     obstacle = _obstacle(_deciding(main)) if columns[0].is_headline else None
-    stated = obstacle.untested if obstacle else None
+    stated_reason = obstacle.untested if obstacle else None
     names = {variant: variant for variant in comparisons.variants}
-    is_plain = all(len(side) == 1 for each in ranked for side in each.difference.sides)
-    at_tokens = caveat(comparisons, ranked[0].difference.against, names) if is_plain else None
-    caveats = list(_caveats(main, stated))
-    caveats += [line for column in named for line in _own_caveats(column, stated, caveats)]
+    has_single_variant_sides = all(len(side) == 1 for result in ranked for side in result.difference.sides)
+    token_caveat = caveat(comparisons, ranked[0].difference.against, names) if has_single_variant_sides else None
+    caveats = list(_caveats(main, stated_reason))
+    caveats += [line for column in requested_columns for line in _own_caveats(column, stated_reason, caveats)]
     remarks = [
         *caveats,
-        at_tokens,
+        token_caveat,
         _untested_cost(comparisons, main[0]),
-        _other_metrics([it for it in columns if it not in shown]),
+        _other_metrics([column for column in columns if column not in shown]),
     ]
     if any(column.definition.key == AVERAGED for column in shown):
         remarks.append(AFTER_TRAINING)
@@ -100,8 +100,8 @@ def _draft(comparisons: Comparisons, columns: Sequence[Column]) -> Brief:
 
 
 def _draft_table(column: Column) -> list[str]:
-    differences = [each.difference for each in column.ranked]
-    first = next((each for each in differences if each.n), differences[0])
+    differences = [result.difference for result in column.ranked]
+    first = next((difference for difference in differences if difference.n), differences[0])
     level = _level(column, first)
     rows = []
     for difference in differences[:_DRAFTED]:
@@ -109,8 +109,8 @@ def _draft_table(column: Column) -> list[str]:
         rows.append([difference.of, effect, plural(difference.counts[0], "run")])
     if len(differences) > _DRAFTED:
         rows.append([f"({len(differences) - _DRAFTED} more)", "", ""])
-    how = _subtraction_words(first)
-    title = f"{_as_title(column.words, first)}, {how} {first.against}{level}, not tested"
+    relation = _subtraction_words(first)
+    title = f"{_as_title(column.words, first)}, {relation} {first.against}{level}, not tested"
     return [title, *aligned(rows, "lrl")]
 
 
@@ -119,56 +119,58 @@ def _draft_table(column: Column) -> list[str]:
 
 def _deciding(main: Sequence[Column]) -> Column:
     """The first main result with a clear difference, or else the first."""
-    return next((it for it in main if any(each.is_clear for each in it.ranked)), main[0])
+    return next((column for column in main if any(result.is_clear for result in column.ranked)), main[0])
 
 
 def _obstacle(column: Column) -> PairedDifference | None:
     """If no variant can be compared, the difference whose reason the answer states."""
-    differences = [each.difference for each in column.ranked]
-    if any(each.n and not each.failure for each in differences):
+    differences = [result.difference for result in column.ranked]
+    if any(difference.n and not difference.failure for difference in differences):
         return None
-    return next((each for each in differences if each.failure), differences[0])
+    return next((difference for difference in differences if difference.failure), differences[0])
 
 
 def _answer(main: Sequence[Column]) -> str:
     """One sentence. If there are several main results, it is about the first with a clear difference."""
     column = _deciding(main)
     ranked = column.ranked
-    where = f" in {ranked[0].difference.endpoint}" if len(main) > 1 else ""
-    compared = [each.difference for each in ranked if each.difference.n and not each.difference.failure]
+    endpoint_suffix = f" in {ranked[0].difference.endpoint}" if len(main) > 1 else ""
+    compared = [result.difference for result in ranked if result.difference.n and not result.difference.failure]
     if (first := _obstacle(column)) is not None:
         return f"{_name(first, 0)} cannot be compared with {_name(first, 1)}, because {first.untested}."
     against = _name(compared[0], 1)
-    if clear := [each for each in ranked if each.is_clear]:
-        verdicts = dict.fromkeys(each.verdict for each in clear)
-        parts = [_clear_result([each for each in clear if each.verdict == word], against) for word in verdicts]
-        return f"{'; '.join(parts)}{where} ({_runs([each.difference for each in clear])})."
-    if doubted := [each.difference for each in ranked if each.is_in_doubt]:
-        return f"The difference of {_names(doubted)} from {against}{where} depends on {doubted[0].doubt}."
-    if tested := [each for each in compared if each.is_tested]:
-        which = _name(tested[0], 0) if len(ranked) == 1 else "any variant"
-        widest = max(tested, key=lambda each: max(-each.low, each.high))
-        reach = f"{in_points(widest, max(-widest.low, widest.high), '')}{_unit(widest)}"
-        allowed = f"; differences of up to {reach} remain possible" if widest.low < 0 < widest.high else ""
-        return f"{_runs(tested)} cannot tell {which} from {against}{where}{allowed}."
+    if clear := [result for result in ranked if result.is_clear]:
+        verdicts = dict.fromkeys(result.verdict for result in clear)
+        parts = [_clear_result([result for result in clear if result.verdict == word], against) for word in verdicts]
+        return f"{'; '.join(parts)}{endpoint_suffix} ({_runs([result.difference for result in clear])})."
+    if doubted := [result.difference for result in ranked if result.is_in_doubt]:
+        return f"The difference of {_names(doubted)} from {against}{endpoint_suffix} depends on {doubted[0].doubt}."
+    if tested := [difference for difference in compared if difference.is_tested]:
+        subject = _name(tested[0], 0) if len(ranked) == 1 else "any variant"
+        widest = max(tested, key=lambda difference: max(-difference.low, difference.high))
+        max_difference = f"{in_points(widest, max(-widest.low, widest.high), '')}{_unit(widest)}"
+        allowed = f"; differences of up to {max_difference} remain possible" if widest.low < 0 < widest.high else ""
+        return f"{_runs(tested)} cannot tell {subject} from {against}{endpoint_suffix}{allowed}."
     if are_single(ranked):
-        which = "the difference" if len(ranked) == 1 else "any of these differences"
-        return f"With one run each, {which} may be chance."
-    if any(min(each.counts) < LEAST for each in compared):
+        subject = "the difference" if len(ranked) == 1 else "any of these differences"
+        return f"With one run each, {subject} may be chance."
+    if any(min(difference.counts) < LEAST for difference in compared):
         return f"{_runs(compared)} are too few for a test."
     return "These runs have too few base models for a test."
 
 
 def _clear_result(ranked: Sequence[Ranked], against: str) -> str:
     """``a and b are better than grpo by 3.5 to 3.7 points``."""
-    differences = sorted((each.difference for each in ranked), key=lambda each: abs(each.effect))
-    if all(each.ratio for each in differences):
-        sizes = sorted(max(it.value, 1 / it.value) for each in differences if (it := each.ratio))
-        size = f"a factor of {' to '.join(dict.fromkeys(f'{it:.2f}' for it in (sizes[0], sizes[-1])))}"
+    differences = sorted((result.difference for result in ranked), key=lambda difference: abs(difference.effect))
+    if all(difference.ratio for difference in differences):
+        factors = sorted(max(ratio.value, 1 / ratio.value) for difference in differences if (ratio := difference.ratio))
+        size = f"a factor of {' to '.join(dict.fromkeys(f'{factor:.2f}' for factor in (factors[0], factors[-1])))}"
     else:
-        ends = dict.fromkeys(in_points(each, abs(each.effect), "") for each in (differences[0], differences[-1]))
+        ends = dict.fromkeys(
+            in_points(difference, abs(difference.effect), "") for difference in (differences[0], differences[-1])
+        )
         size = " to ".join(ends) + _unit(differences[0])
-    names = _names([each.difference for each in ranked])
+    names = _names([result.difference for result in ranked])
     return f"{names} {'is' if len(differences) == 1 else 'are'} {ranked[0].verdict} than {against} by {size}"
 
 
@@ -179,7 +181,7 @@ def _name(difference: PairedDifference, side: int) -> str:
 
 def _names(differences: Sequence[PairedDifference]) -> str:
     count = len(differences)
-    return listed(_name(each, 0) for each in differences) if count <= _NAMED else plural(count, "variant")
+    return listed(_name(difference, 0) for difference in differences) if count <= _NAMED else plural(count, "variant")
 
 
 def _unit(difference: PairedDifference) -> str:
@@ -188,14 +190,16 @@ def _unit(difference: PairedDifference) -> str:
 
 def _runs(differences: Sequence[PairedDifference]) -> str:
     """``10 seeds``, or ``3 to 5 runs`` without pairs, with the number of collapses if there are any."""
-    counts = sorted({count for each in differences for count in each.counts})
-    are_pairs = all(each.method is not Method.welch and len(set(each.counts)) == 1 for each in differences)
+    counts = sorted({count for difference in differences for count in difference.counts})
+    are_pairs = all(
+        difference.method is not Method.welch and len(set(difference.counts)) == 1 for difference in differences
+    )
     span = f"{counts[0]} to {counts[-1]}" if len(counts) > 1 else str(counts[0])
     text = f"{span} seeds" if are_pairs else f"{span} runs"
-    collapsed = len({run.run_id for each in differences for run in each.accounts if run.collapse})
+    collapsed = len({run.run_id for difference in differences for run in difference.accounts if run.collapse})
     if collapsed:
         text += f" with {plural(collapsed, 'collapse')}"
-    ends = [each.until for each in differences if each.until is not None]
+    ends = [difference.until for difference in differences if difference.until is not None]
     if not ends:
         return text
     if len(ends) < len(differences):
@@ -207,14 +211,19 @@ def _runs(differences: Sequence[PairedDifference]) -> str:
 
 
 def _table(column: Column) -> list[str]:
-    differences = [each.difference for each in column.ranked]
-    first = next((each for each in differences if each.n), differences[0])
-    is_ratio = all(each.ratio for each in differences if each.n and not each.failure) and first.ratio is not None
+    differences = [result.difference for result in column.ranked]
+    first = next((difference for difference in differences if difference.n), differences[0])
+    is_ratio = (
+        all(difference.ratio for difference in differences if difference.n and not difference.failure)
+        and first.ratio is not None
+    )
     title = _title(column, first, is_ratio)
     shown = column.ranked
     if len(shown) > _ROWS + 1:
         shown = [*shown[: _ROWS // 2], *shown[-_ROWS // 2 :]]
-    rows = [[_name(each.difference, 0), *_size(each.difference, is_ratio), _remark(each, column)] for each in shown]
+    rows = [
+        [_name(result.difference, 0), *_size(result.difference, is_ratio), _remark(result, column)] for result in shown
+    ]
     if len(shown) < len(column.ranked):
         rows.insert(_ROWS // 2, [f"({len(column.ranked) - _ROWS} more)", "", "", ""])
     return [title, *aligned(rows, "lrll")]
@@ -224,11 +233,11 @@ def _title(column: Column, first: PairedDifference, is_ratio: bool) -> str:
     words = column.definition.timed_subject + first.budget.at_equal
     if column.definition.key == AVERAGED:  # `AFTER_TRAINING` explains it below the table
         words = "held-out accuracy after training"
-    how = "times that of" if is_ratio else _subtraction_words(first)
-    title = f"{_as_title(words, first)}, {how} {_name(first, 1)}"
+    relation = "times that of" if is_ratio else _subtraction_words(first)
+    title = f"{_as_title(words, first)}, {relation} {_name(first, 1)}"
     if first.ratio is None:
         title += _level(column, first)
-    if any(each.difference.is_tested for each in column.ranked):
+    if any(result.difference.is_tested for result in column.ranked):
         title += ", 95% interval" if is_ratio else f", {PLUS_MINUS} 95%"
     if first.direction < 0:
         title += "; lower is better"
@@ -243,12 +252,12 @@ def _subtraction_words(difference: PairedDifference) -> str:
 
 def _level(column: Column, first: PairedDifference) -> str:
     """The baseline's mean, unless the rows are compared with it at different steps."""
-    ends = {each.difference.until for each in column.ranked if each.difference.n}
+    ends = {result.difference.until for result in column.ranked if result.difference.n}
     return f" ({in_points(first, column.level, '')})" if isfinite(column.level) and len(ends) < 2 else ""
 
 
 def _as_title(words: str, difference: PairedDifference) -> str:
-    """With a capital first letter, unless it starts with the name of a metric."""
+    """Capitalises the first letter, unless the text starts with the name of a metric."""
     return words if words.startswith(difference.metric.removeprefix(METRIC)) else words[:1].upper() + words[1:]
 
 
@@ -272,36 +281,40 @@ def _remark(ranked: Ranked, column: Column) -> str:
     elif difference.is_tested:
         verdict = ranked.verdict or (f"depends on {difference.doubt}" if ranked.is_in_doubt else "unclear")
     elif difference.n > 1 and difference.has_pairs:
-        verdict = f"by seed: {few([in_points(difference, each) for each in difference.units['difference']], LEAST)}"
+        verdict = f"by seed: {few([in_points(difference, value) for value in difference.units['difference']], LEAST)}"
     elif isfinite(difference.half_width):
-        what = "other problems" if difference.over_problems else f"repeats of {difference.repeated}"
-        verdict = f"no test; {what} could move it by {in_points(difference, difference.half_width, '')}"
+        noise_source = "other problems" if difference.over_problems else f"repeats of {difference.repeated}"
+        verdict = f"no test; {noise_source} could move it by {in_points(difference, difference.half_width, '')}"
     else:
         verdict = ""
-    other = difference.n and endpoint_words(difference) != column.words
+    has_other_endpoint = difference.n and endpoint_words(difference) != column.words
     cost = str(difference.cost) if difference.cost and difference.cost.is_large else ""
-    return "; ".join(filter(None, (verdict, cost, difference.mark, f"in {difference.endpoint}" if other else "")))
+    return "; ".join(
+        filter(None, (verdict, cost, difference.mark, f"in {difference.endpoint}" if has_other_endpoint else ""))
+    )
 
 
 # --- caveats ----------------------------------------------------------------------------------------------------------
 
 
-def _caveats(main: Sequence[Column], stated: str | None) -> Iterator[str]:
-    """stated: the reason against a test that the answer already gives."""
-    differences = [each.difference for column in main for each in column.ranked]
-    for each in differences:
-        if each.untested not in (None, stated):
-            yield f"{_name(each, 0)} is not compared, because {each.untested}."
-    for each in (each.difference for each in main[0].ranked if each.difference.without_collapsed is not None):
-        yield _collapses(each)
+def _caveats(main: Sequence[Column], stated_reason: str | None) -> Iterator[str]:
+    """Yields the caveats of these columns, except `stated_reason`, which the answer already gives."""
+    differences = [result.difference for column in main for result in column.ranked]
+    for difference in differences:
+        if difference.untested not in (None, stated_reason):
+            yield f"{_name(difference, 0)} is not compared, because {difference.untested}."
+    for difference in (
+        result.difference for result in main[0].ranked if result.difference.without_collapsed is not None
+    ):
+        yield _collapses(difference)
     rows_by_note: dict[Note, dict[str, None]] = {}
-    for each in differences:
-        if each.n:
-            for note in other_than(each.notes, NoteKind.not_tested, NoteKind.cost):  # rows show the cost
-                rows_by_note.setdefault(note, {})[each.of] = None
+    for difference in differences:
+        if difference.n:
+            for note in other_than(difference.notes, NoteKind.not_tested, NoteKind.cost):  # rows show the cost
+                rows_by_note.setdefault(note, {})[difference.of] = None
     for note, rows in rows_by_note.items():
         names_its_variants = note.kind in ABOUT_RUNS or not note.label
-        if names_its_variants or len(rows) == len({each.of for each in differences}):
+        if names_its_variants or len(rows) == len({difference.of for difference in differences}):
             yield f"{note.capitalized}."
         else:
             yield f"{few(list(rows), _NAMED)}: {note}."
@@ -323,10 +336,10 @@ def _has_spare_runs(difference: PairedDifference) -> bool:
     return difference.is_tested and any(run.condition is Status.not_run for run in difference.accounts)
 
 
-def _own_caveats(column: Column, stated: str | None, given: Sequence[str]) -> list[str]:
+def _own_caveats(column: Column, stated_reason: str | None, main_caveats: Sequence[str]) -> list[str]:
     """The caveats of a further metric that the main result does not have, each with the metric's name."""
     words = _as_title(column.definition.timed_subject, column.ranked[0].difference)
-    return [f"{words}: {line}" for line in _caveats([column], stated) if line not in given]
+    return [f"{words}: {line}" for line in _caveats([column], stated_reason) if line not in main_caveats]
 
 
 def _collapses(difference: PairedDifference) -> str:
@@ -348,8 +361,11 @@ def _other_metrics(columns: Sequence[Column]) -> str | None:
     """The other metrics in which variants clearly differ."""
     parts = []
     for column in columns:
-        clear = [each for each in column.ranked if each.is_clear and each.difference.budget is XAxis.step]
-        sides = {word: [it.difference for it in clear if (it.difference.effect > 0) == up] for word, up in _SIDES}
+        clear = [result for result in column.ranked if result.is_clear and result.difference.budget is XAxis.step]
+        sides = {
+            word: [result.difference for result in clear if (result.difference.effect > 0) == is_higher]
+            for word, is_higher in _SIDES
+        }
         if phrases := [word + _for_variants(side, len(column.ranked)) for word, side in sides.items() if side]:
             name = "KL" if column.definition.subject == KL_TO_BASE else column.definition.curve_words
             parts.append(f"{name} is {listed(phrases)}")

@@ -1,4 +1,4 @@
-"""The runs behind one difference, with what they record about their scores. Conditions and notes ask these."""
+"""The runs behind one difference, with what they record about their scores. Conditions and notes use them."""
 
 from __future__ import annotations
 
@@ -61,11 +61,11 @@ class Compared:
     @cached_property
     def is_held_out(self) -> bool:
         """Whether it is a score, and not known to be one of training."""
-        of_training = (Meaning.training_accuracy, Meaning.mean_reward, Meaning.other_accuracy)
-        return bool(direction(self.endpoint)) and meaning(self.endpoint.key) not in of_training
+        training_categories = (Meaning.training_accuracy, Meaning.mean_reward, Meaning.other_accuracy)
+        return bool(direction(self.endpoint)) and meaning(self.endpoint.key) not in training_categories
 
     def provenances(self, side: int) -> list[Provenance]:
-        """side: 0 for `of`, 1 for `against`."""
+        """The provenance of each used run of a side: 0 for `of`, 1 for `against`."""
         by_run = provenance(self.histories.runs)
         return [by_run[run] for run in self.sides[side] if run in by_run]
 
@@ -110,23 +110,23 @@ class Compared:
         return {run: float(text) for run, text in texts.items() if text.isdecimal()}
 
     def recorded_by_all(self, name: str) -> bool:
-        return all(name in each.settings for side in (0, 1) for each in self.provenances(side))
+        return all(name in run.settings for side in (0, 1) for run in self.provenances(side))
 
     def both(self, of: Iterable[object], against: Iterable[object]) -> str:
         """The values of both sides as text: ``new: 30; old: 200``."""
-        values = (few(list(map(str, dict.fromkeys(each))), 3) for each in (of, against))
+        values = (few(list(map(str, dict.fromkeys(side))), 3) for side in (of, against))
         return "; ".join(f"{name}: {text}" for name, text in zip(self.names, values, strict=True))
 
-    def differing(self, is_chosen: Callable[[str], bool]) -> str | None:
-        """The chosen settings that both sides record, with other values: ``shots (new: 5; old: 0)``."""
+    def differing(self, is_relevant: Callable[[str], bool]) -> str | None:
+        """Describes the relevant settings that both sides record with other values: ``shots (new: 5; old: 0)``."""
         sides = self.provenances(0), self.provenances(1)
         texts = []
-        for name in filter(is_chosen, self.varying_settings):
+        for name in filter(is_relevant, self.varying_settings):
             absent = NOT_SET if self.are_minrls and name.startswith(("task.params.", TOOL_PARAMS)) else ""
-            of, against = (sorted({each.settings.get(name, absent) for each in side} - {""}) for side in sides)
+            of, against = (sorted({run.settings.get(name, absent) for run in side} - {""}) for side in sides)
             # A value that differs for every run, such as the path of its checkpoint, is a name and not a setting.
             is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
-            is_name |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in it for it in (*of, *against))
+            is_name |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in value for value in (*of, *against))
             if of and against and not is_name and set(map(_normalised, of)) != set(map(_normalised, against)):
                 texts.append(f"{name} ({self.both(of, against)})")
         return few(texts, _MOST_SETTINGS) or None
@@ -136,7 +136,7 @@ class Compared:
         """The settings that do not have one value in all runs."""
 
         def find() -> list[str]:
-            recorded = [each.settings for each in provenance(self.histories.runs).values()]
+            recorded = [run.settings for run in provenance(self.histories.runs).values()]
             names = dict.fromkeys(name for settings in recorded for name in settings)
             return [name for name in names if len({settings.get(name) for settings in recorded}) > 1]
 
@@ -156,11 +156,11 @@ class Compared:
     @cached_property
     def are_planned(self) -> bool:
         """Whether all runs are trials. Their sweep files then vary every setting in which they may differ."""
-        return all(each.is_planned for side in (0, 1) for each in self.provenances(side))
+        return all(run.is_planned for side in (0, 1) for run in self.provenances(side))
 
     @cached_property
     def are_minrls(self) -> bool:
-        return all(each.is_minrls for side in (0, 1) for each in self.provenances(side))
+        return all(run.is_minrls for side in (0, 1) for run in self.provenances(side))
 
 
 def records_training(runs: Runs) -> bool:
@@ -170,4 +170,5 @@ def records_training(runs: Runs) -> bool:
 
 def _normalised(value: str) -> str:
     """A setting without its letter case. Of an absolute path, only the end is the same on other machines."""
-    return "/".join(value.casefold().split("/")[-2 if value.startswith("/") else 0 :])
+    parts = value.casefold().split("/")
+    return "/".join(parts[-2:] if value.startswith("/") else parts)

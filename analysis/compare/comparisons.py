@@ -1,7 +1,7 @@
 """Compares any two variants as a claim does, with the strongest method that their runs allow.
 
-`Comparisons.attempt` takes three steps: which runs (`Selection`), which values (`Values`), which estimate
-(`PairedDifference`).
+`Comparisons.try_compare` takes three steps. It selects the runs (`RunSelection`), subtracts their values
+(`UnitDifferences`), and estimates the mean (`PairedDifference`).
 """
 
 from __future__ import annotations
@@ -85,9 +85,9 @@ def compare(
         endpoint in ENDS
         and is_imported(runs)
         and not is_logged(END, runs.logged)
-        and len(first := headlines(runs)) == 1
+        and len(headline_names := headlines(runs)) == 1
     ):
-        [endpoint] = first
+        [endpoint] = headline_names
     return comparisons.difference(of, against, endpoint)
 
 
@@ -105,8 +105,9 @@ class Comparisons:
         unpaired: bool = False,
         warns: bool = False,
     ) -> None:
-        """variants: all by default, also those that are only planned.
+        """Pools the runs of `sources`, and selects the variants.
 
+        variants: all by default, also those that are only planned.
         checks: whether to reject runs that differ in more than their sweeps vary, and those of `minrl tune`.
         warns: differing settings cause a warning instead of an error. Unlike `accept`, it accepts no failed condition.
         The other arguments are those of `compare`.
@@ -118,10 +119,10 @@ class Comparisons:
         if variants is not None:
             runs.check([name for name in variants if name not in {*pooled.variants, *planned}])
             missing = tuple(trial for trial in runs.missing if trial["variant"] in variants)
-            chosen = [name for name in present if name in variants]
-            if chosen != present or missing != runs.missing or accept or warns:
+            selected_variants = [name for name in present if name in variants]
+            if selected_variants != present or missing != runs.missing or accept or warns:
                 # A copy has no cached results, so it also repeats the warnings about accepted differences.
-                runs = replace(runs.select(chosen or variants), known_missing=missing)
+                runs = replace(runs.select(selected_variants or variants), known_missing=missing)
         runs = with_mean(runs)
         self.runs = runs
         self._checks = checks
@@ -131,31 +132,33 @@ class Comparisons:
         self.options = Options(unpaired, accept or any(source.accepts_differences for source in sources))
         self.unpaired = unpaired
         self.histories = Histories(runs)
-        self.budget = self._checked_budget(budget)
+        self.budget = self._require_logged_budget(budget)
         self.collapses = Collapses(self.histories)
         self.sources = sources
         self.looks = looks_of(sources)
         self.names = imported_names(sources)
-        self._varied = studied(sources)
+        self._varied_settings = studied(sources)
         self._widths = Widths(sources)
         self._by_problem = ByProblem(sources, self.histories)
         self._seconds: dict[str, float] = {}
-        self._looked_up: dict[str, str] = {}
+        self._resolved_names: dict[str, str] = {}
         self._differences: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `attempt`
 
     def at_budget(self, budget: XAxis) -> Comparisons:
         """The same runs at another budget than steps. Raises `ConfigError` if no run has logged it."""
         changed = copy(self)
-        changed.budget, changed._differences = self._checked_budget(budget), {}
+        changed.budget = self._require_logged_budget(budget)
+        changed._differences = {}
         return changed
 
     def with_options(self, **options: Any) -> Comparisons:
         """The same runs with other `Options`."""
         changed = copy(self)
-        changed.options, changed._differences = replace(self.options, **options), {}
+        changed.options = replace(self.options, **options)
+        changed._differences = {}
         return changed
 
-    def _checked_budget(self, budget: XAxis) -> XAxis:
+    def _require_logged_budget(self, budget: XAxis) -> XAxis:
         if budget is not XAxis.step:
             Budget(self.histories, budget)  # raises if no run has logged it
         return budget
@@ -172,15 +175,17 @@ class Comparisons:
 
     def scale(self, endpoint: str) -> float:
         """The size of the endpoint's values, for `analysis.measures.numbers.number`. All benchmarks have the same."""
-        return self.runs.cached((Comparisons.scale, endpoint, self.budget), lambda: self._scale(endpoint))
+        return self.runs.cached(
+            (Comparisons.scale, endpoint, self.budget), lambda: self._compute_display_scale(endpoint)
+        )
 
-    def _scale(self, endpoint: str) -> float:
+    def _compute_display_scale(self, endpoint: str) -> float:
         definition = self.measured(endpoint)
         if definition.is_share or definition.unit == LOG_RATIO:
             return 1.0
         is_benchmark = endpoint in (MEAN, *self.benchmarks.values())
-        alike = list(map(self.measured, self.benchmarks.values())) if is_benchmark else [definition]
-        values = [value for each in alike for value in self.histories.values(each).tolist()]
+        same_scale = list(map(self.measured, self.benchmarks.values())) if is_benchmark else [definition]
+        values = [value for related in same_scale for value in self.histories.values(related).tolist()]
         scale = scale_of(values, is_benchmark or is_accuracy(meaning(definition.key)))
         return 1.0 if definition.unit and scale >= TINY else scale
 
@@ -199,15 +204,19 @@ class Comparisons:
         against: measures the runs at the steps of their comparison with this baseline. The baseline's own runs get the
         values that most of its comparisons use.
         """
-        run_ids, by_run = self._ended_runs(variant), {}
+        run_ids = self._list_ended_run_ids(variant)
+        by_run = {}
         if against is not None and self.budget is XAxis.step and not is_tuning(self.runs):
             others = [variant] if variant != against else [name for name in self.variants if name != against]
-            by_comparison = [each.by_run for name in others if (each := self.attempt(name, against, endpoint)).n]
-            counts = Counter(tuple(np.nan_to_num([each[run] for run in run_ids], nan=np.inf)) for each in by_comparison)
+            differences = [self.attempt(name, against, endpoint) for name in others]
+            by_comparison = [difference.by_run for difference in differences if difference.n]
+            counts = Counter(
+                tuple(np.nan_to_num([values[run] for run in run_ids], nan=np.inf)) for values in by_comparison
+            )
             by_run = dict(zip(run_ids, counts.most_common(1)[0][0], strict=True)) if counts else {}
         if not by_run:
-            measured = self.measured(self.endpoint(self.endpoint(endpoint), variant))
-            by_run = dict(zip(self.histories.run_ids, self.histories.values(measured), strict=True))
+            definition = self.measured(self.endpoint(self.endpoint(endpoint), variant))
+            by_run = dict(zip(self.histories.run_ids, self.histories.values(definition), strict=True))
         index = pd.Index(run_ids, dtype=self.runs.runs["run_id"].dtype, name="run_id")
         return pd.Series([by_run[run] for run in run_ids], index, dtype=float).replace(np.inf, np.nan)
 
@@ -217,33 +226,37 @@ class Comparisons:
         end_score and steady_score become the evaluation that all runs have, or all runs of `variant`. If only some
         variants share a better evaluation, the name is returned unchanged, and `attempt` chooses for each pair.
         """
-        if name not in self._looked_up:
-            self._looked_up[name] = look_up(name, self.runs, self.names)
-        typed, name = name, self._looked_up[name]
+        if name not in self._resolved_names:
+            self._resolved_names[name] = look_up(name, self.runs, self.names)
+        typed = name
+        name = self._resolved_names[typed]
         if name in self._benchmarks[1].values() and typed.lower() != name.lower():  # a benchmark by its name
-            name = next((self.benchmarks[it] for it in self.benchmarks if it.lower() == typed.lower()), name)
+            name = next(
+                (self.benchmarks[benchmark] for benchmark in self.benchmarks if benchmark.lower() == typed.lower()),
+                name,
+            )
         if self.budget is not XAxis.step and name in ENDS:
             return "score"  # the final evaluation exists only at the end of a run
         check_budget(name, self.budget)
         if name not in ENDS or variant is not None:
-            return Ends(self.histories).endpoint(name, self._ended_runs(variant)) if name in ENDS else name
-        return self.runs.cached((Comparisons.endpoint, name), lambda: self._common_end(name))
+            return Ends(self.histories).endpoint(name, self._list_ended_run_ids(variant)) if name in ENDS else name
+        return self.runs.cached((Comparisons.endpoint, name), lambda: self._choose_common_end_score(name))
 
-    def _common_end(self, name: str) -> str:
+    def _choose_common_end_score(self, name: str) -> str:
         ends = Ends(self.histories)
-        common = ends.endpoint(name, self._ended_runs(None))
+        common = ends.endpoint(name, self._list_ended_run_ids(None))
         variants = self.runs.variants
         others = [
             variant
             for variant in variants
-            if self._ended_runs(variant) and ends.endpoint(name, self._ended_runs(variant)) != common
+            if self._list_ended_run_ids(variant) and ends.endpoint(name, self._list_ended_run_ids(variant)) != common
         ]
         return name if len(others) > 1 and len(variants) > 2 else common
 
-    def _ended_runs(self, variant: str | None) -> list[str]:
+    def _list_ended_run_ids(self, variant: str | None) -> list[str]:
         """The ids of the runs that have ended, of this variant or of all."""
-        chosen = self.runs.variants if variant is None else [variant]
-        return [run.run_id for run in select(self.runs, chosen, ()).runs if run.has_ended]
+        selected_variants = self.runs.variants if variant is None else [variant]
+        return [run.run_id for run in select(self.runs, selected_variants, ()).runs if run.has_ended]
 
     def measured(self, endpoint: str) -> Endpoint:
         """The endpoint with this name. Raises `ConfigError` if there is none, and no such metric."""
@@ -252,11 +265,11 @@ class Comparisons:
         if endpoint not in ENDPOINTS and not is_logged(endpoint, runs.logged) and not is_mean:
             if endpoint in PAIR_ENDPOINTS:
                 raise ConfigError(f"{endpoint!r} has no value for a single run: test it in a claims file")
-            others = [*ENDPOINTS, *runs.logged, *WORDS, *self.names, *self.benchmarks]
-            near = nearest(endpoint, others, most=3)
-            hint = f"{near}; endpoints: {', '.join(ENDPOINTS)}"
+            known_names = [*ENDPOINTS, *runs.logged, *WORDS, *self.names, *self.benchmarks]
+            suggestion = nearest(endpoint, known_names, most=3)
+            hint = f"{suggestion}; endpoints: {', '.join(ENDPOINTS)}"
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
-        definition = as_stated(self._mean() if is_mean else endpoint_of(endpoint), runs)
+        definition = as_stated(self._build_benchmark_mean() if is_mean else endpoint_of(endpoint), runs)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
             definition = definition.named(*at_end(endpoint, name))
         # A final score has no early and late steps.
@@ -266,7 +279,7 @@ class Comparisons:
             )
         return definition
 
-    def _mean(self) -> Endpoint:
+    def _build_benchmark_mean(self) -> Endpoint:
         parts = tuple(self.benchmarks.values())
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
         return Endpoint("", unit, MEAN, late, parts).named(*at_end(parts[0], f"mean of {len(parts)} benchmarks"))
@@ -281,38 +294,38 @@ class Comparisons:
 
     def attempt(self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None) -> PairedDifference:
         """Like `difference`, but without a pair of runs it returns n = 0, with the reason in `untested`."""
-        if both := [name for name in variants_of(of) if name in variants_of(against)]:
-            raise ConfigError(f"{both[0]} is compared with itself: name two variants")
+        if overlap := [name for name in variants_of(of) if name in variants_of(against)]:
+            raise ConfigError(f"{overlap[0]} is compared with itself: name two variants")
         if self._checks:
             reject_tuning(self.runs)
         key = (of, against, self.endpoint(endpoint), *(at or {}).items())
         if key not in self._differences:
-            request, values = self._values(of, against, endpoint, at)
+            request, values = self._compute_unit_differences(of, against, endpoint, at)
             metric = request.endpoint
-            measured, scale = self.measured(metric), self.scale(metric)
+            definition, scale = self.measured(metric), self.scale(metric)
             sides = request.of, request.against
-            difference = paired_difference(*sides, measured, self.budget, values, self.looks, scale)
-            rest = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
+            difference = paired_difference(*sides, definition, self.budget, values, self.looks, scale)
+            without_collapsed = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
             difference = replace(
-                difference, metric=metric, is_checked=self.collapses.is_checked, without_collapsed=rest
+                difference, metric=metric, is_checked=self.collapses.is_checked, without_collapsed=without_collapsed
             )
-            self._differences[key] = self._over_problems(difference, measured)
+            self._differences[key] = self._add_problem_interval(difference, definition)
         return self._differences[key]
 
-    def _values(
+    def _compute_unit_differences(
         self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
     ) -> tuple[Request, Values]:
         sides = variants_of(of), variants_of(against)
         self.runs.check([name for side in sides for name in side if name not in self.variants])
         selection = select(self.runs, *sides, at)
         if self._checks:
-            check_settings(self.runs, selection, self._varied, self._warns)
+            check_settings(self.runs, selection, self._varied_settings, self._warns)
         request = Request(self.endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
         request = with_common_endpoint(self.runs, selection, request, self.options)
         request = replace(request, custom_endpoint=self.measured(MEAN)) if request.endpoint == MEAN else request
         return request, values_of(self.runs, selection, request, self.options)
 
-    def _over_problems(self, difference: PairedDifference, measured: Endpoint) -> PairedDifference:
+    def _add_problem_interval(self, difference: PairedDifference, definition: Endpoint) -> PairedDifference:
         """Adds the interval over problems to the difference of two single runs."""
         runs = {run.variant: str(run.run_id) for run in difference.accounts if run.used}
         trained = sum(run.used and not run.is_untrained for run in difference.accounts)
@@ -324,7 +337,7 @@ class Comparisons:
             or self.budget is not XAxis.step
         ):
             return difference
-        interval = self._by_problem.interval(runs[difference.of], runs[difference.against], measured)
+        interval = self._by_problem.interval(runs[difference.of], runs[difference.against], definition)
         if isinstance(interval, str):
             note = Note(
                 NoteKind.no_interval, [difference.of], f"{difference.of} ({interval})", "no interval over problems"
@@ -340,8 +353,8 @@ class Comparisons:
         """The time of one more seed of these variants together; None if it is not known for all of them."""
         for name in set(variants) - set(self._seconds):
             sources = [source for source in self.sources if name in source.variants]
-            among = select(self.runs, [name], ()).run_ids
-            self._seconds[name] = training_seconds(sources[0], [name], among) if sources else 0.0
+            run_ids = select(self.runs, [name], ()).run_ids
+            self._seconds[name] = training_seconds(sources[0], [name], run_ids) if sources else 0.0
         trained = [name for name in variants if name != UNTRAINED]
         return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None
 
@@ -353,13 +366,14 @@ class Comparisons:
         """
         if self.budget is not XAxis.step:
             return None
-        for endpoint, group in groupby((self._values(each, against, STEADY) for each in of), lambda it: it[0].endpoint):
+        requests_and_values = (self._compute_unit_differences(variant, against, STEADY) for variant in of)
+        for endpoint, group in groupby(requests_and_values, lambda pair: pair[0].endpoint):
             self._widths.read(endpoint, [values for _, values in group])
-        return self._widths.advice([self.width(each, against) for each in of], [*of, against])
+        return self._widths.advice([self.width(variant, against) for variant in of], [*of, against])
 
     def width(self, of: str, against: str) -> Width | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
-        request, values = self._values(of, against, STEADY)
+        request, values = self._compute_unit_differences(of, against, STEADY)
         return self._widths.of(request.endpoint, values)
 
 

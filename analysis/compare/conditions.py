@@ -60,7 +60,7 @@ _VARIED = 8  # curves with fewer different values may be equal by chance
 
 
 class State(StrEnum):
-    """accepted: it fails, and the user has accepted that."""
+    """Whether a condition holds. `accepted` means that it fails, and the user has accepted that."""
 
     holds = "holds"
     fails = "fails"
@@ -70,8 +70,9 @@ class State(StrEnum):
 
 @dataclass(frozen=True)
 class Condition:
-    """reason: why it does not hold. remedy: what to do if it fails. mark: both in a few words, for a row of a table.
+    """One precondition of a comparison, with the result of its check.
 
+    reason: why it does not hold. remedy: what to do if it fails. mark: both in a few words, for a row of a table.
     is_acceptable: --accept-differences applies to it. is_unrecorded: the reason is only that the files lack the facts.
     """
 
@@ -92,12 +93,12 @@ class Condition:
 
 
 def mismatch(name: str, reason: str, remedy: str, mark: str) -> Condition:
-    """A failed condition that the user may intend."""
+    """A failed condition that the user may intend, and can override with --accept-differences."""
     return Condition(name, State.fails, reason, remedy + _OR_ACCEPT, mark, is_acceptable=True)
 
 
 def no_draft(runs: Compared, names_metric: bool) -> list[Condition]:
-    """Only a draft has this condition, and fails it: its files allow another reading."""
+    """A failed condition if the import is a draft, whose files are ambiguous; otherwise an empty list."""
     if not drafts.questions([runs.histories.runs], names_metric, of_axes=False):
         return []
     advice = "answer the draft's question, or add --accept-draft"
@@ -105,21 +106,21 @@ def no_draft(runs: Compared, names_metric: bool) -> list[Condition]:
 
 
 def same_steps(runs: Compared) -> Condition:
-    """The values are from the same steps, unless a sweep file has planned different lengths."""
+    """Checks that the values are from the same steps, unless a sweep file has planned different lengths."""
     if runs.are_planned and len(set(runs.histories.length)) > 1 and not runs.histories.is_custom.any():
         return Condition(STEPS)
-    steps = {run: each.steps for run, each in runs.measurements.items() if not run.endswith(MARK)}
+    steps = {run: measurement.steps for run, measurement in runs.measurements.items() if not run.endswith(MARK)}
     for group in runs.groups:
         if len({steps[run].tobytes() for run in group if run in steps}) < 2:
             continue
-        middles = [steps[run].mean() for run in group if run in steps]
-        if np.ptp(middles) > CLOSE * max(middles):
+        mean_steps = [steps[run].mean() for run in group if run in steps]
+        if np.ptp(mean_steps) > CLOSE * max(mean_steps):
             spans = ([_span(steps[run]) for run in side if run in group and run in steps] for side in runs.sides)
             reason = f"the runs were evaluated at different steps ({runs.both(*spans)})"
             return mismatch(STEPS, reason, "evaluate all at the same step", "other steps")
     if not runs.are_planned and max(runs.histories.length) <= 1:
-        numbers = [name for name in runs.histories.runs.logged if counts_training(name)]
-        if length := runs.differing(counts_training) or runs.differing_numbers(numbers):
+        length_metrics = [name for name in runs.histories.runs.logged if counts_training(name)]
+        if length := runs.differing(counts_training) or runs.differing_numbers(length_metrics):
             reason = f"the runs were evaluated after different {length}"
             return mismatch(STEPS, reason, "train all equally long", "other steps")
         return Condition(STEPS, State.unknown, "the files have no steps", is_unrecorded=True)
@@ -136,7 +137,7 @@ def too_sparse(reason: str, remedy: str) -> Condition:
 
 
 def one_value_each(runs: Compared) -> Condition:
-    """No value is a mean of several results of one run, and no run counts twice."""
+    """Checks that no value is a mean of several results of one run, and that no run counts twice."""
     return failing(_repeated_or_odd_values(runs)) or Condition(ONE_VALUE)
 
 
@@ -150,7 +151,7 @@ def _repeated_or_odd_values(runs: Compared) -> Iterator[Condition]:
                 remedy = f"choose one with --at {axis}={values[-1]}, or ask for their mean with --axis {axis}"
                 yield Condition(ONE_VALUE, State.fails, reason, remedy, f"several of {axis}")
     for side, name in enumerate(runs.names):
-        if runs.is_held_out and any(each.is_averaged for each in runs.provenances(side)):
+        if runs.is_held_out and any(recorded.is_averaged for recorded in runs.provenances(side)):
             reason = f"runs of {name} have several different results at one step"
             yield mismatch(ONE_VALUE, reason, "keep one row for each", "several values")
         curves = {} if runs.are_planned else runs.curves(runs.metrics[0])
@@ -171,7 +172,7 @@ def _one_model_twice(runs: Compared) -> str | None:
     """
     if not runs.are_evaluations:
         return None
-    of, against = ([_checkpoint(each, runs.all_variants) for each in runs.provenances(side)] for side in (0, 1))
+    of, against = ([_checkpoint(recorded, runs.all_variants) for recorded in runs.provenances(side)] for side in (0, 1))
     if not set(of).isdisjoint(against):
         return None
     seeds = dict(zip(runs.histories.runs.runs["run_id"], runs.histories.runs.runs["seed"], strict=True))
@@ -181,9 +182,9 @@ def _one_model_twice(runs: Compared) -> str | None:
             if not run.endswith(MARK):
                 model = _checkpoint(provenance(runs.histories.runs)[run], runs.all_variants)
                 seeds_by_model.setdefault(model, set()).add(seeds[run])
-        for model, its_seeds in seeds_by_model.items():
-            if model and len(its_seeds) > 1:
-                return f"{len(its_seeds)} seeds of {name} evaluate one model ({model}), so only their sampling varies"
+        for model, model_seeds in seeds_by_model.items():
+            if model and len(model_seeds) > 1:
+                return f"{len(model_seeds)} seeds of {name} evaluate one model ({model}), so only their sampling varies"
     return None
 
 
@@ -197,12 +198,12 @@ def is_start_model(setting: str, value: str, variants: Sequence[str]) -> bool:
 
 def _checkpoint(run: Provenance, variants: Sequence[str]) -> str:
     """The settings that name the evaluated model. A column ``model`` may only name a base model, such as ``org/7b``."""
-    named = {
+    model_settings = {
         name: value
         for name, value in run.settings.items()
         if names_model(name) and value.lower() not in ("best", *FINAL) and not is_start_model(name, value, variants)
     }
-    paths = {name: value for name, value in named.items() if name.lower() != "model" or value.count("/") > 1}
+    paths = {name: value for name, value in model_settings.items() if name.lower() != "model" or value.count("/") > 1}
     return ", ".join(f"{name} {value}" for name, value in sorted(paths.items()))
 
 
@@ -216,7 +217,7 @@ def _implausible_values(runs: Compared) -> Iterator[Condition]:
     if (
         direction(runs.endpoint)
         and -1 in values
-        and all(it == -1 or it > 0 for it in values)
+        and all(value == -1 or value > 0 for value in values)
         and max(values) > 0
         and "reward" not in runs.endpoint.key
     ):
@@ -234,7 +235,7 @@ def not_positive() -> Condition:
 
 
 def all_runs(is_counted: bool, flaws: Sequence[str] = ()) -> Condition:
-    """Every run is used or named (`accounts`). Only a plan or a count shows that none is missing without a trace.
+    """Checks that every run is used or reported. Only a plan or a count shows that none is missing.
 
     flaws: the runs that must be in the test, and are not. Only the gate has such runs.
     """
@@ -260,4 +261,6 @@ def failing(conditions: Iterable[Condition]) -> Condition | None:
 
 def unchecked(conditions: Iterable[Condition]) -> str:
     """The conditions that cannot be checked, each with its reason; "" if there are none."""
-    return "; ".join(f"{each.name} ({each.reason})" for each in conditions if each.state is State.unknown)
+    return "; ".join(
+        f"{condition.name} ({condition.reason})" for condition in conditions if condition.state is State.unknown
+    )

@@ -44,9 +44,9 @@ def note(differences: Sequence[PairedDifference]) -> str:
     """The legend below a table of this module."""
     budget = differences[0].budget
     parts = []
-    if any(each.is_tested for each in differences):
+    if any(difference.is_tested for difference in differences):
         parts.append("p is not corrected for the number of rows.")
-    if any(each.ratio and each.is_tested for each in differences):
+    if any(difference.ratio and difference.is_tested for difference in differences):
         parts.append("For KL, it is that of the ratio.")
     if budget is XAxis.step:
         parts.append("Early, late: means over the first and last quarter of the steps.")
@@ -64,13 +64,21 @@ def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, Paire
     Raises `ConfigError` if the variants are not comparable, or if there is no such endpoint.
     """
     runs = comparisons.runs
-    first = headlines.headlines(runs) if has_endpoints(runs) else headlines.columns(runs)
-    first = [END if name == STEADY and comparisons.endpoint(name) != "averaged_score" else name for name in first]
-    tried = {name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*first, *TABLE_ROWS])}
-    if not any(each.n for each in tried.values()):
-        comparisons.difference(of, against, next(iter(tried)))  # raises
+    headline_names = headlines.headlines(runs) if has_endpoints(runs) else headlines.columns(runs)
+    headline_names = [
+        END if name == STEADY and comparisons.endpoint(name) != "averaged_score" else name for name in headline_names
+    ]
+    by_endpoint = {
+        name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*headline_names, *TABLE_ROWS])
+    }
+    if not any(difference.n for difference in by_endpoint.values()):
+        comparisons.difference(of, against, next(iter(by_endpoint)))  # raises
     logged = () if has_untrained(runs) else runs.logged  # the untrained model has no metrics of training
-    return {name: each for name, each in tried.items() if each.n or name in first or is_logged(name, logged)}
+    return {
+        name: difference
+        for name, difference in by_endpoint.items()
+        if difference.n or name in headline_names or is_logged(name, logged)
+    }
 
 
 def is_described(comparisons: Comparisons) -> bool:
@@ -87,7 +95,7 @@ def has_endpoints(runs: Runs) -> bool:
 
 def run_notes(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
     """Lines that name every run which is not used, is not complete or has collapsed."""
-    notes = {endpoint_words(each): each.notes for each in by_endpoint.values()}
+    notes = {endpoint_words(difference): difference.notes for difference in by_endpoint.values()}
     return [*accounts.merged(notes), *collapse_lines(list(by_endpoint.values())[:1])]
 
 
@@ -102,11 +110,11 @@ def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDiffere
         raise ConfigError(f"{no_switch(comparisons.runs)}; name any two by --of and --against")
     name = next(iter(headlines.headlines(comparisons.runs)), END)
     by_switch = [(pair, comparisons.attempt(pair.of, pair.against, name)) for pair in pairs]
-    if not any(each.n for _, each in by_switch):
+    if not any(difference.n for _, difference in by_switch):
         comparisons.difference(pairs[0].of, pairs[0].against, name)  # raises
-    lines: list[str] = list(dict.fromkeys(line for _, each in by_switch for line in each.notes))
-    named = {variant for pair in pairs for variant in (pair.of, pair.against)}
-    if others := [variant for variant in comparisons.variants if variant not in named]:
+    lines: list[str] = list(dict.fromkeys(line for _, difference in by_switch for line in difference.notes))
+    paired_variants = {variant for pair in pairs for variant in (pair.of, pair.against)}
+    if others := [variant for variant in comparisons.variants if variant not in paired_variants]:
         lines.append(f"not in such a pair: {', '.join(others)}. --against VARIANT compares all variants")
     return sorted(by_switch, key=lambda row: -_tested_size(row[1])), lines
 
@@ -141,12 +149,12 @@ def sentence(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) ->
     if headline.method is Method.paired and len({mean > 0 for mean in headline.by_base.values()}) > 1:
         text += ", and the base models disagree in sign"
     others = [
-        each
-        for key, each in by_endpoint.items()
-        if key != name and key in TABLE_ROWS and each.definition.when in (LATE, AFTER) and _is_clear(each)
+        difference
+        for key, difference in by_endpoint.items()
+        if key != name and key in TABLE_ROWS and difference.definition.when in (LATE, AFTER) and _is_clear(difference)
     ]
     if others:
-        changes = [f"{endpoint_words(each)} is {_side(each, 'higher', 'lower')}" for each in others]
+        changes = [f"{endpoint_words(difference)} is {_side(difference, 'higher', 'lower')}" for difference in others]
         text += f"; with {of} {', '.join(changes)}"
     if collapsed := collapsed_variants([headline], names):
         text += f"; {collapsed}"
@@ -155,7 +163,7 @@ def sentence(by_endpoint: Mapping[str, PairedDifference], sizes: bool = True) ->
 
 def settings_table(keys: Sequence[Difference], of: str, against: str) -> TextTable:
     """One row for each setting in which the two variants differ, with both values."""
-    return TextTable(["setting", of, against], [(each.key, each.first, each.second) for each in keys])
+    return TextTable(["setting", of, against], [(setting.key, setting.first, setting.second) for setting in keys])
 
 
 def in_order(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
@@ -166,7 +174,7 @@ def in_order(by_endpoint: Mapping[str, PairedDifference]) -> list[str]:
 def endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTable:
     """One row per endpoint: the difference, its interval, p and the number of pairs; dashes if there is no pair."""
     first = next(iter(by_endpoint.values()))
-    marked = _marks_heading(by_endpoint.values())
+    issues_heading = _marks_heading(by_endpoint.values())
     rows: list[Sequence[Cell]] = []
     for name in in_order(by_endpoint):
         difference = by_endpoint.get(name)
@@ -176,23 +184,25 @@ def endpoints_table(by_endpoint: Mapping[str, PairedDifference]) -> TextTable:
         words = endpoint_words(difference)
         heading = words if difference.unit in ("", SHARE) else f"{words}, {difference.unit}"
         row = [heading, *_numbers(difference)]
-        if marked:
+        if issues_heading:
             row.append(difference.marks)
         rows.append(row)
-    return TextTable([f"{first.of} - {first.against}{first.budget.at_equal}", *_NUMBERS, *marked], rows, "lrrrrl")
+    return TextTable(
+        [f"{first.of} - {first.against}{first.budget.at_equal}", *_NUMBERS, *issues_heading], rows, "lrrrrl"
+    )
 
 
 def switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
     """One row for each pair of `switched`, with its effect in standard deviations of the paired differences."""
-    marked = _marks_heading(each for _, each in by_switch)
+    issues_heading = _marks_heading(difference for _, difference in by_switch)
     rows = []
     for pair, difference in by_switch:
         size = f"{difference.standardised:+.2f}" if difference.is_tested else "-"
         row = [f"{pair.of} - {pair.against}", *_numbers(difference), size, pair.change]
-        if marked:
+        if issues_heading:
             row.append(difference.marks)
         rows.append(row)
-    return TextTable(["variants", *_NUMBERS, "effect / sd", "setting", *marked], rows, "lrrrrrl")
+    return TextTable(["variants", *_NUMBERS, "effect / sd", "setting", *issues_heading], rows, "lrrrrrl")
 
 
 def narrow_switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) -> TextTable:
@@ -208,7 +218,7 @@ def narrow_switches_table(by_switch: Sequence[tuple[Switch, PairedDifference]]) 
 
 def _marks_heading(differences: Iterable[PairedDifference]) -> tuple[str, ...]:
     """The heading of the column of marks, if any row has one."""
-    return ("runs",) if any(each.marks for each in differences) else ()
+    return ("runs",) if any(difference.marks for difference in differences) else ()
 
 
 _NUMBERS = ("difference", "95% interval", "p", "n")
@@ -233,5 +243,5 @@ def _units(difference: PairedDifference) -> str:
     """``5 seeds``, or ``10 seeds on 2 bases``, where a seed counts once for each base model."""
     if difference.method is Method.welch:
         return f"{difference.counts[0]} and {difference.counts[1]} runs"
-    several = len(difference.by_base)
-    return f"{difference.n} seeds" + (f" on {several} bases" if several > 1 else "")
+    num_bases = len(difference.by_base)
+    return f"{difference.n} seeds" + (f" on {num_bases} bases" if num_bases > 1 else "")

@@ -51,8 +51,8 @@ def _are_identical(runs: Compared) -> bool:
         if of != against:
             return False
         # All variants sample the same responses in their first step, and short curves of accuracy agree by chance.
-        enough = 2 if key == keys.ROLLOUT_ENTROPY else _VARIED
-        has_evidence |= any(len(set(curve)) >= enough for curve in of)
+        min_distinct = 2 if key == keys.ROLLOUT_ENTROPY else _VARIED
+        has_evidence |= any(len(set(curve)) >= min_distinct for curve in of)
     return has_evidence
 
 

@@ -32,7 +32,10 @@ def changes(comparisons: Comparisons, against: str) -> str | None:
     None if no variant changes, if `comparisons` are not at equal steps, or if no run has logged its tokens.
     """
     pairs = _changed(comparisons, against)
-    parts = [f"{each.difference.of} {_size(each)} \N{RIGHTWARDS ARROW} {_size(other)}" for each, other in pairs]
+    parts = [
+        f"{at_steps.difference.of} {_size(at_steps)} \N{RIGHTWARDS ARROW} {_size(at_tokens)}"
+        for at_steps, at_tokens in pairs
+    ]
     if not parts:
         return None
     return f"Results change{_BUDGET.at_equal} (--budget {_BUDGET}): {', '.join(parts)} (*: significant)."
@@ -40,7 +43,7 @@ def changes(comparisons: Comparisons, against: str) -> str | None:
 
 def caveat(comparisons: Comparisons, against: str, names: Mapping[str, str]) -> str | None:
     """`changes` without numbers, to follow a finding. names: the displayed name of each variant."""
-    variants = [names[each.difference.of] for each, _ in _changed(comparisons, against)]
+    variants = [names[result.difference.of] for result, _ in _changed(comparisons, against)]
     if not variants:
         return None
     return f"At equal generated tokens instead of steps, the result changes for {few(variants, 3)}."
@@ -70,18 +73,28 @@ def _changed(comparisons: Comparisons, against: str) -> list[tuple[Ranked, Ranke
     endpoint = next((name for name in _ENDPOINTS if is_logged(name, logged)), None)
     if comparisons.budget is not XAxis.step or _BUDGET.key not in logged or endpoint is None:
         return []
-    others = {each.difference.of: each for each in ranking(comparisons.at_budget(_BUDGET), against, endpoint)}
+    token_results = {
+        result.difference.of: result for result in ranking(comparisons.at_budget(_BUDGET), against, endpoint)
+    }
     # Users read the result of the final evaluation first, which can be significant where the late one is not.
-    finals = {each.difference.of: each for each in ranking(comparisons, against, STEADY)} if endpoint == "score" else {}
+    finals = (
+        {result.difference.of: result for result in ranking(comparisons, against, STEADY)}
+        if endpoint == "score"
+        else {}
+    )
     changed = []
     for late in ranking(comparisons, against, endpoint):
-        other = others.get(late.difference.of)
-        if other and late.difference.n and not other.difference.low <= late.difference.effect <= other.difference.high:
+        at_tokens = token_results.get(late.difference.of)
+        if (
+            at_tokens
+            and late.difference.n
+            and not at_tokens.difference.low <= late.difference.effect <= at_tokens.difference.high
+        ):
             final = finals.get(late.difference.of, late)
-            if _side(late) != _side(other):
-                changed.append((late, other))
-            elif _side(final) != _side(other):
-                changed.append((final, other))
+            if _side(late) != _side(at_tokens):
+                changed.append((late, at_tokens))
+            elif _side(final) != _side(at_tokens):
+                changed.append((final, at_tokens))
     return changed
 
 
@@ -105,25 +118,28 @@ def by_value(comparisons: Comparisons, against: str, endpoint: str) -> list[Text
     tables = []
     for axis, values in averaged_axes(comparisons.runs).items():
         ranked = [ranking(comparisons, against, endpoint, {axis: value}) for value in values]
-        by_variant = [{each.difference.of: each for each in at_one if each.difference.n} for at_one in ranked]
-        variants = dict.fromkeys(name for at_one in by_variant for name in at_one)
+        by_variant = [
+            {result.difference.of: result for result in value_results if result.difference.n}
+            for value_results in ranked
+        ]
+        variants = dict.fromkeys(name for value_results in by_variant for name in value_results)
         if not variants:
             continue
-        words = next(each.difference.endpoint for at_one in ranked for each in at_one)
-        head = [f"minus {against}", *(f"{axis.rsplit('.', 1)[-1]} = {as_written(value)}" for value in values)]
+        words = next(result.difference.endpoint for value_results in ranked for result in value_results)
+        header = [f"minus {against}", *(f"{axis.rsplit('.', 1)[-1]} = {as_written(value)}" for value in values)]
         has_stars = not all(map(are_single, ranked))
         title = f"{words[:1].upper()}{words[1:]}, by {axis}"
         if has_stars:
             title += " (*: significant)"
-            head.append("significant")
+            header.append("significant")
         rows = []
         for variant in variants:
-            cells = [at_one.get(variant) for at_one in by_variant]
+            cells = [value_results.get(variant) for value_results in by_variant]
             row = [variant, *map(_cell, cells)]
             if has_stars:
                 row.append(_count([cell for cell in cells if cell is not None]))
             rows.append(row)
-        tables.append(TextTable(head, rows, f"l{'r' * len(values)}l", title))
+        tables.append(TextTable(header, rows, f"l{'r' * len(values)}l", title))
     return tables
 
 
@@ -136,7 +152,7 @@ def _cell(ranked: Ranked | None) -> str:
 
 def _count(ranked: Sequence[Ranked]) -> str:
     """``above at 3 of 3``."""
-    clear = [each.difference.effect > 0 for each in ranked if each.is_clear]
+    clear = [result.difference.effect > 0 for result in ranked if result.is_clear]
     sides = {"above": clear.count(True), "below": clear.count(False)}
     text = " and ".join(f"{side} at {number}" for side, number in sides.items() if number)
     return f"{text or '0'} of {len(ranked)}"

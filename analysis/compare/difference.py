@@ -41,17 +41,9 @@ class Ratio(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class _Subject:
-    """What is compared.
+    """The fields that describe what is compared.
 
-    of, against: the names of the two sides.
-    sides: the variants of `of`, and those of `against`. A contrast has several on a side.
-    endpoint: a description of what was measured.
-    metric: the name of the endpoint.
-    unit: the unit of `effect`, `low` and `high` ("share correct", "nats", "steps"; "" if the metric has none).
-    direction: 1 if higher values are better, -1 if lower ones are, 0 if unknown.
-    budget: what both runs of a pair have spent equally; `endpoint` names it unless it is the step.
-    until: the last compared step, if some runs are longer.
-    definition, scale: the endpoint as data, and the size of the compared values. These may change between releases.
+    `PairedDifference` documents them.
     """
 
     of: str
@@ -69,16 +61,9 @@ class _Subject:
 
 @dataclass(frozen=True, kw_only=True)
 class _Effect:
-    """The estimate and its uncertainty.
+    """The fields of the estimate and its uncertainty.
 
-    effect: the mean difference.
-    low, high: the two-sided 95% t interval.
-    ratio: for KL and for endpoints such as length_ratio: value, low and high. p is then that of the ratio.
-    worst: the effect of an accuracy or a reward if failed runs of `of` count as 0; NaN if nothing changes.
-    repeat_range: for the method repeats, the difference within which 95% of repeats of the variant `repeated` stay.
-    over_problems: for the method problems, low, high and the number of problems.
-    cost: at equal steps, what `of` has spent divided by what `against` has: value and resource. None if not logged.
-    estimate: the record behind `effect` and its interval. It may change between releases.
+    `PairedDifference` documents them.
     """
 
     effect: float
@@ -95,15 +80,9 @@ class _Effect:
 
 @dataclass(frozen=True, kw_only=True)
 class _Significance:
-    """The test.
+    """The fields of the significance test.
 
-    method: paired, welch, repeats, problems or numbers (docs/reference/comparing.md). Only the first two are tests.
-    p: two-sided, not corrected for other comparisons. If runs have failed, it is that of the test in which they count
-    against the difference, so it can be large although the interval excludes 0 (docs/reference/comparing.md).
-    doubt: what raises p, such as "failed runs" or "values between evaluations"; None if nothing does.
-    unchecked: p without `doubt`. It may change between releases.
-    conditions: what must hold for a test, each with name, state and reason. Empty without runs.
-    untested: why there is no test although there may be enough units, such as a condition that fails; otherwise None.
+    `PairedDifference` documents them.
     """
 
     method: Method = Method.paired
@@ -116,18 +95,9 @@ class _Significance:
 
 @dataclass(frozen=True, kw_only=True)
 class _ComparedRuns:
-    """The runs behind the estimate.
+    """The fields that describe the runs behind the estimate.
 
-    n: the number of pairs, or of units on the smaller side.
-    counts: the units of `of`, and of `against`.
-    has_pairs: whether all used runs form pairs.
-    units: a data frame with the columns base (text), seed (int) and difference, and a row for each unit of `of`.
-    Without pairs, the difference is from the mean of `against`.
-    left_out: the runs that are not used or lack steps, with the reasons.
-    notes: lines with everything that readers must know about the runs. Each also has `kind` and `variants`.
-    is_checked: whether the runs have a score in which minrl looks for collapses.
-    without_collapsed: the same comparison without the collapsed runs; None if there are none, or no others.
-    accounts, by_run: the records behind `runs`, and the value of each run. These may change between releases.
+    `PairedDifference` documents them.
     """
 
     n: int
@@ -150,17 +120,59 @@ class _ComparedRuns:
 )
 @dataclass(frozen=True, kw_only=True, repr=False)
 class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
-    """The mean difference of `of` minus `against` over units. A unit is a seed on a base model.
+    """The mean difference between two variants, as `Study.compare` returns it.
 
-    With fewer than `LEAST` units on a side the interval is infinite and p = 1. The interval applies to these base
-    models only, or to all models trained the same way, depending on the design (`analysis.statistics.means`).
+    The mean is over units. A unit is a seed on a base model. With fewer than 3 units on a side, the interval is
+    infinite and p is 1. Depending on the design, the interval applies to these base models only, or to all that are
+    trained the same way. docs/reference/comparing.md explains the methods.
 
-    The attributes form four groups, which docs/reference/python_names.md describes:
+    Example:
+        >>> difference = study.compare("raftpp", "grpo")
+        >>> round(difference.low, 3), round(difference.high, 3), difference.n
+        (0.015, 0.055, 10)
 
-    - What is compared: of, against, sides, endpoint, metric, unit, direction, budget, until, definition, scale.
-    - The estimate: effect, low, high, ratio, worst, repeat_range, repeated, over_problems, cost, estimate.
-    - The test: method, p, doubt, unchecked, conditions, untested.
-    - The runs: n, counts, has_pairs, units, left_out, notes, is_checked, without_collapsed, accounts, by_run.
+    Attributes:
+        effect: The mean of `of` minus `against`.
+        low: The lower end of the two-sided 95% t interval.
+        high: The upper end of that interval.
+        p: The two-sided p-value, not corrected for other comparisons. Failed runs count against the difference, so p
+            can be large although the interval excludes 0.
+        n: The number of pairs, or of units on the smaller side.
+        of: The name of the compared side.
+        against: The name of the baseline.
+        sides: The variants of `of`, and those of `against`. A contrast has several on a side.
+        endpoint: A description of what was measured.
+        metric: The name of the endpoint.
+        unit: The unit of `effect`, `low` and `high`, such as "share correct" or "nats". Empty if there is none.
+        direction: 1 if higher values are better, -1 if lower ones are, and 0 if this is unknown.
+        budget: What both runs of a pair have spent equally. `endpoint` names it, unless it is the step.
+        until: The last compared step, if some runs are longer.
+        ratio: The ratio's ``value``, ``low`` and ``high``, for KL and endpoints such as length_ratio. `p` then belongs
+            to the ratio.
+        worst: The effect on an accuracy or a reward if failed runs of `of` count as 0. NaN if nothing changes.
+        repeat_range: For the method "repeats", the difference within which 95% of a variant's repeats stay.
+        repeated: The variant that `repeat_range` describes.
+        over_problems: For the method "problems", the interval and the number of problems.
+        cost: What `of` has spent divided by what `against` has, at equal steps, with ``value`` and ``resource``. None
+            if it was not logged.
+        method: "paired", "welch", "repeats", "problems" or "numbers". Only the first two are tests.
+        doubt: What raises `p`, such as "failed runs" or "values between evaluations". None if nothing does.
+        conditions: What must hold for a test, each with ``name``, ``state`` and ``reason``. Empty without runs.
+        untested: Why there is no test although there may be enough units, such as a failed condition.
+        counts: The number of units of `of`, and that of `against`.
+        has_pairs: Whether all used runs form pairs.
+        units: A table with one row per unit of `of`, and the columns base, seed and difference. Without pairs, the
+            difference is from the mean of `against`.
+        left_out: The runs that are not used or lack steps, with the reasons.
+        notes: Caveats about the runs. Each is a string that also has ``kind`` and ``variants``.
+        is_checked: Whether the runs have a score in which minrl looks for collapses.
+        without_collapsed: The same comparison without the collapsed runs. None if no run or every run has collapsed.
+        definition: The endpoint as data. It may change between releases.
+        scale: The size of the compared values. It may change between releases.
+        estimate: The record behind `effect` and its interval. It may change between releases.
+        unchecked: The p-value without `doubt`. It may change between releases, so use `unchecked_p`.
+        accounts: The records behind `runs`. They may change between releases.
+        by_run: The value of each run. It may change between releases.
     """
 
     @property
@@ -170,12 +182,12 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
 
     @property
     def failure(self) -> Condition | None:
-        """All `conditions` that fail, as one with the name of the first; None if none does."""
+        """All failed `conditions`, merged under the name of the first. None if all hold."""
         return failing(self.conditions)
 
     @property
     def is_tested(self) -> bool:
-        """Whether there is an interval and a p-value: this needs enough units [n]."""
+        """Whether there is an interval and a p-value, which needs enough units."""
         return isfinite(self.low)
 
     @property
@@ -206,19 +218,26 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
         collapsed (bool).
         """
         rows = [
-            vars(each) | {"used": each.used, "condition": str(each.condition), "collapsed": bool(each.collapse)}
-            for each in self.accounts
+            vars(run) | {"used": run.used, "condition": str(run.condition), "collapsed": bool(run.collapse)}
+            for run in self.accounts
         ]
         return pd.DataFrame(rows, columns=RUN_COLUMNS).astype({"step": "Int64", "unused": str})
 
     @property
     def mark(self) -> str:
-        """``2 diverged``: the runs of `of` that are not complete or not used, for its row."""
+        """A label for the incomplete or unused runs of `of`, such as "2 diverged"."""
         return self.mark_without(())
 
     def mark_without(self, stated: Collection[str]) -> str:
-        """`mark` for a row that already shows these statuses."""
-        variants = dict.fromkeys(each.variant for each in self.accounts if each.variant in self.sides[0])
+        """Returns `mark` without the statuses that a table already shows.
+
+        Args:
+            stated: The statuses to leave out.
+
+        Returns:
+            The label, which may be empty.
+        """
+        variants = dict.fromkeys(run.variant for run in self.accounts if run.variant in self.sides[0])
         marks = [accounts.mark(self.accounts, variant, stated=stated) for variant in variants]
         if self.failure:
             marks.append(self.failure.mark)
@@ -226,7 +245,7 @@ class PairedDifference(_ComparedRuns, _Significance, _Effect, _Subject):
 
     @property
     def marks(self) -> str:
-        """``raft: 2 diverged; grpo: 1 missing``: the same for both sides, for a row of both."""
+        """A label like `mark` for both sides, with the name of each variant."""
         marks = accounts.marks(self.accounts)
         if self.failure:
             marks.append(self.failure.mark)
@@ -281,17 +300,17 @@ def written(difference: PairedDifference, value: float, digits: int = 4, sign: s
 
 
 def size(difference: PairedDifference, digits: int = 3) -> str:
-    """``+0.018 ± 0.008``, with half of the 95% interval if there is one, or else its `spread`; a dash without runs."""
+    """Formats the effect as ``+0.018 ± 0.008``, with half of the 95% or fallback interval; a dash without runs."""
     if not difference.n:
         return "-"
     effect = written(difference, difference.effect, digits)
     if difference.is_tested:
         return f"{effect} {_plus_minus(difference, digits)}"
-    return f"{effect} ({stand_in})" if (stand_in := spread(difference, digits)) else effect
+    return f"{effect} ({fallback})" if (fallback := spread(difference, digits)) else effect
 
 
 def interval_text(difference: PairedDifference) -> str:
-    """``+0.0149 to +0.0255``."""
+    """Formats the 95% interval as ``+0.0149 to +0.0255``."""
     return f"{written(difference, difference.low)} to {written(difference, difference.high)}"
 
 
@@ -336,15 +355,15 @@ def paired_difference(
 ) -> PairedDifference:
     """The estimate from the units' differences. Without any, the effect is NaN, and `untested` has the reason."""
     estimated = values.estimate(looks) if len(values.values) else None
-    of_logs = _estimate_of_logs(endpoint, values, estimated, looks)
+    log_ratio = _estimate_of_logs(endpoint, values, estimated, looks)
     failure = values.failure
 
     test = _Test()
     ratio = None
     repeat_range, repeated = nan, None
     if failure is None:
-        test = _test(estimated, of_logs)
-        ratio = _ratio(of_logs, test)
+        test = _test(estimated, log_ratio)
+        ratio = _ratio(log_ratio, test)
         repeat_range, repeated = _repeats(of, against, values, estimated)
 
     without_collapsed = None
@@ -412,13 +431,13 @@ class _Test(NamedTuple):
     all_doubts: Sequence[str] = ()
 
 
-def _test(estimated: Estimate | None, of_logs: Estimate | None) -> _Test:
+def _test(estimated: Estimate | None, log_ratio: Estimate | None) -> _Test:
     """The interval of the difference. The p-values are those of the ratio, if it points in the same direction."""
     if estimated is None or not estimated.is_shown:
         return _Test()
     tested = estimated
-    if of_logs is not None and of_logs.mean * estimated.mean > 0:
-        tested = of_logs
+    if log_ratio is not None and log_ratio.mean * estimated.mean > 0:
+        tested = log_ratio
     low, high = map(as_float, estimated.interval())
     has_reversal = any(check.doubt is Doubt.reversal for check in tested.checks)
     return _Test(
@@ -431,14 +450,14 @@ def _test(estimated: Estimate | None, of_logs: Estimate | None) -> _Test:
     )
 
 
-def _ratio(of_logs: Estimate | None, test: _Test) -> Ratio | None:
+def _ratio(log_ratio: Estimate | None, test: _Test) -> Ratio | None:
     """The ratio has an interval only if the difference has one."""
-    if of_logs is None:
+    if log_ratio is None:
         return None
     low, high = test.low, test.high
     if isfinite(test.low):
-        low, high = map(as_float, of_logs.interval())
-    return Ratio(exp(as_float(of_logs.mean)), exp(low), exp(high))
+        low, high = map(as_float, log_ratio.interval())
+    return Ratio(exp(as_float(log_ratio.mean)), exp(low), exp(high))
 
 
 def _repeats(

@@ -41,8 +41,8 @@ class Sample:
 
     def as_one(self, bases: Sequence[str]) -> Sample:
         """The mean on these base models as a single unit. For the untrained model, whose seeds are only copies."""
-        chosen = [at for at, base in enumerate(self.bases) if base in bases] or list(range(len(self.bases)))
-        return Sample(self.values[chosen].mean(keepdims=True), (self.bases[chosen[0]],), (self.seeds[chosen[0]],))
+        indices = [index for index, base in enumerate(self.bases) if base in bases] or list(range(len(self.bases)))
+        return Sample(self.values[indices].mean(keepdims=True), (self.bases[indices[0]],), (self.seeds[indices[0]],))
 
 
 @dataclass(frozen=True)
@@ -59,12 +59,12 @@ class Samples:
     @cached_property
     def sides(self) -> tuple[Estimate, Estimate]:
         """The mean of `of`, and that of `against`."""
-        of, against = (estimate(each.values, each.bases, self.about) for each in (self.of, self.against))
+        of, against = (estimate(side.values, side.bases, self.about) for side in (self.of, self.against))
         return of, against
 
     @property
     def method(self) -> Method:
-        if all(each.is_shown for each in self.sides):
+        if all(side.is_shown for side in self.sides):
             return Method.welch
         return Method.repeats if like_repeats(*self.sides).se else Method.numbers
 
@@ -108,7 +108,7 @@ class Doubt(StrEnum):
 
 @dataclass(frozen=True)
 class Alternative:
-    """The differences [units] with other values in place of doubtful ones. The flags are those of `Check`."""
+    """The differences [units] with doubtful values replaced. The flags are those of `SensitivityCheck`."""
 
     doubt: Doubt
     values: Array

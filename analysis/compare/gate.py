@@ -20,7 +20,15 @@ from minrl.core.errors import ConfigError
 
 @dataclass(frozen=True, repr=False)
 class Gate:
-    """Whether a variant meets requirements. It is true only if all of them are shown, and prints like the command."""
+    """Whether a variant meets requirements, as `Study.require` returns it.
+
+    It is true only if all requirements are shown. It prints like ``minrl compare --require``.
+
+    Example:
+        >>> gate = study.require("accuracy >= -0.01", of="raftpp", against="grpo")
+        >>> gate.passed, gate.verdict, gate.exit_code
+        (True, 'shown', 0)
+    """
 
     _comparisons: Comparisons
     _against: str
@@ -29,7 +37,12 @@ class Gate:
 
     @property
     def exit_code(self) -> int:
-        """0: shown. 3: the opposite is shown, a condition fails, or runs have failed or collapsed. 4: undecided."""
+        """The command's exit code.
+
+        - 0: all requirements are shown.
+        - 3: the opposite is shown, a condition fails, or runs have failed or collapsed.
+        - 4: the result is undecided.
+        """
         return int(overall(self._tested))
 
     @property
@@ -45,11 +58,11 @@ class Gate:
     @property
     def differences(self) -> list[PairedDifference]:
         """The new variant minus the baseline, for each requirement."""
-        return [each.difference for each in self._tested]
+        return [result.difference for result in self._tested]
 
     @cached_property
     def record(self) -> Record:
-        """What `minrl compare --require --json` prints. docs/reference/gate.md describes its fields."""
+        """The data of ``minrl compare --require --json``. docs/reference/gate.md describes its fields."""
         return of_requirements(self._comparisons, self._against, self._tested, self._warnings)
 
     def __bool__(self) -> bool:
@@ -59,11 +72,23 @@ class Gate:
         return self.text()
 
     def text(self, details: bool = False) -> str:
-        """The answers, then what is special about the runs, and what cannot be checked. details: also the methods."""
-        compared = [each.difference for each in self._tested if not each.flaws]
-        answers = [line for each in self._tested for line in lines(each)]
-        notes = [line for each in self._tested if not each.flaws for line in _notes(each)]
-        unknown = [each for difference in compared for each in difference.conditions if each.state is State.unknown]
+        """Formats the result as the command prints it.
+
+        Args:
+            details: Whether to describe the statistical methods, too.
+
+        Returns:
+            The verdict on each requirement, the caveats about the runs, and what could not be checked.
+        """
+        compared = [result.difference for result in self._tested if not result.flaws]
+        answers = [line for result in self._tested for line in lines(result)]
+        notes = [line for result in self._tested if not result.flaws for line in _notes(result)]
+        unknown = [
+            condition
+            for difference in compared
+            for condition in difference.conditions
+            if condition.state is State.unknown
+        ]
         names = unchecked(dict.fromkeys(unknown)) if details else ", ".join(dict.fromkeys(map(_short_name, unknown)))
         if names:
             notes.append(f"Cannot be checked in these files: {names}.")
@@ -72,11 +97,11 @@ class Gate:
         return "\n".join([*answers, *dict.fromkeys(filter(None, notes))])
 
 
-def _notes(tested: RequirementResult) -> list[str]:
+def _notes(result: RequirementResult) -> list[str]:
     """The notes of a comparison, except those that its answer states."""
-    difference = tested.difference
+    difference = result.difference
     notes = other_than(difference.notes, NoteKind.not_tested, NoteKind.further_doubts)
-    if tested.collapses:
+    if result.collapses:
         notes = [note for note in notes if note.kind is not NoteKind.collapsed or difference.of not in note.variants]
     return [*notes, *collapse_lines([difference])]
 

@@ -14,57 +14,66 @@ from minrl.core.values import few
 
 def method_lines(differences: Iterable[PairedDifference], names: Mapping[str, str] | None = None) -> list[str]:
     """One line for each method. If there are several, each line names its variants, or its endpoints."""
-    compared = [each for each in differences if each.n]
-    explained = {each.of for each in compared if each.method is not Method.numbers}
-    compared = [each for each in compared if each.method is not Method.numbers or each.of not in explained]
+    compared = [difference for difference in differences if difference.n]
+    explained = {difference.of for difference in compared if difference.method is not Method.numbers}
+    compared = [
+        difference
+        for difference in compared
+        if difference.method is not Method.numbers or difference.of not in explained
+    ]
     groups: dict[tuple[Method, bool], list[PairedDifference]] = {}
-    for each in compared:
-        groups.setdefault((each.method, each.repeated == each.of), []).append(each)
+    for difference in compared:
+        groups.setdefault((difference.method, difference.repeated == difference.of), []).append(difference)
     lines = []
     for (method, _), members in groups.items():
-        whose = f" for {_members(members, compared, names or {})}" if len(groups) > 1 else ""
-        lines.append(f"Method{whose}: {_method(method, members, names or {})}")
+        scope = f" for {_members(members, compared, names or {})}" if len(groups) > 1 else ""
+        lines.append(f"Method{scope}: {_method(method, members, names or {})}")
     return lines
 
 
 def condition_lines(differences: Iterable[PairedDifference]) -> list[str]:
     """One line on the conditions that cannot be checked, if there are any. Those that fail are in the notes."""
-    unknown = unchecked(dict.fromkeys(condition for each in differences for condition in each.conditions))
+    unknown = unchecked(dict.fromkeys(condition for difference in differences for condition in difference.conditions))
     return [f"Cannot be checked: {unknown}."] if unknown else []
 
 
-def _members(members: Sequence[PairedDifference], every: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
-    variants, endpoints = (list(dict.fromkeys(getattr(it, name) for it in members)) for name in ("of", "endpoint"))
-    named = few([names.get(name, name) for name in variants], 4)
-    if sum(each.of in variants for each in every) == len(members):
-        return named
-    covers_endpoints = sum(each.endpoint in endpoints for each in every) == len(members)
-    return few(endpoints, 2) if covers_endpoints else f"{named} in {few(endpoints, 2)}"
+def _members(
+    members: Sequence[PairedDifference], all_differences: Sequence[PairedDifference], names: Mapping[str, str]
+) -> str:
+    variants = list(dict.fromkeys(member.of for member in members))
+    endpoints = list(dict.fromkeys(member.endpoint for member in members))
+    variant_names = few([names.get(name, name) for name in variants], 4)
+    if sum(difference.of in variants for difference in all_differences) == len(members):
+        return variant_names
+    covers_endpoints = sum(difference.endpoint in endpoints for difference in all_differences) == len(members)
+    return few(endpoints, 2) if covers_endpoints else f"{variant_names} in {few(endpoints, 2)}"
 
 
 def _method(method: Method, differences: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
     first = differences[0]
     against = names.get(first.against, first.against)
-    of_runs, against_runs = (_span(each.counts[side] for each in differences) for side in (0, 1))
+    of_runs, against_runs = (_span(difference.counts[side] for difference in differences) for side in (0, 1))
     if method is Method.paired:
-        has_more = any(run.unused == NO_PARTNER for each in differences for run in each.accounts)
+        has_unpaired = any(run.unused == NO_PARTNER for difference in differences for run in difference.accounts)
         text = f"paired t test, over {of_runs} pairs of runs with the same seed and base model."
-        if has_more:
+        if has_unpaired:
             text += " The flag --unpaired of compare also uses the runs without a partner."
         return text
     if method is Method.welch:
         return f"Welch's t test, over all runs without pairing them ({of_runs}, and {against_runs} of {against})."
     if method is Method.repeats:
-        whose, runs = ("the variant", of_runs) if first.repeated == first.of else (against, against_runs)
+        repeated_side, runs = ("the variant", of_runs) if first.repeated == first.of else (against, against_runs)
         return (
-            f"no test, which needs {LEAST} runs on each side. Repeats of {whose} would differ from its {runs} runs by "
+            f"no test, which needs {LEAST} runs on each side. "
+            f"Repeats of {repeated_side} would differ from its {runs} runs by "
             'at most the number after "repeats", in 95% of cases.'
         )
     if method is Method.problems:
-        intervals = [each.over_problems for each in differences if each.over_problems]
-        order = ", matched by their order" if any(each.by_position for each in intervals) else ""
+        intervals = [difference.over_problems for difference in differences if difference.over_problems]
+        order = ", matched by their order" if any(interval.by_position for interval in intervals) else ""
+        num_problems = _span(interval.problems for interval in intervals)
         return (
-            f"95% t interval over {_span(each.problems for each in intervals)} problems{order}. It is about these two "
+            f"95% t interval over {num_problems} problems{order}. It is about these two "
             "models, not about their methods: another seed can differ by more."
         )
     return "differences alone. These runs do not show how much a repeat would differ."
@@ -76,26 +85,31 @@ def _span(numbers: Iterable[int]) -> str:
 
 
 def collapse_lines(
-    differences: Sequence[PairedDifference], size_of: Callable[[PairedDifference], str] = size, unit: str = ""
+    differences: Sequence[PairedDifference], format_effect: Callable[[PairedDifference], str] = size, unit: str = ""
 ) -> list[str]:
-    """The differences of one endpoint with and without their collapsed runs. size_of: writes a difference."""
+    """Describes the differences of one endpoint with and without their collapsed runs."""
     parts = [
-        f"{each.of} {size_of(each)}{unit} with them, {size_of(each.without_collapsed)} without"
-        for each in differences
-        if each.without_collapsed is not None
+        f"{difference.of} {format_effect(difference)}{unit} with them, "
+        f"{format_effect(difference.without_collapsed)} without"
+        for difference in differences
+        if difference.without_collapsed is not None
     ]
     return [f"effect of collapsed runs on {differences[0].endpoint}: {'; '.join(parts)}"] if parts else []
 
 
 def collapsed_variants(differences: Sequence[PairedDifference], names: Mapping[str, str]) -> str:
     """``runs of new (1 of 5) and old (2 of 5) collapsed``; "" if no run has."""
-    counts = {name: collapses_of(each.accounts, name) for each in differences for name in (each.of, each.against)}
-    named = [
+    counts = {
+        name: collapses_of(difference.accounts, name)
+        for difference in differences
+        for name in (difference.of, difference.against)
+    }
+    labels = [
         names[name] if runs == 1 else f"{names[name]} ({collapsed} of {runs} runs)"
         for name, (collapsed, runs) in counts.items()
         if collapsed
     ]
-    if not named:
+    if not labels:
         return ""
-    subject = listed(named) if len(named) <= 3 else f"runs of {len(named)} variants"
+    subject = listed(labels) if len(labels) <= 3 else f"runs of {len(labels)} variants"
     return f"{subject} collapsed"

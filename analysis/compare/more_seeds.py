@@ -74,20 +74,20 @@ def has_spread(estimate: Estimate) -> bool:
     return estimate.df >= LEAST - 1 and bool(estimate.se)
 
 
-def design(estimate: Estimate, more: int, pooled: bool = False, bases: int = 1) -> Design:
-    """`more` new seeds that vary like the units of `estimate`, each on this many fixed base models.
+def design(estimate: Estimate, num_seeds: int, pooled: bool = False, bases: int = 1) -> Design:
+    """Plans a study of `num_seeds` new seeds that vary like those of `estimate`, each on `bases` base models.
 
     pooled: they are tested together with the old ones, at a planned look.
     """
     sd = as_float(estimate.sd) / _bias(estimate.df)
     if pooled:
-        return Design(sd / sqrt(estimate.n + more * bases), estimate.df + more * bases, estimate.looks)
-    return Design(sd / sqrt(more * bases), (more - 1) * bases)
+        return Design(sd / sqrt(estimate.n + num_seeds * bases), estimate.df + num_seeds * bases, estimate.looks)
+    return Design(sd / sqrt(num_seeds * bases), (num_seeds - 1) * bases)
 
 
-def is_narrower(new: Design, estimate: Estimate, alpha: float = ALPHA / 2, alpha_now: float = ALPHA / 2) -> bool:
+def is_narrower(follow_up: Design, estimate: Estimate, alpha: float = ALPHA / 2, alpha_now: float = ALPHA / 2) -> bool:
     """Whether the new interval is clearly narrower than the present one, each at the level of its own test."""
-    return new.half_width(alpha) <= NARROWER * as_float(estimate.interval(1 - 2 * alpha_now)[1] - estimate.mean)
+    return follow_up.half_width(alpha) <= NARROWER * as_float(estimate.interval(1 - 2 * alpha_now)[1] - estimate.mean)
 
 
 def forecast(
@@ -97,35 +97,47 @@ def forecast(
     alpha: float = ALPHA / 2,
     pooled: bool = False,
 ) -> tuple[NewSeeds, ...]:
-    """For each number of `MORE` seeds; empty if the spread is not known. seconds: for one seed of both sides.
+    """Forecasts power and interval width for each of `NEW_SEED_COUNTS`; empty if the spread is not known.
 
-    The stated difference is the `margin`. Without one, it is `POINTS` for an accuracy, and otherwise the standard
-    deviation of a pair's difference. alpha: the level of the one-sided test.
+    seconds: for one seed of both sides. alpha: the level of the one-sided test.
+    The power is computed at the difference `margin`. Without one, it is `DEFAULT_EFFECT_POINTS` for an accuracy, and
+    otherwise the standard deviation of a pair's difference.
     """
     if difference.estimate is None or not has_spread(difference.estimate):
         return ()
-    point = per_point(difference)
-    stated = abs(margin) or (as_float(difference.estimate.sd) if point is None else POINTS * point)
-    designs = {more: design(difference.estimate, more, pooled) for more in MORE}
+    point_size = per_point(difference)
+    effect_size = abs(margin) or (as_float(difference.estimate.sd) if point_size is None else POINTS * point_size)
+    designs = {num_seeds: design(difference.estimate, num_seeds, pooled) for num_seeds in MORE}
     return tuple(
-        NewSeeds(more, new.power(stated, alpha), seconds * more if seconds else None, stated, new.half_width())
-        for more, new in designs.items()
+        NewSeeds(
+            num_seeds,
+            follow_up.power(effect_size, alpha),
+            seconds * num_seeds if seconds else None,
+            effect_size,
+            follow_up.half_width(),
+        )
+        for num_seeds, follow_up in designs.items()
     )
 
 
-def would_give(options: Sequence[NewSeeds], widths: Sequence[str], what: str = "new seeds") -> str:
+def would_give(options: Sequence[NewSeeds], widths: Sequence[str], seeds_label: str = "new seeds") -> str:
     """``10 new seeds (2.7 h) would give about ± 2.0 points``, or ``3, 5 or 10 new seeds ...`` with a width for each."""
-    times = [rough_duration(each.seconds) for each in options if each.seconds]
-    time = f" ({listed(times, 'or')})" if any(round((each.seconds or 0) / 60) for each in options) else ""
-    return f"{listed((each.seeds for each in options), 'or')} {what}{time} would give about {listed(widths, 'or')}"
+    times = [rough_duration(option.seconds) for option in options if option.seconds]
+    time = f" ({listed(times, 'or')})" if any(round((option.seconds or 0) / 60) for option in options) else ""
+    counts = listed((option.seeds for option in options), "or")
+    return f"{counts} {seeds_label}{time} would give about {listed(widths, 'or')}"
 
 
-def plus_minus(half_width: float, written: str, unit: str) -> str:
-    """``± 2.0 points``, or ``± 25%`` for a ratio. written: the half width as a number in `unit`."""
-    return f"{PLUS_MINUS} {exp(half_width) - 1:.0%}" if unit == LOG_RATIO else f"{PLUS_MINUS} {written} {unit}".strip()
+def plus_minus(half_width: float, formatted: str, unit: str) -> str:
+    """``± 2.0 points``, or ``± 25%`` for a ratio. formatted: the half width as a number in `unit`."""
+    return (
+        f"{PLUS_MINUS} {exp(half_width) - 1:.0%}" if unit == LOG_RATIO else f"{PLUS_MINUS} {formatted} {unit}".strip()
+    )
 
 
-def most_seeds(difference: PairedDifference, options: Sequence[NewSeeds], what: str) -> str:
-    """`would_give` for the largest of the options of a comparison."""
-    half = options[-1].half_width
-    return would_give(options[-1:], [plus_minus(half, in_points(difference, half, ""), unit_of(difference))], what)
+def most_seeds(difference: PairedDifference, options: Sequence[NewSeeds], seeds_label: str) -> str:
+    """Describes the interval that the option with the most seeds would give."""
+    half_width = options[-1].half_width
+    return would_give(
+        options[-1:], [plus_minus(half_width, in_points(difference, half_width, ""), unit_of(difference))], seeds_label
+    )

@@ -44,7 +44,7 @@ class ByProblem:
                 self._histories.among([of, against]), Endpoint("", endpoint.unit, key, late), [[of, against]]
             )
             first, second = (
-                self._of_run(run, key, measured[run]) if run in measured else None for run in (of, against)
+                self._read_run_results(run, key, measured[run]) if run in measured else None for run in (of, against)
             )
             if first is None or second is None:
                 return None
@@ -60,7 +60,7 @@ class ByProblem:
         low, high = map(as_float, overall.interval())
         return OverProblems(low, high, overall.n, by_position)
 
-    def _of_run(self, run: str, key: str, measured: Measurement) -> pd.Series[float] | None:
+    def _read_run_results(self, run: str, key: str, measured: Measurement) -> pd.Series[float] | None:
         """The results whose mean is the run's compared value: those of its late steps, or of its final result."""
         by_step = self._results.of(run, key)
         if not by_step:

@@ -32,7 +32,12 @@ def unit_of(difference: PairedDifference) -> str:
 
 
 def in_points(difference: PairedDifference, value: float, sign: str = "+") -> str:
-    """A number of this comparison with one decimal, or with two if it would look like 0. Others keep their unit."""
-    if (point := per_point(difference)) is None:
+    """Formats an accuracy in points, with one decimal, or two if it would look like 0.
+
+    Other metrics keep their unit.
+    """
+    if (point_size := per_point(difference)) is None:
         return written(difference, value, 3, sign)
-    return f"{value / point:{sign}.{2 if 0.005 <= abs(value / point) < 0.05 else 1}f}"
+    points = value / point_size
+    decimals = 2 if 0.005 <= abs(points) < 0.05 else 1
+    return f"{points:{sign}.{decimals}f}"

@@ -51,25 +51,35 @@ class Provenance(NamedTuple):
 
 
 def provenance(pool: Runs) -> Mapping[str, Provenance]:
-    """By run_id. Copies of the untrained model that minrl has added have none."""
+    """The provenance of each run, by run_id. Copies of the untrained model that minrl has added have none."""
     sources = pool.pooled_from or (pool,)
-    return pool.cached(Provenance, lambda: {run: each for it in sources for run, each in _of_source(it).items()})
+    return pool.cached(
+        Provenance, lambda: {run: recorded for source in sources for run, recorded in _of_source(source).items()}
+    )
 
 
 def _of_source(source: Runs) -> dict[str, Provenance]:
     plan = imported_plan(source)
-    is_minrls = not is_imported(source) and not is_custom(source)
-    names = [name for name in source.runs.columns if (_may_change_scores(name) if is_minrls else _is_described(name))]
-    logged_as = {ours: theirs for theirs, ours in plan.get("names", {}).items()}
+    uses_minrl_trainer = not is_imported(source) and not is_custom(source)
+    names = [
+        name
+        for name in source.runs.columns
+        if (_may_change_scores(name) if uses_minrl_trainer else _is_described(name))
+    ]
+    logged_as = {minrl_name: original for original, minrl_name in plan.get("names", {}).items()}
     columns = [column_as_written(name, source.read_column(name)) for name in names]
     # Runs from before these settings existed have sampled with their defaults.
-    before = {"rollout.temperature": "1", "evaluation.top_p": "1"} if is_minrls and "task.name" in names else {}
+    former_defaults = (
+        {"rollout.temperature": "1", "evaluation.top_p": "1"} if uses_minrl_trainer and "task.name" in names else {}
+    )
     by_run = {}
     for run, *values in zip(source.read_column("run_id"), *columns, strict=True):
-        settings = {name: value for name, value in zip(names, values, strict=True) if is_minrls or value != NOT_SET}
+        settings = {
+            name: value for name, value in zip(names, values, strict=True) if uses_minrl_trainer or value != NOT_SET
+        }
         flags = plan.get("reported", {}).get(run, ""), run in plan.get("averaged", ())
         by_run[run] = Provenance(
-            {**before, **settings, **plan.get("settings", {}), **plan.get("evaluations", {}).get(run, {})},
+            {**former_defaults, **settings, **plan.get("settings", {}), **plan.get("evaluations", {}).get(run, {})},
             not is_imported(source),
             logged_as,
             *flags,
@@ -136,11 +146,11 @@ def _logged_ids(pool: Runs, key: str) -> Mapping[tuple[str, int], frozenset[str]
         if rows.empty:
             return {}
         distinct: dict[frozenset[str], frozenset[str]] = {}  # most evaluations can share one set in memory
-        by_place = {}
+        by_run_and_step = {}
         for (run, step), column in rows[rows["key"] == key].groupby(["run_id", "step"])["problem_id"]:
             ids = frozenset(column)
-            by_place[str(run), int(str(step))] = distinct.setdefault(ids, ids)
-        return by_place
+            by_run_and_step[str(run), int(str(step))] = distinct.setdefault(ids, ids)
+        return by_run_and_step
 
     return pool.cached((_logged_ids, key), read)
 

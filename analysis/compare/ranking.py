@@ -78,9 +78,11 @@ def rankings(
             f"{len(others) + 1:,} variants are above the limit of {VARIANTS:,} in one table. Compare two with "
             "--of and --against, or name the column of variants with --variant if these are problems or runs"
         )
-    ranked = iter(corrected([comparisons.attempt(it, against, name, at) for name in endpoints for it in others]))
+    ranked = iter(
+        corrected([comparisons.attempt(variant, against, name, at) for name in endpoints for variant in others])
+    )
     return {
-        name: sorted((next(ranked) for _ in others), key=lambda each: -_gain(each.difference)) for name in endpoints
+        name: sorted((next(ranked) for _ in others), key=lambda result: -_gain(result.difference)) for name in endpoints
     }
 
 
@@ -93,13 +95,17 @@ def main_rankings(comparisons: Comparisons, against: Side, of: Side | None = Non
 
 def corrected(differences: Sequence[PairedDifference]) -> list[Ranked]:
     """The differences in the same order, corrected for the number of those that have a pair of runs."""
-    compared = [each for each in differences if each.n]
-    both = zip(holm([each.p for each in compared]), holm([each.unchecked_p for each in compared]), strict=True)
+    compared = [difference for difference in differences if difference.n]
+    adjusted_p_values = zip(
+        holm([difference.p for difference in compared]),
+        holm([difference.unchecked_p for difference in compared]),
+        strict=True,
+    )
     ranked = []
-    for each in differences:
-        p, unchecked = next(both) if each.n else (1.0, 1.0)
-        is_in_doubt = each.doubt is Doubt.reversal or (each.doubt is not None and unchecked < ALPHA <= p)
-        ranked.append(Ranked(each, float(p), is_in_doubt))
+    for difference in differences:
+        p, unchecked = next(adjusted_p_values) if difference.n else (1.0, 1.0)
+        is_in_doubt = difference.doubt is Doubt.reversal or (difference.doubt is not None and unchecked < ALPHA <= p)
+        ranked.append(Ranked(difference, float(p), is_in_doubt))
     return ranked
 
 
@@ -120,43 +126,43 @@ def sentences(
     sizes: includes the differences. A page that shows them in a picture leaves them out.
     """
 
-    def with_size(difference: PairedDifference) -> str:
+    def format_variant(difference: PairedDifference) -> str:
         if not sizes:
             return names[difference.of]
         text = size(difference) if intervals and difference.is_tested else written(difference, difference.effect, 3)
         return f"{names[difference.of]} ({text})"
 
-    with_limits = [_sentence(ranked, names, with_size, intervals) for ranked in by_endpoint]
-    last = max((at for at, (_, limit) in enumerate(with_limits) if limit), default=None)
-    return [f"{text} {limit}." if at == last else text for at, (text, limit) in enumerate(with_limits)]
+    summaries = [_sentence(ranked, names, format_variant, intervals) for ranked in by_endpoint]
+    last = max((index for index, (_, caveat) in enumerate(summaries) if caveat), default=None)
+    return [f"{text} {caveat}." if index == last else text for index, (text, caveat) in enumerate(summaries)]
 
 
 def are_single(ranked: Sequence[Ranked]) -> bool:
     """Whether every compared variant has only one run."""
-    return all(is_single(each.difference.accounts) for each in ranked if each.difference.n)
+    return all(is_single(result.difference.accounts) for result in ranked if result.difference.n)
 
 
 def _sentence(
-    ranked: Sequence[Ranked], names: Mapping[str, str], with_size: WithSize, intervals: bool
+    ranked: Sequence[Ranked], names: Mapping[str, str], format_variant: WithSize, intervals: bool
 ) -> tuple[str, str]:
     """The finding, and what its runs cannot show; "" if they allow a test."""
     first = ranked[0].difference
     against = names[first.against]
     endpoint = first.endpoint
-    plain = [each for each in ranked if each.difference.untested is None and not each.is_in_doubt]
-    tested = [each for each in plain if each.difference.is_tested]
-    exceptions = _exceptions(ranked, names, with_size)
-    if plain and not any(each.difference.is_tested for each in ranked):
-        parts = [_both_sides(plain, names, with_size), *_beyond_noise(plain, names), *exceptions]
-        limit = SINGLE if are_single(plain) else TOO_FEW
+    regular = [result for result in ranked if result.difference.untested is None and not result.is_in_doubt]
+    tested = [result for result in regular if result.difference.is_tested]
+    exceptions = _exceptions(ranked, names, format_variant)
+    if regular and not any(result.difference.is_tested for result in ranked):
+        parts = [_both_sides(regular, names, format_variant), *_beyond_noise(regular, names), *exceptions]
+        caveat = SINGLE if are_single(regular) else TOO_FEW
     else:
-        untested = [each for each in plain if not each.difference.is_tested]
-        parts = _test_results(tested, exceptions, against, names, with_size, intervals)
-        parts += _too_few_runs(untested, with_size)
-        limit = ""
-    if collapsed := collapsed_variants([each.difference for each in ranked], names):
+        untested = [result for result in regular if not result.difference.is_tested]
+        parts = _test_results(tested, exceptions, against, names, format_variant, intervals)
+        parts += _too_few_runs(untested, format_variant)
+        caveat = ""
+    if collapsed := collapsed_variants([result.difference for result in ranked], names):
         parts.append(collapsed)
-    return f"In {endpoint}, {'; '.join(parts)}.", limit
+    return f"In {endpoint}, {'; '.join(parts)}.", caveat
 
 
 def _test_results(
@@ -164,88 +170,101 @@ def _test_results(
     exceptions: Sequence[str],
     against: str,
     names: Mapping[str, str],
-    with_size: WithSize,
+    format_variant: WithSize,
     intervals: bool,
 ) -> list[str]:
     """The clear differences, then the `exceptions`, then the differences that are not clear."""
-    clear = [each for each in tested if each.is_clear]
+    significant = [result for result in tested if result.is_clear]
     sides = {
-        "above": [each for each in clear if each.difference.effect > 0],
-        "below": [each for each in clear if each.difference.effect < 0],
+        "above": [result for result in significant if result.difference.effect > 0],
+        "below": [result for result in significant if result.difference.effect < 0],
     }
-    shown = [f"{_named(of, with_size)} {_are(len(of))} {side} {against}" for side, of in sides.items() if of]
+    shown = [
+        f"{_named(results, format_variant)} {_are(len(results))} {side} {against}"
+        for side, results in sides.items()
+        if results
+    ]
     parts = []
     if shown:
         parts.append(", and ".join(shown))
     parts += exceptions
-    rest = len(tested) - len(clear)
-    if rest and (clear or exceptions):
-        others = f"{rest} more {_are(rest)} not clearly different"
-        parts.append(others if clear else f"{others} from {against}")
-    elif rest:
-        one = _named(tested, with_size) if intervals else names[tested[0].difference.of]
-        subject = f"none of {rest} variants is" if rest > 1 else f"{one} is not"
+    num_unclear = len(tested) - len(significant)
+    if num_unclear and (significant or exceptions):
+        others = f"{num_unclear} more {_are(num_unclear)} not clearly different"
+        parts.append(others if significant else f"{others} from {against}")
+    elif num_unclear:
+        variant_label = _named(tested, format_variant) if intervals else names[tested[0].difference.of]
+        subject = f"none of {num_unclear} variants is" if num_unclear > 1 else f"{variant_label} is not"
         parts.append(f"{subject} clearly different from {against}")
     return parts
 
 
-def _too_few_runs(untested: Sequence[Ranked], with_size: WithSize) -> list[str]:
+def _too_few_runs(untested: Sequence[Ranked], format_variant: WithSize) -> list[str]:
     """How many variants have too few runs for a test, and which of them exceed the noise."""
     if not untested:
         return []
     verb = "has" if len(untested) == 1 else "have"
-    sized = {each.difference.of: with_size(each.difference) for each in untested}
-    return [f"{len(untested)} more {verb} too few runs for a test", *_beyond_noise(untested, sized)]
+    labels = {result.difference.of: format_variant(result.difference) for result in untested}
+    return [f"{len(untested)} more {verb} too few runs for a test", *_beyond_noise(untested, labels)]
 
 
 def _beyond_noise(ranked: Sequence[Ranked], names: Mapping[str, str]) -> list[str]:
     """For differences without a test: which exceed the spread of repeats, or their interval over problems."""
-    differences = [each.difference for each in ranked]
-    ranges = [(each.of, abs(each.effect) > each.repeat_range) for each in differences if each.repeated]
+    differences = [result.difference for result in ranked]
+    ranges = [
+        (difference.of, abs(difference.effect) > difference.repeat_range)
+        for difference in differences
+        if difference.repeated
+    ]
     models = [
-        (each.of, interval.low > 0 or interval.high < 0) for each in differences if (interval := each.over_problems)
+        (difference.of, interval.low > 0 or interval.high < 0)
+        for difference in differences
+        if (interval := difference.over_problems)
     ]
     parts = []
-    for members, than in ((ranges, "repeats do"), (models, "the choice of problems explains")):
-        if far := [names[variant] for variant, is_far in members if is_far]:
-            named = listed(far) if len(far) <= _NAMED + 1 else few(far, _NAMED)
-            verb = "differs" if len(far) == 1 else "differ"
-            parts.append(f"{named} {verb} by more than {than}")
+    for members, noise_text in ((ranges, "repeats do"), (models, "the choice of problems explains")):
+        if beyond_noise := [names[variant] for variant, is_far in members if is_far]:
+            listing = listed(beyond_noise) if len(beyond_noise) <= _NAMED + 1 else few(beyond_noise, _NAMED)
+            verb = "differs" if len(beyond_noise) == 1 else "differ"
+            parts.append(f"{listing} {verb} by more than {noise_text}")
         elif members:
             subject = f"{names[members[0][0]]} does not differ" if len(members) == 1 else "none of them differs"
-            parts.append(f"{subject} by more than {than}")
+            parts.append(f"{subject} by more than {noise_text}")
     return parts
 
 
-def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], with_size: WithSize) -> list[str]:
+def _exceptions(ranked: Sequence[Ranked], names: Mapping[str, str], format_variant: WithSize) -> list[str]:
     """Names the differences in doubt, and the variants that have no test for another reason than few runs."""
     against = names[ranked[0].difference.against]
     parts = []
-    for doubt in dict.fromkeys(each.difference.doubt for each in ranked if each.is_in_doubt):
-        doubted = [each for each in ranked if each.is_in_doubt and each.difference.doubt is doubt]
-        named = _named(doubted, with_size)
+    for doubt in dict.fromkeys(result.difference.doubt for result in ranked if result.is_in_doubt):
+        doubted = [result for result in ranked if result.is_in_doubt and result.difference.doubt is doubt]
+        listing = _named(doubted, format_variant)
         if len(doubted) == 1:
-            parts.append(f"the difference of {named} depends on {doubt}")
+            parts.append(f"the difference of {listing} depends on {doubt}")
         else:
-            parts.append(f"the differences of {named} depend on {doubt}")
-    untested = [each.difference for each in ranked if each.difference.untested is not None]
-    for mark in dict.fromkeys(each.failure.mark for each in untested if each.failure):
-        failed = [names[each.of] for each in untested if each.failure and each.failure.mark == mark]
+            parts.append(f"the differences of {listing} depend on {doubt}")
+    untested = [result.difference for result in ranked if result.difference.untested is not None]
+    for mark in dict.fromkeys(difference.failure.mark for difference in untested if difference.failure):
+        failed = [
+            names[difference.of] for difference in untested if difference.failure and difference.failure.mark == mark
+        ]
         parts.append(f"there is no test of {listed(failed)} ({mark})")
-    if alone := [names[each.of] for each in untested if not each.n]:
-        parts.append(f"{listed(alone)} cannot be compared with {against}")
+    if without_pairs := [names[difference.of] for difference in untested if not difference.n]:
+        parts.append(f"{listed(without_pairs)} cannot be compared with {against}")
     return parts
 
 
-def _both_sides(ranked: Sequence[Ranked], names: Mapping[str, str], with_size: WithSize) -> str:
+def _both_sides(ranked: Sequence[Ranked], names: Mapping[str, str], format_variant: WithSize) -> str:
     """The variants above and below the baseline, with the largest differences first."""
-    against, parts = names[ranked[0].difference.against], []
-    differences = sorted((each.difference for each in ranked), key=lambda each: -abs(each.effect))
+    against = names[ranked[0].difference.against]
+    parts = []
+    differences = sorted((result.difference for result in ranked), key=lambda difference: -abs(difference.effect))
     for side, sign in (("above", 1), ("equal to", 0), ("below", -1)):
-        if of := [each for each in differences if _sign(each) == sign]:
-            named = [with_size(each) if sign else names[each.of] for each in of]
-            named = named if len(of) <= _NAMED + 1 else [*named[:_NAMED], f"{len(of) - _NAMED} more"]
-            parts.append(f"{listed(named)} {_are(len(of))} {side} {against}")
+        if on_side := [difference for difference in differences if _sign(difference) == sign]:
+            labels = [format_variant(difference) if sign else names[difference.of] for difference in on_side]
+            labels = labels if len(on_side) <= _NAMED + 1 else [*labels[:_NAMED], f"{len(on_side) - _NAMED} more"]
+            parts.append(f"{listed(labels)} {_are(len(on_side))} {side} {against}")
     return "; ".join(parts)
 
 
@@ -255,8 +274,8 @@ def _sign(difference: PairedDifference) -> int:
     return (rounded > 0) - (rounded < 0)
 
 
-def _named(ranked: Sequence[Ranked], with_size: WithSize) -> str:
-    return listed(with_size(each.difference) for each in ranked)
+def _named(ranked: Sequence[Ranked], format_variant: WithSize) -> str:
+    return listed(format_variant(result.difference) for result in ranked)
 
 
 def _are(count: int) -> str:

@@ -29,15 +29,17 @@ Record = dict[str, Any]
 def of_table(comparisons: Comparisons, columns: Sequence[Column], warnings: Sequence[str]) -> Record:
     """Every variant minus the baseline, from `beside`. In "comparisons", the main result comes first."""
     against = columns[0].ranked[0].difference.against
-    main = [each for column in columns if column.is_headline for each in column.ranked] or columns[0].ranked
+    main = [result for column in columns if column.is_headline for result in column.ranked] or columns[0].ranked
     entries = []
     for column in columns:
-        for each in column.ranked:
-            step = next_step(each, comparisons.seconds(*each.difference.sides[0], *each.difference.sides[1]))
-            heading = {"verdict": _verdict(each), "metric": each.difference.metric, "is_main": column.is_headline}
-            corrected = {"p_corrected": each.p if each.difference.is_tested else None}
-            corrected["is_better"] = {"better": True, "worse": False}.get(each.verdict)
-            entries.append(heading | _difference(comparisons, each.difference) | corrected | {"next_step": _step(step)})
+        for result in column.ranked:
+            step = next_step(result, comparisons.seconds(*result.difference.sides[0], *result.difference.sides[1]))
+            heading = {"verdict": _verdict(result), "metric": result.difference.metric, "is_main": column.is_headline}
+            corrected = {"p_corrected": result.p if result.difference.is_tested else None}
+            corrected["is_better"] = {"better": True, "worse": False}.get(result.verdict)
+            entries.append(
+                heading | _difference(comparisons, result.difference) | corrected | {"next_step": _step(step)}
+            )
     verdict = _verdict(main[0]) if len(main) == 1 else None
     document = _document(verdict, 0, comparisons, against, entries, most_useful(comparisons, main), warnings)
     ablation = measure_ablation(comparisons, columns[0])
@@ -58,13 +60,13 @@ def _part(effect: PartEffect) -> Record:
 
 
 def of_requirements(
-    comparisons: Comparisons, against: str, tested: Sequence[RequirementResult], warnings: Sequence[str]
+    comparisons: Comparisons, against: str, results: Sequence[RequirementResult], warnings: Sequence[str]
 ) -> Record:
     """The record of the gate, with one entry in "comparisons" for each requirement."""
-    answer = overall(tested)
-    deciding = next(each for each in tested if each.answer is answer)
-    warnings = [*warnings, *(line for each in tested for line in require.warnings(each))]
-    entries = [_requirement(comparisons, each) for each in tested]
+    answer = overall(results)
+    deciding = next(result for result in results if result.answer is answer)
+    warnings = [*warnings, *(line for result in results for line in require.warnings(result))]
+    entries = [_requirement(comparisons, result) for result in results]
     step = require.next_step(deciding)
     return _document(_answer(deciding), int(answer), comparisons, against, entries, step, warnings)
 
@@ -103,41 +105,41 @@ def _verdict(ranked: Ranked) -> str:
     return "untested" if difference.n else "not_compared"
 
 
-def _answer(tested: RequirementResult) -> str:
-    if tested.answer is not Answer.opposite:
-        return tested.answer.name
-    if tested.flaws:
+def _answer(result: RequirementResult) -> str:
+    if result.answer is not Answer.opposite:
+        return result.answer.name
+    if result.flaws:
         return "incomplete"
-    if tested.collapses:
+    if result.collapses:
         return "collapsed"
-    if tested.difference.failure:
+    if result.difference.failure:
         return "not_comparable"
-    return "opposite" if tested.difference.is_tested else "alarm"
+    return "opposite" if result.difference.is_tested else "alarm"
 
 
-def _requirement(comparisons: Comparisons, tested: RequirementResult) -> Record:
-    requirement = tested.requirement
+def _requirement(comparisons: Comparisons, result: RequirementResult) -> Record:
+    requirement = result.requirement
     return {
-        "verdict": _answer(tested),
-        "metric": tested.difference.metric,
+        "verdict": _answer(result),
+        "metric": result.difference.metric,
         "requirement": str(requirement),
-        **_difference(comparisons, tested.difference),
-        "alarm_at": tested.alarm,
-        "incomplete": list(tested.flaws),
-        "unchanged_passes": tested.fit.passing if tested.fit and tested.difference.is_tested else None,
-        "next_step": _step(require.next_step(tested)),
+        **_difference(comparisons, result.difference),
+        "alarm_at": result.alarm,
+        "incomplete": list(result.flaws),
+        "unchanged_passes": result.fit.passing if result.fit and result.difference.is_tested else None,
+        "next_step": _step(require.next_step(result)),
     }
 
 
 def _difference(comparisons: Comparisons, difference: PairedDifference) -> Record:
     problems = difference.over_problems
-    without = difference.without_collapsed
-    made_up = without_seed(comparisons.runs)
-    ids = [each.run_id for each in difference.accounts if each.run_id]
+    without_collapsed = difference.without_collapsed
+    seedless_ids = without_seed(comparisons.runs)
+    ids = [run.run_id for run in difference.accounts if run.run_id]
     falls = Collapses(comparisons.histories.among(ids)).falls if ids else {}
-    runs = [_run(each, falls.get(str(each.run_id)), each.run_id in made_up) for each in difference.accounts]
-    of_runs = [each for each in difference.accounts if each.variant in difference.sides[0] and each.run_id]
-    collapsed = sum(each.collapse is not None for each in of_runs)
+    runs = [_run(run, falls.get(str(run.run_id)), run.run_id in seedless_ids) for run in difference.accounts]
+    variant_runs = [run for run in difference.accounts if run.variant in difference.sides[0] and run.run_id]
+    collapsed = sum(run.collapse is not None for run in variant_runs)
     ratio = difference.ratio
     return {
         "of": difference.of,
@@ -152,8 +154,8 @@ def _difference(comparisons: Comparisons, difference: PairedDifference) -> Recor
         "repeat_range": _number(difference.repeat_range),
         "over_problems": problems and {"interval": [problems.low, problems.high], "problems": problems.problems},
         "collapsed": collapsed,
-        "collapse_rate_at_most": highest_rate(collapsed, len(of_runs)) if difference.is_checked else None,
-        "without_collapsed": without and _estimate(without),
+        "collapse_rate_at_most": highest_rate(collapsed, len(variant_runs)) if difference.is_checked else None,
+        "without_collapsed": without_collapsed and _estimate(without_collapsed),
         "left_out": [run for run in runs if not run["used"]],
         "runs": [run for run in runs if run["used"]],
         "notes": [str(note) for note in difference.notes],
@@ -173,11 +175,11 @@ def _estimate(difference: PairedDifference) -> Record:
     return {"difference": _number(difference.effect), "interval": interval}
 
 
-def _run(run: Account, fall: Fall | None, is_made_up: bool) -> Record:
+def _run(run: Account, fall: Fall | None, lacks_seed: bool) -> Record:
     return {
         "variant": run.variant,
         "point": run.point,
-        "seed": None if is_made_up else run.seed,
+        "seed": None if lacks_seed else run.seed,
         "base": run.base,
         "condition": str(run.condition),
         "used": run.used,
@@ -190,7 +192,7 @@ def _run(run: Account, fall: Fall | None, is_made_up: bool) -> Record:
 def _step(step: NextStep | None) -> Record | None:
     if step is None:
         return None
-    return {"action": str(step.action), "text": step.text, "chances": [vars(each) for each in step.chances]}
+    return {"action": str(step.action), "text": step.text, "chances": [vars(forecast) for forecast in step.chances]}
 
 
 def _number(value: float) -> float | None:

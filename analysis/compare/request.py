@@ -52,7 +52,7 @@ class Direction(StrEnum):
 
 @dataclass(frozen=True)
 class Request:
-    """Asks for the mean of `of` minus the mean of `against` in each unit. It holds no results.
+    """Specifies a comparison: the mean of `of` minus the mean of `against` in each unit. It holds no results.
 
     of, against: variants. In a claim's test they are roles: the paper's names, which the claims file maps to variants.
     relevant: the smallest difference that matters, in the endpoint's unit; None for a description.
@@ -118,7 +118,9 @@ class Request:
     @property
     def endpoint_words(self) -> str:
         """``late held-out accuracy at lr = 0.001``."""
-        return self.measured.words + "".join(f" at {key.rsplit('.', 1)[-1]} = {it}" for key, it in self.at.items())
+        return self.measured.words + "".join(
+            f" at {key.rsplit('.', 1)[-1]} = {value}" for key, value in self.at.items()
+        )
 
     @property
     def pair(self) -> str:

@@ -112,7 +112,7 @@ class RequirementResult:
 
 
 def parse(text: str) -> Requirement:
-    """Raises `ConfigError` if the text has another form."""
+    """Parses a text such as ``accuracy >= -0.01``. Raises `ConfigError` if it has another form."""
     match = _FORM.fullmatch(text)
     if match is None:
         raise ConfigError(f"--require {text!r} must be METRIC >= NUMBER or METRIC <= NUMBER, as in 'accuracy >= -0.01'")
@@ -130,43 +130,49 @@ def judge(
     Raises `ConfigError` if `of` has more runs than that, if there is no pair of runs although none has failed, and for
     a margin that does not suit the metric's unit.
     """
-    comparisons, results = comparisons.with_options(trusts_names=False), []
-    sources = [each for each in comparisons.sources if of in set(each.runs["variant"])]
-    is_counted = runs is not None or all("trials" in (each.plan or {}) for each in sources)
-    for each in requirements:
-        difference = comparisons.attempt(of, against, each.metric)
-        new = _new_runs(difference)
-        absent = [(run, run.flaw) for run in new if run.condition is Status.not_run and not is_counted]
-        if any(run.unused == NO_PARTNER for run in new):  # pairs would leave out new runs
-            difference = comparisons.with_options(unpaired=True).attempt(of, against, each.metric)
-        flaws = (*_wrong_count(difference, runs), *described([*absent, *_flaws(comparisons, difference, each.metric)]))
+    comparisons = comparisons.with_options(trusts_names=False)
+    results = []
+    sources = [source for source in comparisons.sources if of in set(source.runs["variant"])]
+    is_counted = runs is not None or all("trials" in (source.plan or {}) for source in sources)
+    for requirement in requirements:
+        difference = comparisons.attempt(of, against, requirement.metric)
+        new_runs = _new_runs(difference)
+        absent = [(run, run.flaw) for run in new_runs if run.condition is Status.not_run and not is_counted]
+        if any(run.unused == NO_PARTNER for run in new_runs):  # pairs would leave out new runs
+            difference = comparisons.with_options(unpaired=True).attempt(of, against, requirement.metric)
+        flaws = (
+            *_wrong_count(difference, runs),
+            *described([*absent, *_flaws(comparisons, difference, requirement.metric)]),
+        )
         if not flaws or not (difference.n or _has_failed(difference)):
-            comparisons.difference(of, against, each.metric)  # raises if nothing can be compared
-        _check_margin(each, difference)
-        others = (it for it in difference.conditions if it.name != ALL_RUNS)
+            comparisons.difference(of, against, requirement.metric)  # raises if nothing can be compared
+        _check_margin(requirement, difference)
+        others = (condition for condition in difference.conditions if condition.name != ALL_RUNS)
         conditions = (*others, all_runs(is_counted, flaws))
-        tested = RequirementResult(each, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws)
-        tested = replace(tested, collapses=_new_collapses(comparisons, difference), is_counted=is_counted)
-        if not tested.collapses and tested.difference.failure is None:
-            tested = decided(each, tested.difference, len(requirements))
-            tested = _with_chances(tested, len(requirements), comparisons.seconds(of, against))
-            fit = fit_of(each, difference, comparisons.spread(against, each.metric))
-            cautions = tuple(_cautions(each, difference, requirements))
-            tested = replace(tested, fit=fit, is_counted=is_counted, cautions=cautions)
-        results.append(tested)
+        result = RequirementResult(
+            requirement, replace(difference, conditions=conditions), Answer.opposite, flaws=flaws
+        )
+        result = replace(result, collapses=_new_collapses(comparisons, difference), is_counted=is_counted)
+        if not result.collapses and result.difference.failure is None:
+            result = decided(requirement, result.difference, len(requirements))
+            result = _with_chances(result, len(requirements), comparisons.seconds(of, against))
+            fit = fit_of(requirement, difference, comparisons.spread(against, requirement.metric))
+            cautions = tuple(_cautions(requirement, difference, requirements))
+            result = replace(result, fit=fit, is_counted=is_counted, cautions=cautions)
+        results.append(result)
     return results
 
 
 def _new_runs(difference: PairedDifference) -> list[Account]:
-    return [each for each in difference.accounts if each.variant == difference.of]
+    return [run for run in difference.accounts if run.variant == difference.of]
 
 
 def _new_collapses(comparisons: Comparisons, difference: PairedDifference) -> tuple[str, ...]:
     """The collapsed runs of the new variant, unless as large a share of the baseline's has collapsed."""
-    new, new_runs = collapses_of(difference.accounts, difference.of)
-    new -= sum(_stays_ahead(comparisons, difference, run) for run in _new_runs(difference))
-    old, old_runs = collapses_of(difference.accounts, difference.against)
-    if not new or (old and new * old_runs <= old * new_runs):
+    new_collapses, new_runs = collapses_of(difference.accounts, difference.of)
+    new_collapses -= sum(_stays_ahead(comparisons, difference, run) for run in _new_runs(difference))
+    old_collapses, old_runs = collapses_of(difference.accounts, difference.against)
+    if not new_collapses or (old_collapses and new_collapses * old_runs <= old_collapses * new_runs):
         return ()
     return collapsed(_new_runs(difference))
 
@@ -199,10 +205,12 @@ def _check_margin(requirement: Requirement, difference: PairedDifference) -> Non
         raise ConfigError(f"--require '{requirement}' tests nothing, because {reason}: {advice}")
 
 
-def _cautions(requirement: Requirement, difference: PairedDifference, every: Sequence[Requirement]) -> Iterator[str]:
-    """Margins that are valid, but probably not meant."""
+def _cautions(
+    requirement: Requirement, difference: PairedDifference, requirements: Sequence[Requirement]
+) -> Iterator[str]:
+    """Yields warnings about margins that are valid, but probably a mistake."""
     metric, margin = requirement.metric, requirement.margin
-    sides = {each.at_least for each in every if each.metric == metric}
+    sides = {other.at_least for other in requirements if other.metric == metric}
     if difference.direction and sides == {difference.direction < 0}:
         better, sign = ("lower", "<=") if difference.direction < 0 else ("higher", ">=")
         yield f"{better} is better for {metric}, so any harm passes: did you mean {sign} {-margin:g}?"
@@ -226,26 +234,26 @@ def _wrong_count(difference: PairedDifference, expected: int | None) -> list[str
 
 def _flaws(comparisons: Comparisons, difference: PairedDifference, metric: str) -> Iterator[tuple[Account, str]]:
     """The runs of the new variant that have failed, are not used or lack values, each with the reason."""
-    baseline = [each for each in difference.accounts if each.variant == difference.against]
-    length = min((each.length for each in baseline if each.used), default=0)
-    usual = min((each.reported for each in baseline if each.run_id), default="")
+    baseline = [run for run in difference.accounts if run.variant == difference.against]
+    length = min((run.length for run in baseline if run.used), default=0)
+    baseline_status = min((run.reported for run in baseline if run.run_id), default="")
     unevaluated = _without_final(comparisons, difference, metric)
     lacking = _lacking(comparisons, difference)
-    for each in _new_runs(difference):
-        if each.condition is Status.not_run:
+    for run in _new_runs(difference):
+        if run.condition is Status.not_run:
             continue
-        if each.flaw not in ("", Status.on_target) and not each.reported == usual == "unfinished":
-            yield each, each.flaw
-        elif each.unused:
-            yield each, each.unused
-        elif each.gaps or each.thin:
-            yield each, "lacks values"
-        elif (1 + CLOSE) * each.length < length and not each.is_planned:
-            yield each, f"{each.length} steps, and {difference.against} has {length}"
-        elif each.run_id in lacking:
-            yield each, lacking[each.run_id]
-        elif each.run_id in unevaluated:
-            yield each, "no final evaluation; the metric `score` needs none"
+        if run.flaw not in ("", Status.on_target) and not run.reported == baseline_status == "unfinished":
+            yield run, run.flaw
+        elif run.unused:
+            yield run, run.unused
+        elif run.gaps or run.thin:
+            yield run, "lacks values"
+        elif (1 + CLOSE) * run.length < length and not run.is_planned:
+            yield run, f"{run.length} steps, and {difference.against} has {length}"
+        elif run.run_id in lacking:
+            yield run, lacking[run.run_id]
+        elif run.run_id in unevaluated:
+            yield run, "no final evaluation; the metric `score` needs none"
 
 
 def _lacking(comparisons: Comparisons, difference: PairedDifference) -> dict[str | None, str]:
@@ -254,22 +262,22 @@ def _lacking(comparisons: Comparisons, difference: PairedDifference) -> dict[str
         [str(run.run_id) for run in difference.accounts if run.variant == name and run.run_id]
         for name in (difference.against, difference.of)
     )
-    if not new or any(each.is_planned for each in _new_runs(difference)):
+    if not new or any(run.is_planned for run in _new_runs(difference)):
         return {}
     histories = comparisons.histories.among([*old, *new])
     endpoint = comparisons.measured(difference.metric)
     reasons: dict[str | None, str] = {}
     parts = {full_key(part.key, comparisons.runs.logged) for part in endpoint.each_part}
-    logged_as = {theirs for theirs, ours in comparisons.names.items() if ours in parts}
+    logged_as = {original for original, minrl_name in comparisons.names.items() if minrl_name in parts}
     benchmarks = find_other_benchmarks(parts | logged_as, comparisons.runs.logged)
     for key in comparisons.runs.logged:
         is_benchmark = key in benchmarks and difference.metric not in comparisons.benchmarks.values()
         if is_benchmark or _TRAINING_METRIC.fullmatch(key):
             status = statuses(histories, endpoint_of(METRIC + key))
-            broken = [Status.ended_early, Status.diverged]
+            failing_statuses = [Status.ended_early, Status.diverged]
             if is_benchmark and all(status[run] is Status.complete for run in old):
-                broken.append(Status.no_value)
-            reasons |= {run: f"{key} is missing or ends early" for run in new if status[run] in broken}
+                failing_statuses.append(Status.no_value)
+            reasons |= {run: f"{key} is missing or ends early" for run in new if status[run] in failing_statuses}
     return reasons
 
 
@@ -284,95 +292,100 @@ def _without_final(comparisons: Comparisons, difference: PairedDifference, metri
     of, against = difference.of, difference.against
     if comparisons.endpoint(metric) != "score" or comparisons.endpoint(metric, against) not in EVALUATED_AFTER:
         return set()
-    final = [each for each in comparisons.attempt(of, against, "final_score").accounts if each.run_id]
-    new = {each.run_id: each.condition is Status.complete for each in final if each.variant == of}
+    final = [run for run in comparisons.attempt(of, against, "final_score").accounts if run.run_id]
+    has_final_by_run = {run.run_id: run.condition is Status.complete for run in final if run.variant == of}
     table = comparisons.runs.runs
     planned = table[table["variant"] == of].get("evaluation.final_k")
-    is_due = any(new.values()) or (planned is not None and planned.notna().any())
-    return {run for run, has in new.items() if is_due and not has}
+    is_due = any(has_final_by_run.values()) or (planned is not None and planned.notna().any())
+    return {run for run, has_final in has_final_by_run.items() if is_due and not has_final}
 
 
-def overall(tested: Sequence[RequirementResult]) -> Answer:
+def overall(results: Sequence[RequirementResult]) -> Answer:
     """All requirements must hold. One whose opposite holds is enough to fail."""
-    answers = {each.answer for each in tested}
-    return next((each for each in (Answer.opposite, Answer.undecided) if each in answers), Answer.shown)
+    answers = {result.answer for result in results}
+    return next((answer for answer in (Answer.opposite, Answer.undecided) if answer in answers), Answer.shown)
 
 
-def decided(requirement: Requirement, difference: PairedDifference, several: int = 1) -> RequirementResult:
-    """The answer for complete runs. several: the number of requirements."""
+def decided(requirement: Requirement, difference: PairedDifference, num_requirements: int = 1) -> RequirementResult:
+    """Tests a requirement on complete runs. The test of its opposite is corrected for `num_requirements`."""
     estimate = difference.estimate
     assert estimate is not None
-    tested = RequirementResult(requirement, difference, Answer.undecided)
-    tests = _tests(requirement, several)
+    result = RequirementResult(requirement, difference, Answer.undecided)
+    tests = _tests(requirement, num_requirements)
     if not (difference.is_tested or difference.method is Method.repeats):
-        return tested
+        return result
     if not difference.is_tested:
-        beyond = as_float(estimate.interval(1 - 2 * ALPHA / several)[1] - estimate.mean)
-        tested = replace(tested, alarm=requirement.margin + (-beyond if requirement.at_least else beyond))
+        half_width = as_float(estimate.interval(1 - 2 * ALPHA / num_requirements)[1] - estimate.mean)
+        result = replace(result, alarm=requirement.margin + (-half_width if requirement.at_least else half_width))
         del tests[Answer.shown]
     # A gain at one value of an axis does not excuse a loss on average.
     on_average = replace(estimate, checks=tuple(check for check in estimate.checks if check.doubt != Doubt.reversal))
     for answer, p_value in tests.items():
         if p_value(on_average if answer is Answer.opposite else estimate) <= ALPHA:
-            return replace(tested, answer=answer)
+            return replace(result, answer=answer)
         if p_value(estimate.unchecked) <= ALPHA:
-            return replace(tested, doubt=doubt_of(estimate, p_value), all_doubts=tuple(estimate.list_doubts(p_value)))
-    return tested
+            return replace(result, doubt=doubt_of(estimate, p_value), all_doubts=tuple(estimate.list_doubts(p_value)))
+    return result
 
 
-def _tests(requirement: Requirement, several: int) -> dict[Answer, Callable[[Estimate], Array]]:
+def _tests(requirement: Requirement, num_requirements: int) -> dict[Answer, Callable[[Estimate], Array]]:
     """The p-value of each answer. One failed requirement is enough to fail, so each opposite gets its share of 5%."""
     margin = requirement.margin
     if requirement.at_least:
         return {
             Answer.shown: lambda estimate: estimate.above(margin),
-            Answer.opposite: lambda estimate: several * estimate.below(margin),
+            Answer.opposite: lambda estimate: num_requirements * estimate.below(margin),
         }
     return {
         Answer.shown: lambda estimate: estimate.below(margin),
-        Answer.opposite: lambda estimate: several * estimate.above(margin),
+        Answer.opposite: lambda estimate: num_requirements * estimate.above(margin),
     }
 
 
-def _with_chances(tested: RequirementResult, several: int, seconds: float | None) -> RequirementResult:
+def _with_chances(result: RequirementResult, num_requirements: int, seconds: float | None) -> RequirementResult:
     """Adds `chances`, with the power to reach a decision on an unchanged trainer. seconds: as in `forecast`."""
-    estimate, requirement = tested.difference.estimate, tested.requirement
-    if estimate is None or tested.answer is not Answer.undecided or tested.doubt or tested.difference.untested:
-        return tested
-    adds = tested.difference.is_tested and is_interim(estimate, tested.difference.n)
+    estimate, requirement = result.difference.estimate, result.requirement
+    if estimate is None or result.answer is not Answer.undecided or result.doubt or result.difference.untested:
+        return result
+    adds = result.difference.is_tested and is_interim(estimate, result.difference.n)
     # If the requirement asks for a gain, an unchanged trainer shows its opposite.
     wants_gain = requirement.margin > 0 if requirement.at_least else requirement.margin < 0
-    options = forecast(tested.difference, seconds, requirement.margin, ALPHA / several if wants_gain else ALPHA, adds)
-    return replace(tested, chances=options, adds=adds)
+    options = forecast(
+        result.difference, seconds, requirement.margin, ALPHA / num_requirements if wants_gain else ALPHA, adds
+    )
+    return replace(result, chances=options, adds=adds)
 
 
 def fit_of(requirement: Requirement, difference: PairedDifference, sd: float) -> Fit | None:
-    """None if the baseline's runs show no spread, or if the requirement asks for a gain."""
+    """Estimates how well the margin suits a baseline with the standard deviation `sd`.
+
+    None if the baseline's runs show no spread, or if the requirement asks for a gain.
+    """
     estimate = difference.estimate
-    allowed = -requirement.margin if requirement.at_least else requirement.margin
-    if estimate is None or not estimate.df or not sd > 0 or allowed < 0:
+    allowed_drop = -requirement.margin if requirement.at_least else requirement.margin
+    if estimate is None or not estimate.df or not sd > 0 or allowed_drop < 0:
         return None
     se = sd * np.sqrt(sum(1 / count for count in difference.counts))
     if difference.method is Method.paired:  # pairing may remove much of the spread
         se = min(se, as_float(estimate.se))
-    return fit_for(allowed, sd, se, estimate.df) if se else None
+    return fit_for(allowed_drop, sd, se, estimate.df) if se else None
 
 
-def fit_for(allowed: float, sd: float, se: float, df: float) -> Fit:
-    """allowed: the accepted loss. se, df: of the difference."""
-    enough = float(se * shift_needed(df))
-    return Fit(sd, power_at(allowed / se, df), enough, allowed + enough)
+def fit_for(allowed_drop: float, sd: float, se: float, df: float) -> Fit:
+    """The power of a gate that accepts a drop of `allowed_drop`. `se` and `df` are those of the difference."""
+    needed_margin = float(se * shift_needed(df))
+    return Fit(sd, power_at(allowed_drop / se, df), needed_margin, allowed_drop + needed_margin)
 
 
-def lines(tested: RequirementResult) -> list[str]:
+def lines(result: RequirementResult) -> list[str]:
     """The answer, then its limits and what to do."""
-    difference = tested.difference
-    margin = tested.requirement.margin
+    difference = result.difference
+    margin = result.requirement.margin
     of = difference.of
     against = difference.against
-    heading = f"{tested.requirement}{difference.budget.at_equal}"
+    heading = f"{result.requirement}{difference.budget.at_equal}"
     texts: list[str] = []
-    for reason, details in _describe_failures(tested):
+    for reason, details in _describe_failures(result):
         texts.append(f"Also, {reason}" if texts else f"{heading}: failed, because {reason}")
         texts += [f"  {line}" for line in details]
     if texts:
@@ -383,44 +396,46 @@ def lines(tested: RequirementResult) -> list[str]:
     runs = f"{difference.n} seeds" if is_paired else "{} and {} runs".format(*difference.counts)
     if difference.until is not None:
         runs += f", up to step {difference.until}"
-    texts = [f"{heading}: {_answer(tested)} ({', '.join(filter(None, (size, interval, runs)))})"]
-    if tested.answer is Answer.undecided and tested.alarm is not None:
-        side = "below" if tested.requirement.at_least else "above"
-        alarm = written(difference, tested.alarm)
+    texts = [f"{heading}: {_answer(result)} ({', '.join(filter(None, (size, interval, runs)))})"]
+    if result.answer is Answer.undecided and result.alarm is not None:
+        side = "below" if result.requirement.at_least else "above"
+        alarm = written(difference, result.alarm)
         texts.append(f"  Fewer than {LEAST} runs cannot pass. The alarm is raised {side} {alarm}.")
-    if step := next_step(tested):
+    if step := next_step(result):
         texts.append(f"  Next: {step.text}")
     elif difference.is_tested and difference.low < margin < difference.high:
         texts.append(f"  The test is one-sided, so it can decide although the two-sided interval includes {margin:g}.")
-    return [*texts, *(f"  warning: {line}" for line in warnings(tested))]
+    return [*texts, *(f"  warning: {line}" for line in warnings(result))]
 
 
-def _describe_failures(tested: RequirementResult) -> Iterator[tuple[str, Sequence[str]]]:
+def _describe_failures(result: RequirementResult) -> Iterator[tuple[str, Sequence[str]]]:
     """Every reason why the requirement fails without a test, with its details."""
-    difference = tested.difference
+    difference = result.difference
     of = difference.of
-    if tested.flaws:
-        details = list(tested.flaws)
+    if result.flaws:
+        details = list(result.flaws)
         if any(run.condition is Status.not_run for run in _new_runs(difference)):
             details.append(f"If {of} is meant to have fewer runs than {difference.against}, give --expect-runs.")
         yield f"runs of {of} are not complete", details
-    if tested.collapses:
-        yield f"runs of {of} have collapsed", tested.collapses
+    if result.collapses:
+        yield f"runs of {of} have collapsed", result.collapses
     if failure := failing(condition for condition in difference.conditions if condition.name != ALL_RUNS):
         yield f"{failure}.", ()
 
 
-def _answer(tested: RequirementResult) -> str:
-    if tested.alarm is not None:
-        return "alarm" if tested.answer is Answer.opposite else "undecided, no alarm"
-    if tested.doubt is not None:
-        return f"undecided, because it depends on {' and on '.join(tested.all_doubts)}"
-    return "the opposite is shown" if tested.answer is Answer.opposite else tested.answer.name
+def _answer(result: RequirementResult) -> str:
+    if result.alarm is not None:
+        return "alarm" if result.answer is Answer.opposite else "undecided, no alarm"
+    if result.doubt is not None:
+        return f"undecided, because it depends on {' and on '.join(result.all_doubts)}"
+    return "the opposite is shown" if result.answer is Answer.opposite else result.answer.name
 
 
-def warnings(tested: RequirementResult) -> list[str]:
+def warnings(result: RequirementResult) -> list[str]:
     """Whether the margin is too small for the spread of the baseline, and whether a run may be missing."""
-    difference, fit, texts = tested.difference, tested.fit, list(tested.cautions)
+    difference = result.difference
+    fit = result.fit
+    texts = list(result.cautions)
     of, against = difference.of, difference.against
     if fit is not None and fit.is_too_small:
         sd, margin, noticed = (written(difference, value, 3, "") for value in (fit.sd, fit.margin, fit.noticed))
@@ -428,37 +443,39 @@ def warnings(tested: RequirementResult) -> list[str]:
             effect = f"an unchanged trainer passes only {fit.passing:.0%} of such jobs"
             remedy = f"A margin of {margin} would let {POWER:.0%} pass"
         else:
-            effect = f"only a loss of {noticed} raises the alarm in {POWER:.0%} of such jobs"
-            remedy = "More runs notice smaller losses"
+            effect = f"only a regression of {noticed} raises the alarm in {POWER:.0%} of such jobs"
+            remedy = "More runs detect smaller regressions"
         texts.append(f"the margin is small for the spread of {against} (standard deviation {sd}): {effect}. {remedy}.")
-    if not tested.is_counted and not tested.flaws and difference.counts[0] < difference.counts[1]:
+    if not result.is_counted and not result.flaws and difference.counts[0] < difference.counts[1]:
         runs = plural(difference.counts[0], "run")
         texts.append(f"{of} has {runs}. A run that crashed without a log is noticed only with --expect-runs.")
     return texts
 
 
-def next_step(tested: RequirementResult) -> NextStep | None:
-    """None if a test has decided the requirement."""
-    difference = tested.difference
-    if tested.flaws:
+def next_step(result: RequirementResult) -> NextStep | None:
+    """Suggests what to do about a requirement; None if a test has decided it."""
+    difference = result.difference
+    if result.flaws:
         return NextStep(Action.inspect, f"find out why runs of {difference.of} are not complete.")
-    if tested.collapses:
+    if result.collapses:
         return NextStep(Action.inspect, f"find out why runs of {difference.of} collapsed.")
     if difference.failure is not None:
         return NextStep(Action.evaluate, f"{difference.failure.remedy}.")
-    if tested.answer is not Answer.undecided:
+    if result.answer is not Answer.undecided:
         remedy = f"look at the runs of {difference.of}, and repeat them."
         return None if difference.is_tested else NextStep(Action.inspect, remedy)
-    if tested.doubt is not None:
-        return NextStep(Action.inspect, f"the answer depends on {tested.doubt}: {tested.doubt.remedy}.")
+    if result.doubt is not None:
+        return NextStep(Action.inspect, f"the answer depends on {result.doubt}: {result.doubt.remedy}.")
     if not difference.is_tested:
-        return NextStep(Action.repeat, repeats_needed(difference), tested.chances)
-    if not tested.chances or difference.estimate is None:
+        return NextStep(Action.repeat, repeats_needed(difference), result.chances)
+    if not result.chances or difference.estimate is None:
         return NextStep(Action.repeat, "the differences are all equal, so a decision needs 5 seeds and a margin.")
-    most = tested.chances[-1]
-    gives = most_seeds(difference, tested.chances, f"{'more' if tested.adds else 'new'} seeds of both")
-    if most.chance < WORTH:
-        return NextStep(Action.stop, f"report the interval: {gives}, too wide for this margin.", tested.chances)
-    if not tested.adds and not is_narrower(design(difference.estimate, most.seeds), difference.estimate):
-        return NextStep(Action.stop, f"report the interval: {gives}.", tested.chances)
-    return NextStep(Action.new_seeds, f"{gives}." if tested.adds else f"{gives}. {ALONE}", tested.chances)
+    largest = result.chances[-1]
+    forecast_text = most_seeds(difference, result.chances, f"{'more' if result.adds else 'new'} seeds of both")
+    if largest.chance < WORTH:
+        return NextStep(Action.stop, f"report the interval: {forecast_text}, too wide for this margin.", result.chances)
+    if not result.adds and not is_narrower(design(difference.estimate, largest.seeds), difference.estimate):
+        return NextStep(Action.stop, f"report the interval: {forecast_text}.", result.chances)
+    return NextStep(
+        Action.new_seeds, f"{forecast_text}." if result.adds else f"{forecast_text}. {ALONE}", result.chances
+    )

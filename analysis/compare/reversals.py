@@ -45,26 +45,28 @@ class SignChange:
         return bool(self.extremes)
 
 
-def find_sign_change(axes: Sequence[str], sides: Sides, reduce: Reduce) -> SignChange | None:
+def find_sign_change(axes: Sequence[str], sides: Sides, average_over_axes: Reduce) -> SignChange | None:
     """The first reversal, or else the first uneven effect. `axes` name the values in each `Place`."""
     slicings = list(_list_slicings(axes, sides))
     if not slicings:
         return None
-    tests = sum(map(len, slicings))
-    mean = as_float(_estimate(reduce(sides)).mean)
+    num_tests = sum(map(len, slicings))
+    mean = as_float(_estimate(average_over_axes(sides)).mean)
     centred = list(map(_subtract_unit_means, sides))
     uneven = None
     for slices in slicings:
-        reduced = {name: reduce(_restrict(sides, places)) for name, places in slices.items()}
+        reduced = {name: average_over_axes(_restrict(sides, pair_keys)) for name, pair_keys in slices.items()}
         estimates = {name: _estimate(values) for name, values in reduced.items()}
         differences = {name: as_float(estimated.mean) for name, estimated in estimates.items()}
         lowest, *_, highest = sorted(differences, key=differences.__getitem__)
         if not differences[lowest] < 0 < differences[highest]:
             continue
-        if any(differences[name] * mean <= 0 and _is_significant(estimates[name], ALPHA / tests) for name in slices):
+        if any(
+            differences[name] * mean <= 0 and _is_significant(estimates[name], ALPHA / num_tests) for name in slices
+        ):
             return SignChange(differences, (reduced[lowest], reduced[highest]))
-        departures = (_estimate(reduce(_restrict(centred, places))) for places in slices.values())
-        if uneven is None and any(_is_significant(departure, UNEVEN_ALPHA / tests) for departure in departures):
+        deviations = (_estimate(average_over_axes(_restrict(centred, pair_keys))) for pair_keys in slices.values())
+        if uneven is None and any(_is_significant(deviation, UNEVEN_ALPHA / num_tests) for deviation in deviations):
             uneven = SignChange(differences)
     return uneven
 
@@ -75,43 +77,43 @@ def note_sign_change(runs: Compared, change: SignChange | None, unit: str) -> li
         return []
     differences = change.differences
     lowest, *_, highest = sorted(differences, key=differences.__getitem__)
-    named = list(differences) if len(differences) <= MAX_NAMED_SLICES else [lowest, highest]
+    slice_names = list(differences) if len(differences) <= MAX_NAMED_SLICES else [lowest, highest]
     if unit == LOG_RATIO:
-        sizes = [as_factor(differences[name]) for name in named]
+        sizes = [as_factor(differences[name]) for name in slice_names]
     elif runs.is_accuracy and unit == runs.endpoint.unit:
-        sizes = [f"{100 * differences[name] / runs.top:+.1f} points" for name in named]
+        sizes = [f"{100 * differences[name] / runs.top:+.1f} points" for name in slice_names]
     else:
-        sizes = [f"{differences[name]:+.3g}" for name in named]
-    listing = ", ".join(f"{size} at {name}" for size, name in zip(sizes, named, strict=True))
+        sizes = [f"{differences[name]:+.3g}" for name in slice_names]
+    listing = ", ".join(f"{size} at {name}" for size, name in zip(sizes, slice_names, strict=True))
     kind, verb = (NoteKind.reversal, "changes its sign") if change.is_reversal else (NoteKind.uneven, "is uneven")
     return [Note(kind, runs.all_variants, f"{runs.names[0]} minus {runs.names[1]} {verb} ({listing})")]
 
 
 def _list_slicings(axes: Sequence[str], sides: Sides) -> Iterator[dict[str, set[Place]]]:
     """The slices of each axis that varies, and then those of all of them together."""
-    places = [place for side in sides for place in side]
-    varying = [index for index in range(len(axes)) if len({place.axes[index] for place in places}) > 1]
+    pair_keys = [pair_key for side in sides for pair_key in side]
+    varying = [index for index in range(len(axes)) if len({pair_key.axes[index] for pair_key in pair_keys}) > 1]
     combinations = [[index] for index in varying]
     if len(varying) > 1:
         combinations.append(varying)
     for indices in combinations:
         slices: dict[str, set[Place]] = {}
-        for place in places:
-            name = " and ".join(settings({axes[index]: plain_value(place.axes[index]) for index in indices}))
-            slices.setdefault(name, set()).add(place)
+        for pair_key in pair_keys:
+            name = " and ".join(settings({axes[index]: plain_value(pair_key.axes[index]) for index in indices}))
+            slices.setdefault(name, set()).add(pair_key)
         if len(slices) > 1:
             yield slices
 
 
-def _restrict(sides: Sides, places: set[Place]) -> Sides:
-    return [{place: value for place, value in side.items() if place in places} for side in sides]
+def _restrict(sides: Sides, pair_keys: set[Place]) -> Sides:
+    return [{pair_key: value for pair_key, value in side.items() if pair_key in pair_keys} for side in sides]
 
 
 def _subtract_unit_means(values: Mapping[Place, float]) -> dict[Place, float]:
     by_unit: dict[tuple[int, int], list[float]] = {}
-    for place, value in values.items():
-        by_unit.setdefault(place.unit, []).append(value)
-    return {place: value - fmean(by_unit[place.unit]) for place, value in values.items()}
+    for pair_key, value in values.items():
+        by_unit.setdefault(pair_key.unit, []).append(value)
+    return {pair_key: value - fmean(by_unit[pair_key.unit]) for pair_key, value in values.items()}
 
 
 def _estimate(values: Alternative) -> Estimate:

@@ -28,19 +28,22 @@ def parts_of(total: str, logged: Iterable[str]) -> list[str]:
     words = words_of(total)
     if not words & {"reward", "rewards", "score"} or not words <= _TOTAL | _HELD_OUT:
         return []
-    named = {key: words_of(key) for key in logged}
+    words_by_key = {key: words_of(key) for key in logged}
     return [
         key
-        for key, its in named.items()
-        if its & {"reward", "rewards"}
-        and its - _TOTAL - _HELD_OUT
-        and its & _HELD_OUT == words & _HELD_OUT
-        and not its & _NO_PART
+        for key, key_words in words_by_key.items()
+        if key_words & {"reward", "rewards"}
+        and key_words - _TOTAL - _HELD_OUT
+        and key_words & _HELD_OUT == words & _HELD_OUT
+        and not key_words & _NO_PART
     ]
 
 
 def other_rewards(runs: Compared) -> OtherRewards | None:
-    """None if the totals agree in their parts and weights, or if the files do not show the parts of both sides."""
+    """Finds out whether the total rewards of the two sides have different components or weights.
+
+    None if they agree, or if the files do not show the components of both sides.
+    """
     total = runs.metrics[0]
     if runs.are_minrls or not (parts := parts_of(total, runs.histories.runs.logged)):
         return None
@@ -67,8 +70,8 @@ def _rows(runs: Compared, side: Sequence[str], keys: Sequence[str]) -> Array:
     """The values [rows, keys] at each run and step that has all of these metrics."""
     metrics = [runs.histories.logged(key, whole=True) for key in keys]
     steps = reduce(np.intersect1d, (metric.steps for metric in metrics))
-    is_of_side = np.isin(runs.histories.run_ids, side)
-    rows = np.column_stack([each.values[is_of_side][:, np.isin(each.steps, steps)].ravel() for each in metrics])
+    is_on_side = np.isin(runs.histories.run_ids, side)
+    rows = np.column_stack([metric.values[is_on_side][:, np.isin(metric.steps, steps)].ravel() for metric in metrics])
     return np.asarray(rows[np.isfinite(rows).all(axis=1)])
 
 

@@ -29,14 +29,16 @@ _NEAR = 1.25  # a factor between scores of one variant
 
 
 def same_measure(runs: Compared) -> Condition:
-    """Both sides define the metric in the same way, and log it in the same unit."""
+    """Checks that both sides define the metric in the same way, and log it in the same unit."""
     definition = _same_definition(runs)
     return failing([*_other_sampling(runs), *_other_measures(runs), definition]) or definition
 
 
 def _other_measures(runs: Compared) -> Iterator[Condition]:
-    numbers = [name for name in runs.histories.runs.logged if _sets_score(runs, name)]
-    for setting in filter(None, (runs.differing(lambda name: _defines(runs, name)), runs.differing_numbers(numbers))):
+    numeric_settings = [name for name in runs.histories.runs.logged if _sets_score(runs, name)]
+    for setting in filter(
+        None, (runs.differing(lambda name: _defines(runs, name)), runs.differing_numbers(numeric_settings))
+    ):
         yield mismatch(MEASURE, f"the runs were measured with another {setting}", "measure both alike", DIFFERENTLY)
     if rewards := other_rewards(runs):
         yield mismatch(MEASURE, rewards.reason, rewards.remedy, DIFFERENTLY)
@@ -48,7 +50,7 @@ def _same_definition(runs: Compared) -> Condition:
     if runs.are_minrls:
         return _same_correctness(runs) if direction(runs.endpoint) else Condition(MEASURE)
     sides = runs.provenances(0), runs.provenances(1)
-    of, against = ([it.logged_as.get(key, key) for it in side for key in runs.metrics] for side in sides)
+    of, against = ([run.logged_as.get(key, key) for run in side for key in runs.metrics] for side in sides)
     if of and against and set(of) != set(against):
         return Condition(MEASURE, State.unknown, f"the metric was logged under other names ({runs.both(of, against)})")
     return Condition(MEASURE, State.unknown, "the files do not define the metric", is_unrecorded=True)
@@ -58,7 +60,7 @@ def _other_sampling(runs: Compared) -> Iterator[Condition]:
     """Compares the temperature, top-p and limits that were in effect for a score of minrl's trainer."""
     if not runs.are_minrls or not direction(runs.endpoint):
         return
-    sides = [[sampling_of(each.settings, runs.is_held_out) for each in runs.provenances(side)] for side in (0, 1)]
+    sides = [[sampling_of(run.settings, runs.is_held_out) for run in runs.provenances(side)] for side in (0, 1)]
     for quantity in QUANTITIES:
         of, against = (sorted({run[quantity] for run in side if quantity in run}) for side in sides)
         if of and against and of != against:
@@ -116,7 +118,7 @@ ACC_METRIC = keys.reward(keys.score_of(_BY_ACC))  # logged if a reward function 
 
 
 def _same_correctness(runs: Compared) -> Condition:
-    """Both sides count the same responses as correct, whatever rewards they are trained on."""
+    """Checks that both sides count the same responses as correct, whatever rewards they train on."""
     with_acc = runs.curves(ACC_METRIC) if ACC_METRIC in runs.histories.runs.logged else {}
     provenances = provenance(runs.histories.runs)
     of, against = (
@@ -128,14 +130,14 @@ def _same_correctness(runs: Compared) -> Condition:
     setting = (
         f"{_CORRECT_BY} ({runs.both(of, against)})"
         if of != against
-        else runs.differing(lambda name: any(name.startswith(_defining(by)) for by in of))
+        else runs.differing(lambda name: any(name.startswith(_defining(correct_by)) for correct_by in of))
     )
     if setting:
         reason = f"the runs count other responses as correct, because of {setting}"
         remedy = f"train all with the same {_CORRECT_BY}=FUNCTION and {_CORRECT_FROM}"
         return mismatch(MEASURE, reason, remedy, DIFFERENTLY)
-    unsure = [start for by in of for start in _perhaps_defining(by)]
-    if setting := runs.differing(lambda name: name != _REWARD_WEIGHTS and name.startswith(tuple(unsure))):
+    ambiguous_prefixes = [prefix for correct_by in of for prefix in _perhaps_defining(correct_by)]
+    if setting := runs.differing(lambda name: name != _REWARD_WEIGHTS and name.startswith(tuple(ambiguous_prefixes))):
         return Condition(MEASURE, State.unknown, f"{setting} may change {of[0]}, which decides what is correct")
     return Condition(MEASURE)
 
@@ -144,9 +146,9 @@ def _correct_by(settings: Mapping[str, str], logs_acc: bool) -> str:
     """The value of `task.correct_by` that a run has in effect."""
     if settings.get(_REWARD, NOT_SET) == NOT_SET:
         return keys.BY_TASK
-    named = settings.get(_CORRECT_BY, NOT_SET)
-    if named != NOT_SET:
-        return named
+    configured = settings.get(_CORRECT_BY, NOT_SET)
+    if configured != NOT_SET:
+        return configured
     return _BY_ACC if logs_acc else _BY_SCORE
 
 
@@ -181,16 +183,21 @@ def _mixed_units(runs: Compared, key: str) -> str | None:
     """
     largest = np.fmax.reduce(np.abs(runs.histories.logged(key, whole=True).values), axis=1, initial=-1.0)
     by_run = dict(zip(runs.histories.run_ids, largest.tolist(), strict=True))
-    tops = {run: by_run[run] for side in runs.sides for run in side if by_run[run] >= 0}
-    low, high = ([run for run, top in tops.items() if a < top <= b] for a, b in ((0, 1), (1, 100)))
-    if not low or not high or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}:
+    maxima = {run: by_run[run] for side in runs.sides for run in side if by_run[run] >= 0}
+    share_runs = [run for run, maximum in maxima.items() if 0 < maximum <= 1]
+    percent_runs = [run for run, maximum in maxima.items() if 1 < maximum <= 100]
+    if (
+        not share_runs
+        or not percent_runs
+        or words_of(key) & {"kl", "loss", "length", "entropy", "norm", "tokens", "time", "ratio"}
+    ):
         return None
-    peers = {run: [tops[other] for other in side if other in high] for side in runs.sides for run in side}
-    if all(_is_low_percentage(tops[run], peers[run]) for run in low):
+    peers = {run: [maxima[other] for other in side if other in percent_runs] for side in runs.sides for run in side}
+    if all(_is_low_percentage(maxima[run], peers[run]) for run in share_runs):
         return None
-    factor = np.median([tops[run] for run in high]) / np.median([tops[run] for run in low])
-    are_sides = all(set(low).isdisjoint(side) or set(high).isdisjoint(side) for side in runs.sides)
-    if factor < (1 if are_sides and (runs.endpoint.is_share or is_accuracy(meaning(key))) else 20):
+    factor = np.median([maxima[run] for run in percent_runs]) / np.median([maxima[run] for run in share_runs])
+    splits_by_side = all(set(share_runs).isdisjoint(side) or set(percent_runs).isdisjoint(side) for side in runs.sides)
+    if factor < (1 if splits_by_side and (runs.endpoint.is_share or is_accuracy(meaning(key))) else 20):
         return None
-    ranges = ([f"{tops[run]:.3g}" for run in side if run in tops] for side in runs.sides)
+    ranges = ([f"{maxima[run]:.3g}" for run in side if run in maxima] for side in runs.sides)
     return f"some values look like shares, and others like percentages ({runs.both(*ranges)})"

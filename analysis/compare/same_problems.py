@@ -34,8 +34,9 @@ class Unshared(NamedTuple):
 
 
 def few_unshared(runs: Compared) -> Unshared | None:
-    """None if all runs have the same problems, if many differ, or if their influence has no limit.
+    """Computes how far a few problems that only some runs have can move the difference.
 
+    None if all runs have the same problems, if many differ, or if their influence has no limit.
     Without ids, a slightly smaller count is taken for the same set with a few results missing.
     """
     if runs.are_planned or not runs.is_held_out or not runs.is_accuracy or not runs.measurements:
@@ -45,13 +46,18 @@ def few_unshared(runs: Compared) -> Unshared | None:
         return None
     counts = [name for name in (*runs.histories.runs.logged, *runs.varying_settings) if _is_count(runs, name)]
     evidence = [*filter(None, by_metric), *(_unshared_count(runs, name) for name in counts)]
-    shares = {run: max((each.get(run, 0.0) for each in evidence), default=0.0) for side in runs.sides for run in side}
+    shares = {
+        run: max((by_run.get(run, 0.0) for by_run in evidence), default=0.0) for side in runs.sides for run in side
+    }
     if not 0 < max(shares.values()) <= MOST_UNSHARED:
         return None
     # A run's mean over the shared problems differs from its score by at most the share of its other problems.
-    reach = sum(float(np.mean([shares[run] for run in side])) for side in runs.sides)
-    text = f"up to {max(shares.values()):.1%} of a run's, which move the difference by at most {100 * reach:.2g} points"
-    return Unshared(reach * runs.top, Note(NoteKind.problems, runs.all_variants, text, "problems that other runs lack"))
+    max_shift = sum(float(np.mean([shares[run] for run in side])) for side in runs.sides)
+    max_share = max(shares.values())
+    text = f"up to {max_share:.1%} of a run's, which move the difference by at most {100 * max_shift:.2g} points"
+    return Unshared(
+        max_shift * runs.top, Note(NoteKind.problems, runs.all_variants, text, "problems that other runs lack")
+    )
 
 
 def _unshared_ids(runs: Compared, key: str) -> dict[str, float] | None:
@@ -61,11 +67,11 @@ def _unshared_ids(runs: Compared, key: str) -> dict[str, float] | None:
         if len({_problem_sets_of(runs, key, run) for run in group} - {frozenset()}) < 2:
             continue
         ids = problem_ids(runs.histories.runs, key)
-        places = [(run, step) for run in group for step in _steps_with_ids(runs, key, run)]
-        if any(place not in ids for place in places):
+        evaluations = [(run, step) for run in group for step in _steps_with_ids(runs, key, run)]
+        if any(evaluation not in ids for evaluation in evaluations):
             return None
-        shared = frozenset.intersection(*(ids[place] for place in places))
-        for run, step in sorted(places, key=lambda place: len(ids[place])):
+        shared = frozenset.intersection(*(ids[evaluation] for evaluation in evaluations))
+        for run, step in sorted(evaluations, key=lambda evaluation: len(ids[evaluation])):
             shares[run] = 1 - len(shared) / len(ids[run, step])
     return shares
 
@@ -74,8 +80,8 @@ def _unshared_count(runs: Compared, name: str) -> dict[str, float]:
     counts = runs.numbers(name)
     shares: dict[str, float] = {}
     for group in runs.groups:
-        of_group = {run: counts[run] for run in group if run in counts}
-        shares |= {run: 1 - min(of_group.values()) / count for run, count in of_group.items() if count > 0}
+        group_counts = {run: counts[run] for run in group if run in counts}
+        shares |= {run: 1 - min(group_counts.values()) / count for run, count in group_counts.items() if count > 0}
     return shares
 
 
@@ -84,7 +90,7 @@ def _is_count(runs: Compared, name: str) -> bool:
 
 
 def same_problems(runs: Compared, are_few_unshared: bool) -> Condition:
-    """Both sides have the same problems. Their ids or minrl's settings can show this; equal counts cannot.
+    """Checks that both sides have the same problems. Ids or minrl's settings show this; counts cannot.
 
     are_few_unshared: ids or counts differ, but only by `few_unshared`.
     """
@@ -127,7 +133,10 @@ def _other_ids(runs: Compared) -> str | None:
 
 
 def _other_benchmark(runs: Compared) -> str | None:
-    """For sources that were read separately: each calls its only benchmark "all", so their metrics look the same."""
+    """Names the benchmarks of both sides if they differ.
+
+    Sources that were read separately each call their only benchmark "all", so their metrics look the same.
+    """
     if not runs.is_held_out:
         return None
     for key in runs.metrics:

@@ -43,7 +43,10 @@ class Place(NamedTuple):
 
 
 class Run(NamedTuple):
-    """has_seed: its files record the seed. Otherwise the seed only numbers the run."""
+    """A run with the facts that pairing needs.
+
+    has_seed: its files record the seed. Otherwise the seed only numbers the run.
+    """
 
     run_id: str
     variant: str
@@ -53,7 +56,7 @@ class Run(NamedTuple):
     has_seed: bool
 
 
-Rows = Mapping[Place, tuple[str, ...]]  # at each place, the ids of its runs: one for each variant
+Rows = Mapping[Place, tuple[str, ...]]  # for each pair key, the ids of its runs: one for each variant
 
 
 @dataclass(frozen=True)
@@ -81,17 +84,17 @@ class Selection:
 
     @cached_property
     def grid(self) -> dict[Place, dict[str, Run]]:
-        """The run of each variant at each place, sorted by unit. A run that has ended replaces one that has not."""
-        by_place: dict[Place, dict[str, Run]] = {}
+        """The run of each variant by pair key, sorted by unit. A run that has ended replaces one that has not."""
+        by_pair_key: dict[Place, dict[str, Run]] = {}
         for run in sorted(self.runs, key=lambda run: (run.place.unit, not run.has_ended)):
-            by_place.setdefault(run.place, {}).setdefault(run.variant, run)
-        return by_place
+            by_pair_key.setdefault(run.place, {}).setdefault(run.variant, run)
+        return by_pair_key
 
     def rows(self, variants: Sequence[str]) -> dict[Place, tuple[str, ...]]:
-        """The places at which all of these variants have a run that has ended."""
+        """The run ids for each pair key at which all of these variants have a run that has ended."""
         return {
-            place: tuple(by_variant[name].run_id for name in variants)
-            for place, by_variant in self.grid.items()
+            pair_key: tuple(by_variant[name].run_id for name in variants)
+            for pair_key, by_variant in self.grid.items()
             if all(name in by_variant and by_variant[name].has_ended for name in variants)
         }
 
@@ -107,9 +110,9 @@ class Selection:
             return True
         return not unpaired and all(run.has_seed for run in self.runs if run.run_id in paired)
 
-    def is_paired(self, places: Iterable[Place], unpaired: bool) -> bool:
-        """The rule for pairs: whether the pairs at these places are tested as pairs, and not as two samples."""
-        return self.may_pair(unpaired) and len({place.unit for place in places}) >= LEAST
+    def is_paired(self, pair_keys: Iterable[Place], unpaired: bool) -> bool:
+        """Whether the runs with these keys get a paired test, and not a test of two samples."""
+        return self.may_pair(unpaired) and len({pair_key.unit for pair_key in pair_keys}) >= LEAST
 
     def compared(self, unpaired: bool) -> list[str]:
         """The ids of the runs that are compared if all of them have a value."""
@@ -126,19 +129,19 @@ class Selection:
 
     @cached_property
     def _has_several_bases(self) -> bool:
-        return len({place.base for place in self.grid}) > 1
+        return len({pair_key.base for pair_key in self.grid}) > 1
 
     def gaps(self, pool: Runs) -> list[Account]:
-        """The planned trials, and the other places at which only some of the variants have a run."""
+        """The missing runs: planned trials, and the absent partners of other variants' runs."""
         missing = list(self.planned)
-        planned = {(each.point, each.seed) for each in self.planned}
+        planned = {(run.point, run.seed) for run in self.planned}
         for variant in sorted({run.variant for run in self.runs}):
-            for place in (place for place, by_variant in self.grid.items() if variant not in by_variant):
-                point = planned_point(pool, variant, dict(zip(paired_axes(pool), place.axes, strict=True)))
-                if (point, place.seed) not in planned:
-                    base = self.base_name(place.base)
-                    missing.append(Account(None, variant, point, base, place.seed, Status.not_run))
-        return [replace(each, unused=each.condition) for each in missing]
+            for pair_key in (pair_key for pair_key, by_variant in self.grid.items() if variant not in by_variant):
+                cell = planned_point(pool, variant, dict(zip(paired_axes(pool), pair_key.axes, strict=True)))
+                if (cell, pair_key.seed) not in planned:
+                    base = self.base_name(pair_key.base)
+                    missing.append(Account(None, variant, cell, base, pair_key.seed, Status.not_run))
+        return [replace(run, unused=run.condition) for run in missing]
 
 
 def select(
@@ -160,21 +163,21 @@ def _select(
     pool: Runs, of: tuple[str, ...], against: tuple[str, ...], fixed: dict[str, Any], reference: Mapping[str, Any]
 ) -> Selection:
     by_variant = pool.cached(Run, lambda: _by_variant(pool))
-    chosen = dict(sorted(each for name in {*of, *against} for each in by_variant.get(name, {}).items()))
+    selected = dict(sorted(row_and_run for name in {*of, *against} for row_and_run in by_variant.get(name, {}).items()))
     for key, value in fixed.items():
-        chosen = {row: run for row, run in chosen.items() if _having(pool, key, value)[row]}
+        selected = {row: run for row, run in selected.items() if _having(pool, key, value)[row]}
     for key, value in reference.items():
         if key in pool.runs and key not in fixed:
-            matching = {row: run for row, run in chosen.items() if _having(pool, key, value)[row]}
-            if _with_results(matching.values()) == _with_results(chosen.values()):
-                chosen = matching
+            matching = {row: run for row, run in selected.items() if _having(pool, key, value)[row]}
+            if _with_results(matching.values()) == _with_results(selected.values()):
+                selected = matching
                 fixed[key] = value
     planned = tuple(
         Account(None, variant, planned_point(pool, variant, trial["axes"]), None, trial["seed"], Status.missing)
         for trial in pool.missing
         if (variant := trial["variant"]) in (*of, *against) and would_be_at(trial, fixed, pool.runs)
     )
-    return Selection(of, against, tuple(chosen.values()), planned)
+    return Selection(of, against, tuple(selected.values()), planned)
 
 
 def _with_results(runs: Iterable[Run]) -> set[str]:
@@ -189,15 +192,15 @@ def paired_axes(pool: Runs) -> list[str]:
 
 def _by_variant(pool: Runs) -> dict[str, dict[int, Run]]:
     """The runs of each variant, by their row in the run table."""
-    table, numbered = pool.runs, without_seed(pool)
+    table, seedless_ids = pool.runs, without_seed(pool)
     bases = table[BASE_SEED].fillna(0) if BASE_SEED in table else [0] * len(table)
     columns = (table[name].tolist() for name in ("run_id", "variant", "point", "state", "seed", *paired_axes(pool)))
     by_variant: dict[str, dict[int, Run]] = {}
-    for row, (base, run, variant, point, state, seed, *values) in enumerate(zip(bases, *columns, strict=True)):
+    for row, (base, run, variant, cell, state, seed, *values) in enumerate(zip(bases, *columns, strict=True)):
         axes = tuple(None if pd.isna(value) else value for value in values)
-        place = Place(int(base), int(seed), axes, pool.base_origins.get(int(base), int(base)))
+        pair_key = Place(int(base), int(seed), axes, pool.base_origins.get(int(base), int(base)))
         by_variant.setdefault(variant, {})[row] = Run(
-            run, variant, point, place, str(state) in keys.ENDED, run not in numbered
+            run, variant, cell, pair_key, str(state) in keys.ENDED, run not in seedless_ids
         )
     return by_variant
 
@@ -239,15 +242,15 @@ _IDENTIFYING = ("variant", "point", "sweep", "seed", "model", "task")
 def _varying(table: pd.DataFrame) -> pd.DataFrame:
     """The columns in which ended runs differ, and those that identify a run. Fewer columns make comparisons faster.
 
-    The hashes of the code are removed, because `judge` warns about them once.
+    The hashes of the code are removed, because `evaluate_claims` warns about them once.
     """
     table = table[table["state"].isin(keys.ENDED)].set_index("run_id")
     differing = [name for name in table if name not in _IDENTIFYING and table[name].nunique(dropna=False) > 1]
     return table[[*(name for name in _IDENTIFYING if name in table), *differing]].assign(code_hash=None)
 
 
-def no_run_of(labels: Collection[str], where: str) -> str:
-    return f"no finished run of {', '.join(labels)}{where}"
+def no_run_of(labels: Collection[str], axis_suffix: str) -> str:
+    return f"no finished run of {', '.join(labels)}{axis_suffix}"
 
 
 def place(at: Mapping[str, Any]) -> str:

@@ -39,8 +39,10 @@ def find_side(sources: Sequence[Runs], names: str | Sequence[str]) -> Side:
     has_labels = any(runs.labelled_axes for runs in sources)
     variants = []
     for name in [names] if isinstance(names, str) else names:
-        is_one = find_variant(sources, name) in existing or "," not in name or (has_labels and "=" in name)
-        variants += [find_variant(sources, part) for part in ([name] if is_one else map(str.strip, name.split(",")))]
+        is_single_name = find_variant(sources, name) in existing or "," not in name or (has_labels and "=" in name)
+        variants += [
+            find_variant(sources, part) for part in ([name] if is_single_name else map(str.strip, name.split(",")))
+        ]
     if not variants or len(set(variants)) < len(variants):
         raise ConfigError(f"a side of a comparison must name each variant once, not {names!r}")
     return variants[0] if len(variants) == 1 else tuple(variants)
@@ -74,9 +76,9 @@ def logged_metric(runs: Runs, name: str, figures: Sequence[str] = ()) -> str:
     """Like `find_metric`, but raises `ConfigError` with similar metrics and `figures` if no run has logged it."""
     if (key := find_metric(runs, name)) in runs.logged:
         return key
-    what = "neither a figure nor a metric" if figures else "no metric"
+    problem = "neither a figure nor a metric" if figures else "no metric"
     hint = f"; figures: {', '.join(figures)}" if figures else ""
-    raise ConfigError(f"{name!r} is {what} of these runs{nearest(name, [*figures, *runs.logged], most=3)}{hint}")
+    raise ConfigError(f"{name!r} is {problem} of these runs{nearest(name, [*figures, *runs.logged], most=3)}{hint}")
 
 
 def narrowed(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, Any]) -> Runs:
@@ -85,8 +87,8 @@ def narrowed(runs: Runs, variants: Sequence[str] | None, values: Mapping[str, An
         present = [variant for variant in variants if variant in set(runs.runs["variant"])]
         if not present:
             raise ConfigError(f"the runs have none of {', '.join(variants)}")
-        if lacking := [variant for variant in variants if variant not in present]:
-            log.warning("the runs have no %s, so the figure shows the other variants", ", ".join(lacking))
+        if missing := [variant for variant in variants if variant not in present]:
+            log.warning("the runs have no %s, so the figure shows the other variants", ", ".join(missing))
         runs = runs.select(present)
     return slices.at(runs, slices.varying(runs, values))
 
@@ -100,7 +102,7 @@ def of_variants(source: Runs, variants: Collection[str]) -> Runs | None:
 def only_seeds(sources: Sequence[Runs], seeds: str) -> tuple[list[Runs], list[str]]:
     """The runs of seeds such as ``10-19``, and the variants without any. Raises `ConfigError` if there are no runs."""
     selected = [slices.of_seeds(runs, parse_seeds(seeds)) for runs in sources]
-    before, after = ({str(name) for runs in each for name in runs.runs["variant"]} for each in (sources, selected))
+    before, after = ({str(name) for runs in sweeps for name in runs.runs["variant"]} for sweeps in (sources, selected))
     return selected, sorted(before - after)
 
 

@@ -48,7 +48,7 @@ from minrl.analysis.statistics.rounding import are_equal_fractions, resolution_o
 from minrl.analysis.statistics.unpaired import are_confounded
 from minrl.core.values import plural
 
-_LAST_STEP_ALPHA = 0.01  # of the test in `_at_last_step`; low, so that noise alone rarely puts a result in doubt
+_LAST_STEP_ALPHA = 0.01  # low, so that noise at the last step rarely puts a result in doubt
 
 
 @dataclass(frozen=True)
@@ -118,8 +118,8 @@ class Values:
     @property
     def notes(self) -> tuple[Note, ...]:
         """Lines about accepted conditions, all runs that are not used or not complete, and the `remarks`."""
-        variants = dict.fromkeys(each.variant for each in self.accounts)
-        reasons = [each.reason for each in self.conditions if each.state is State.accepted]
+        variants = dict.fromkeys(run.variant for run in self.accounts)
+        reasons = [condition.reason for condition in self.conditions if condition.state is State.accepted]
         accepted = [Note(NoteKind.accepted, variants, reason, "accepted") for reason in reasons]
         return (*accepted, *notes(self.accounts), *self.remarks)
 
@@ -131,16 +131,19 @@ class Values:
     def estimate(self, looks: Looks, about: About | None = None) -> Estimate:
         """The mean of at least one difference. `about` is for pairs, and defaults to what their design allows."""
 
-        def mean(each: Values | Alternative) -> Estimate:
-            if each.samples is not None:
-                return each.samples.estimate(looks)
-            paired = estimate(each.values, each.bases, about or subject(each.bases), looks)
+        def estimate_case(case: Values | Alternative) -> Estimate:
+            if case.samples is not None:
+                return case.samples.estimate(looks)
+            paired = estimate(case.values, case.bases, about or subject(case.bases), looks)
             return paired.with_resolution(self.resolution)
 
-        checks = [Check(it.doubt, mean(it), it.above, it.below, it.is_for_sign) for it in self.alternatives]
+        checks = [
+            Check(case.doubt, estimate_case(case), case.above, case.below, case.is_for_sign)
+            for case in self.alternatives
+        ]
         if self.ratio is not None:
             checks.append(Check(Doubt.skew, self.ratio.estimate(looks, about), is_for_sign=True))
-        return replace(mean(self), checks=tuple(checks))
+        return replace(estimate_case(self), checks=tuple(checks))
 
 
 def with_common_endpoint(pool: Runs, selection: Selection, request: Request, options: Options) -> Request:
@@ -162,19 +165,19 @@ def _values_of(pool: Runs, selection: Selection, request: Request, options: Opti
         missing = no_run_of(selection.absent, place(request.at))
         return Values(np.empty(0), (), (), tuple(selection.gaps(pool)), absent=selection.absent, missing=missing)
     histories = Histories(pool, options.after_stop).among(selection.run_ids)
-    runs = _Subtraction(histories, selection, request, options)
+    builder = _Subtraction(histories, selection, request, options)
     if absent := selection.absent:
-        begun = sorted(set(absent) & {run.variant for run in selection.runs})
-        missing = no_run_of(absent, place(request.at)) + (f"; {', '.join(begun)} not finished" if begun else "")
-        return Values(np.empty(0), (), (), runs.accounts(set()), absent=absent, missing=missing)
+        started = sorted(set(absent) & {run.variant for run in selection.runs})
+        missing = no_run_of(absent, place(request.at)) + (f"; {', '.join(started)} not finished" if started else "")
+        return Values(np.empty(0), (), (), builder.accounts(set()), absent=absent, missing=missing)
     if not request.has_value:
         return Values(np.empty(0), (), (), missing=f"{request.measured.words} is not defined")
-    values = runs.values()
-    if collapsed := [each.run_id for each in values.accounts if each.collapse and each.used]:
-        without = replace(runs, selection=selection.without(collapsed)).values()
+    values = builder.values()
+    if collapsed := [run.run_id for run in values.accounts if run.collapse and run.used]:
+        without = replace(builder, selection=selection.without(collapsed)).values()
         values = replace(values, without=without if without.n else None)
-    if values.n and not runs.is_log and _is_kl(request.measured):
-        ratio = replace(runs, is_ratio=True).values()
+    if values.n and not builder.is_log and _is_kl(request.measured):
+        ratio = replace(builder, is_ratio=True).values()
         values = replace(values, ratio=ratio if ratio.counts == values.counts and not ratio.failure else None)
     return values
 
@@ -186,7 +189,7 @@ def _is_kl(endpoint: Endpoint | PairEndpoint) -> bool:
 
 @dataclass(frozen=True)
 class _Subtraction:
-    """The arguments that the steps of `values_of` share. is_ratio: it takes logarithms, whatever the endpoint."""
+    """Computes the differences of one comparison. With `is_ratio`, it takes logarithms for any endpoint."""
 
     histories: Histories
     selection: Selection
@@ -207,99 +210,112 @@ class _Subtraction:
         return isinstance(self.request.measured, Endpoint) and self.request.budget is XAxis.step
 
     def values(self) -> Values:
-        """As pairs if the rule for pairs allows it, and otherwise as two samples if that is possible."""
+        """The differences: paired if the selection allows it, and otherwise of two samples if possible."""
         selection = self.selection
-        first = len(self.selection.of)
-        measured = self._measure(selection.pairs.values())
-        differences = self._subtract(selection.pairs, measured)
-        pairs = {at: selection.pairs[at] for at in differences}
+        side_size = len(self.selection.of)
+        measured = self._measure_runs(selection.pairs.values())
+        differences = self._subtract_pairs(selection.pairs, measured)
+        pairs = {pair_key: selection.pairs[pair_key] for pair_key in differences}
         by_unit = _by_unit(differences)
         used = {run for row in pairs.values() for run in row}
         is_paired = selection.is_paired(pairs, self.options.unpaired) and not self._has_doubtful_copies(measured)
-        if not is_paired and (values := self._as_samples()) is not None:
+        if not is_paired and (values := self._compare_unpaired()) is not None:
             all_paired = used == {run.run_id for run in values.accounts if run.used} and self.at_steps
             if all_paired and selection.may_pair(self.options.unpaired):
-                return replace(values, **vars(by_unit), weights=_weights(pairs, first))
+                return replace(values, **vars(by_unit), weights=_weights(pairs, side_size))
             return values
         if not pairs:
             accounts = self.accounts(set())
             missing = f"no seed has all of its runs with this measured: {'; '.join(left_out(accounts))}"
             return Values(np.empty(0), (), (), accounts, missing=missing)
-        sides = [{at: row[part] for at, row in pairs.items()} for part in (slice(first), slice(first, None))]
-        levels = [_means(side, self._numbers(measured)) for side in sides]
+        sides = [
+            {pair_key: row[:side_size] for pair_key, row in pairs.items()},
+            {pair_key: row[side_size:] for pair_key, row in pairs.items()},
+        ]
+        levels = [_means(side, self._to_test_scale(measured)) for side in sides]
         resolution = 0.0
         if self.at_steps and not self.is_log:
             scores = [_by_unit(side).values for side in levels]
             resolution = resolution_of_ties(*scores)
             if are_equal_fractions(*scores):
                 by_unit = replace(by_unit, values=np.full(len(by_unit.values), by_unit.values.mean()))
-        artefact, sparse = self._interpolation_error(*(list(side.values()) for side in sides))
-        alternatives = [*self._failed_pairs(differences), *self._unpartnered(by_unit, used)]
-        if artefact:
-            alternatives.append(Alternative(Doubt.interpolation, by_unit.values - artefact, by_unit.bases))
+        bias, sparse_failure = self._check_interpolation(*(list(side.values()) for side in sides))
+        alternatives = [*self._impute_failed_pairs(differences), *self._make_unpartnered_case(by_unit, used)]
+        if bias:
+            alternatives.append(Alternative(Doubt.interpolation, by_unit.values - bias, by_unit.bases))
         values = Values(by_unit.values, by_unit.bases, by_unit.seeds, self.accounts(used), tuple(alternatives))
-        values = replace(values, weights=_weights(pairs, first), resolution=resolution)
-        return self._with_conditions(values, sides, list(pairs.values()), measured, sparse)
+        values = replace(values, weights=_weights(pairs, side_size), resolution=resolution)
+        return self._with_conditions(values, sides, list(pairs.values()), measured, sparse_failure)
 
-    def _as_samples(self) -> Values | None:
-        """None if a side has no measured run, or if the runs cannot be compared without pairs."""
+    def _compare_unpaired(self) -> Values | None:
+        """Compares the sides as two samples. None if a side has no measured run, or if pairs are required."""
         if not isinstance(self.request.measured, Endpoint):
             return None
         sides: list[Rows] = [self.selection.rows(side) for side in (self.selection.of, self.selection.against)]
-        measured = self._measure([_ids(*sides)])
-        numbers = self._numbers(measured)
-        sides = _on_common_axes([{at: row for at, row in side.items() if set(row) <= numbers.keys()} for side in sides])
+        measured = self._measure_runs([_ids(*sides)])
+        numbers = self._to_test_scale(measured)
+        sides = _on_common_axes(
+            [{pair_key: row for pair_key, row in side.items() if set(row) <= numbers.keys()} for side in sides]
+        )
         if not all(sides):
             return None
         levels = [_means(side, numbers) for side in sides]
         samples = _samples(levels, sides)
         if are_confounded(samples.of.bases, samples.against.bases):
             return None
-        artefact, sparse = self._interpolation_error(*([_ids(side)] for side in sides))
-        alternatives = list(self._failed_samples(levels, sides))
-        if artefact:
-            shifted = replace(samples, of=replace(samples.of, values=samples.of.values - artefact))
+        bias, sparse_failure = self._check_interpolation(*([_ids(side)] for side in sides))
+        alternatives = list(self._impute_failed_unpaired(levels, sides))
+        if bias:
+            shifted = replace(samples, of=replace(samples.of, values=samples.of.values - bias))
             alternatives.append(shifted.alternative(Doubt.interpolation))
-        accounts = tuple(each for each in self.accounts(set(_ids(*sides))) if each.condition is not Status.not_run)
+        accounts = tuple(run for run in self.accounts(set(_ids(*sides))) if run.condition is not Status.not_run)
         values = Values(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
         by_axes = [
-            _ids(*({at: row for at, row in side.items() if at.axes == axes} for side in sides))
-            for axes in dict.fromkeys(at.axes for at in sides[0])
+            _ids(*({pair_key: row for pair_key, row in side.items() if pair_key.axes == axes} for side in sides))
+            for axes in dict.fromkeys(pair_key.axes for pair_key in sides[0])
         ]
-        return self._with_conditions(replace(values, samples=samples), sides, by_axes, measured, sparse)
+        return self._with_conditions(replace(values, samples=samples), sides, by_axes, measured, sparse_failure)
 
-    def _measure(self, groups: Iterable[Sequence[str]]) -> dict[str, Measurement]:
+    def _measure_runs(self, groups: Iterable[Sequence[str]]) -> dict[str, Measurement]:
         """The runs of each group, at the steps or the budget that all of them have."""
         if self.request.budget is XAxis.step:
             return at_shared_steps(self.histories, self.endpoint, groups)
         budget = Budget(self.histories, self.request.budget)
         levels = (budget.levels(self.endpoint, group) for group in groups)
-        return {run: Measurement(value, np.empty(0)) for each in levels for run, value in each.items()}
+        return {run: Measurement(value, np.empty(0)) for group_values in levels for run, value in group_values.items()}
 
-    def _numbers(self, measured: Mapping[str, Measurement]) -> dict[str, float]:
+    def _to_test_scale(self, measured: Mapping[str, Measurement]) -> dict[str, float]:
         """The numbers that are subtracted. A value that is not above 0 has no logarithm."""
         if self.is_log:
-            return {run: float(np.log(each.value)) for run, each in measured.items() if each.value > 0}
-        return {run: each.value for run, each in measured.items() if not np.isnan(each.value)}
+            return {
+                run: float(np.log(measurement.value)) for run, measurement in measured.items() if measurement.value > 0
+            }
+        return {run: measurement.value for run, measurement in measured.items() if not np.isnan(measurement.value)}
 
-    def _subtract(self, pairs: Rows, measured: Mapping[str, Measurement]) -> dict[Place, float]:
+    def _subtract_pairs(self, pairs: Rows, measured: Mapping[str, Measurement]) -> dict[Place, float]:
         """The difference of each pair that has one."""
         endpoint = self.request.measured
-        first = len(self.selection.of)
-        numbers = self._numbers(measured)
+        side_size = len(self.selection.of)
+        numbers = self._to_test_scale(measured)
         if isinstance(endpoint, PairEndpoint):
             values = endpoint.measure(self.histories, *([row[side] for row in pairs.values()] for side in (0, 1)))
-            return {at: float(value) for at, value in zip(pairs, values, strict=True) if not np.isnan(value)}
-        rows = {at: [numbers[run] for run in row] for at, row in pairs.items() if set(row) <= numbers.keys()}
-        return {at: _mean(row[:first]) - _mean(row[first:]) for at, row in rows.items()}
+            return {
+                pair_key: float(value) for pair_key, value in zip(pairs, values, strict=True) if not np.isnan(value)
+            }
+        rows = {
+            pair_key: [numbers[run] for run in row] for pair_key, row in pairs.items() if set(row) <= numbers.keys()
+        }
+        return {pair_key: _mean(row[:side_size]) - _mean(row[side_size:]) for pair_key, row in rows.items()}
 
     def _has_doubtful_copies(self, measured: Mapping[str, Measurement]) -> bool:
         """Whether the import took a result for the untrained model only by its name, and `trusts_names` is off."""
         provenances = provenance(self.histories.runs)
-        copies = {each.value for run, each in measured.items() if run.endswith(MARK) and run in provenances}
+        copies = {
+            measurement.value for run, measurement in measured.items() if run.endswith(MARK) and run in provenances
+        }
         return not self.options.trusts_names and len(copies) == 1 and bool(self.histories.is_imported.all())
 
-    def _interpolation_error(
+    def _check_interpolation(
         self, of: Sequence[Sequence[str]], against: Sequence[Sequence[str]]
     ) -> tuple[float, Condition | None]:
         """The part of the difference that interpolation causes, and a failed condition if evaluations are too rare."""
@@ -308,21 +324,23 @@ class _Subtraction:
         if x is XAxis.step:
             return 0.0, None
         budget = Budget(self.histories, x)
-        if reached := budget.too_sparse(self.endpoint, of, against, window):
-            first = min(reached, key=reached.__getitem__)
-            variant = next(run.variant for run in self.selection.runs if run.run_id == first)
-            return 0.0, _too_sparse(variant, reached[first], x)
-        artefact = budget.artefact(self.endpoint, of, against, window)
-        if self.is_log and artefact:  # a small change of a logarithm is the change divided by the value
-            artefact /= _mean([each.value for each in self._measure([[*of[0], *against[0]]]).values()])
-        return artefact, None
+        if end_steps := budget.too_sparse(self.endpoint, of, against, window):
+            earliest_run = min(end_steps, key=end_steps.__getitem__)
+            variant = next(run.variant for run in self.selection.runs if run.run_id == earliest_run)
+            return 0.0, _too_sparse(variant, end_steps[earliest_run], x)
+        bias = budget.artefact(self.endpoint, of, against, window)
+        if self.is_log and bias:  # a small change of a logarithm is the change divided by the value
+            bias /= _mean([measurement.value for measurement in self._measure_runs([[*of[0], *against[0]]]).values()])
+        return bias, None
 
     @cached_property
-    def _failed(self) -> set[str]:
-        return {run for run, each in endings(self.histories, self.endpoint, not self.at_steps).items() if each.failed}
+    def _failed_run_ids(self) -> set[str]:
+        return {
+            run for run, ending in endings(self.histories, self.endpoint, not self.at_steps).items() if ending.failed
+        }
 
     @cached_property
-    def _late_ends(self) -> dict[str, float]:
+    def _interrupted_worst_values(self) -> dict[str, float]:
         """The worst case of runs whose logs end in the late window without a sign of failure, as after a pre-emption.
 
         They have measured part of the result. So they count as the lowest value that any run has there, and not as 0.
@@ -338,14 +356,14 @@ class _Subtraction:
         cut = [run for run in compress(histories.run_ids, is_cut) if run in falls and not falls[run].is_far]
         return {run: float(logged.values[has_value].min()) for run in cut}
 
-    def _extremes(self, numbers: Iterable[float]) -> tuple[float, float]:
+    def _find_imputation_bounds(self, numbers: Iterable[float]) -> tuple[float, float]:
         """The values that replace a failed run: the lowest and the highest of 0 and the values of all runs."""
         candidates = list(numbers)
         if not self.is_log:
             candidates.append(0.0)
         return min(candidates), max(candidates)
 
-    def _failed_pairs(self, differences: Mapping[Place, float]) -> Iterator[Alternative]:
+    def _impute_failed_pairs(self, differences: Mapping[Place, float]) -> Iterator[Alternative]:
         """The differences again, with failed runs counted against each side in turn.
 
         A failed run of that side counts as the lowest value. If less can be better, a failed run of the other side
@@ -353,78 +371,88 @@ class _Subtraction:
         because its runs also fail.
         """
         selection = self.selection
-        if self._failed.isdisjoint(selection.run_ids):
+        if self._failed_run_ids.isdisjoint(selection.run_ids):
             return
-        by_run = self._numbers(at_shared_steps(self.histories, self.endpoint, ([run] for run in selection.run_ids)))
-        lowest, highest = self._extremes(by_run.values() or [0.0])
+        by_run = self._to_test_scale(
+            at_shared_steps(self.histories, self.endpoint, ([run] for run in selection.run_ids))
+        )
+        lowest, highest = self._find_imputation_bounds(by_run.values() or [0.0])
         for low, high, sign in ((selection.of, selection.against, 1), (selection.against, selection.of, -1)):
-            worst = {at: sign * value for at, value in differences.items()}
+            worst = {pair_key: sign * value for pair_key, value in differences.items()}
             is_changed = False
-            for at, row in selection.grid.items():
+            for pair_key, row in selection.grid.items():
                 lows, highs = ([row[name].run_id if name in row else "" for name in side] for side in (low, high))
-                changes = {run: self._late_ends.get(run, lowest) for run in self._failed.intersection(lows)}
+                imputed = {
+                    run: self._interrupted_worst_values.get(run, lowest)
+                    for run in self._failed_run_ids.intersection(lows)
+                }
                 if not more_is_better(self.endpoint):
-                    changes |= dict.fromkeys(self._failed & set(highs), highest)
-                if changes:
-                    first = [changes.get(run, by_run.get(run, np.nan)) for run in lows]
-                    second = [changes.get(run, by_run.get(run, np.nan)) for run in highs]
+                    imputed |= dict.fromkeys(self._failed_run_ids & set(highs), highest)
+                if imputed:
+                    first = [imputed.get(run, by_run.get(run, np.nan)) for run in lows]
+                    second = [imputed.get(run, by_run.get(run, np.nan)) for run in highs]
                     lead = _mean(first) - _mean(second)
                     if self.request.measured.unit != self.endpoint.unit:  # a step at which curves cross has no sides
                         lead = min(0.0, *(sign * value for value in differences.values()))
-                    worst[at] = float(np.fmin(lead, worst.get(at, np.nan)))
+                    worst[pair_key] = float(np.fmin(lead, worst.get(pair_key, np.nan)))
                     is_changed = True
             if is_changed:
-                by_unit = _by_unit({at: sign * value for at, value in worst.items() if not np.isnan(value)})
+                by_unit = _by_unit({pair_key: sign * value for pair_key, value in worst.items() if not np.isnan(value)})
                 yield Alternative(Doubt.failed_runs, by_unit.values, by_unit.bases, above=sign > 0, below=sign < 0)
 
-    def _failed_samples(self, levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> Iterator[Alternative]:
-        """`_failed_pairs` for two samples."""
-        axes = {at.axes for at in sides[0]}
+    def _impute_failed_unpaired(
+        self, levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]
+    ) -> Iterator[Alternative]:
+        """`_impute_failed_pairs` for two samples."""
+        axes = {pair_key.axes for pair_key in sides[0]}
         variants = (self.selection.of, self.selection.against)
-        runs = [run for run in self.selection.runs if run.run_id in self._failed and run.place.axes in axes]
+        runs = [run for run in self.selection.runs if run.run_id in self._failed_run_ids and run.place.axes in axes]
         failed = [[run.place for run in runs if run.variant in side] for side in variants]
-        lowest, highest = self._extremes(value for side in levels for value in side.values())
+        lowest, highest = self._find_imputation_bounds(value for side in levels for value in side.values())
         for low, high in ((0, 1), (1, 0)):
-            changes = {low: lowest}
+            imputed = {low: lowest}
             if not more_is_better(self.endpoint):
-                changes[high] = highest
-            if any(failed[side] for side in changes):
+                imputed[high] = highest
+            if any(failed[side] for side in imputed):
                 worst = [dict(levels[0]), dict(levels[1])]
-                for side, value in changes.items():
+                for side, value in imputed.items():
                     worst[side].update(dict.fromkeys(failed[side], value))
                 for run in runs:
-                    if run.variant in variants[low] and run.run_id in self._late_ends:
-                        worst[low][run.place] = self._late_ends[run.run_id]
+                    if run.variant in variants[low] and run.run_id in self._interrupted_worst_values:
+                        worst[low][run.place] = self._interrupted_worst_values[run.run_id]
                 yield _samples(worst, sides).alternative(Doubt.failed_runs, above=low == 0, below=low == 1)
 
-    def _unpartnered(self, pairs: Sample, used: set[str]) -> Iterator[Alternative]:
+    def _make_unpartnered_case(self, pairs: Sample, used: set[str]) -> Iterator[Alternative]:
         """If the runs without a partner reverse the sign: the pairs' differences, shifted to the mean of all runs."""
         selection = self.selection
         is_extra = (
-            run.has_ended and run.run_id not in used and run.run_id not in self._failed for run in selection.runs
+            run.has_ended and run.run_id not in used and run.run_id not in self._failed_run_ids
+            for run in selection.runs
         )
-        if not any(is_extra) or (unpaired := self._as_samples()) is None or unpaired.samples is None:
+        if not any(is_extra) or (unpaired := self._compare_unpaired()) is None or unpaired.samples is None:
             return
-        of_all = float(unpaired.samples.differences.mean())
-        of_pairs = float(pairs.values.mean())
-        if of_all * of_pairs < 0:
-            yield Alternative(Doubt.unpartnered, pairs.values + of_all - of_pairs, pairs.bases, is_for_sign=True)
+        unpaired_mean = float(unpaired.samples.differences.mean())
+        paired_mean = float(pairs.values.mean())
+        if unpaired_mean * paired_mean < 0:
+            yield Alternative(
+                Doubt.unpartnered, pairs.values + unpaired_mean - paired_mean, pairs.bases, is_for_sign=True
+            )
 
     def accounts(self, used: set[str]) -> tuple[Account, ...]:
-        """Every selected run, and every place without one."""
+        """Records for every selected or missing run whether it is used, and why not."""
         histories = self.histories
         selection = self.selection
         ends = endings(histories, self.endpoint, not self.at_steps)
         provenances = provenance(histories.runs)
-        thin = histories.thin(self.endpoint) if self.at_steps else frozenset()
+        sparse_ids = histories.thin(self.endpoint) if self.at_steps else frozenset()
         collapses = Collapses(histories).including(self.endpoint)
-        complete = {run for run, each in ends.items() if each.status is Status.complete}
+        complete = {run for run, ending in ends.items() if ending.status is Status.complete}
         paired = {run for row in selection.pairs.values() if set(row) <= complete for run in row}
         lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))
-        is_other = histories.is_custom.to_numpy() | histories.is_imported.to_numpy()
-        others = {run for run, flag in zip(histories.run_ids, is_other, strict=True) if flag}
+        is_external = histories.is_custom.to_numpy() | histories.is_imported.to_numpy()
+        external_ids = {run for run, flag in zip(histories.run_ids, is_external, strict=True) if flag}
         accounts = []
-        for run, variant, point, at, *_ in selection.runs:
+        for run, variant, cell, pair_key, *_ in selection.runs:
             status, step, _, gaps = ends[run]
             if run in used:
                 unused = ""
@@ -437,16 +465,16 @@ class _Subtraction:
             account = Account(
                 run_id=run,
                 variant=variant,
-                point=point,
-                base=selection.base_name(at.base),
-                seed=at.seed,
+                point=cell,
+                base=selection.base_name(pair_key.base),
+                seed=pair_key.seed,
                 condition=status,
                 step=step,
                 unused=unused,
                 gaps=gaps,
-                thin=run in thin,
+                thin=run in sparse_ids,
                 length=lengths[run],
-                is_planned=run not in others,
+                is_planned=run not in external_ids,
                 collapse=collapses.get(run),
                 reported=provenances[run].reported if run in provenances else "",
             )
@@ -459,61 +487,67 @@ class _Subtraction:
         sides: Sequence[Rows],
         groups: Sequence[Sequence[str]],
         measured: Mapping[str, Measurement],
-        sparse: Condition | None,
+        sparse_failure: Condition | None,
     ) -> Values:
         """Adds the conditions, the remarks and the value of each run."""
-        complete = {each.run_id for each in values.accounts if each.used and each.condition is Status.complete}
-        at_steps = {run: each for run, each in measured.items() if run in complete and self.at_steps}
+        complete = {run.run_id for run in values.accounts if run.used and run.condition is Status.complete}
+        at_steps = {run: measurement for run, measurement in measured.items() if run in complete and self.at_steps}
         variants = self.selection.of, self.selection.against
         runs = Compared(self.histories, self.endpoint, variants, (_ids(sides[0]), _ids(sides[1])), groups, at_steps)
         unshared = few_unshared(runs)
-        start = before_training(runs)
+        initial_check = before_training(runs)
         measure = same_measure(runs)
         problems = same_problems(runs, unshared is not None)
-        if start.failure is not None and failing([measure, problems]) is None:  # those would name the cause
-            measure = start.failure
+        if initial_check.failure is not None and failing([measure, problems]) is None:  # those would name the cause
+            measure = initial_check.failure
         checked = (
             *conditions.no_draft(runs, self.options.names_metric),
             measure,
             problems,
-            sparse or (conditions.same_steps(runs) if self.at_steps else Condition(conditions.STEPS)),
+            sparse_failure or (conditions.same_steps(runs) if self.at_steps else Condition(conditions.STEPS)),
             conditions.not_positive()
-            if self.is_log and len(self._numbers(measured)) < len(measured)
+            if self.is_log and len(self._to_test_scale(measured)) < len(measured)
             else conditions.one_value_each(runs),
             conditions.all_runs(is_counted=runs.are_planned),
         )
         full_length = dict(zip(self.histories.run_ids, self.histories.values(self.endpoint).tolist(), strict=True))
-        trained = [each for each in values.accounts if each.used and not each.is_untrained]
-        until = self._until(trained)
+        trained = [run for run in values.accounts if run.used and not run.is_untrained]
+        until = self._find_cutoff_step(trained)
         alternatives = list(values.alternatives)
         if runs.is_held_out and self.at_steps and self.endpoint.measure is late:
-            alternatives += self._at_last_step(values, sides, measured)
-        if start.scores is not None and not self.options.accept and isinstance(self.request.measured, Endpoint):
-            gains = _of_numbers(values, sides, {run: measured[run].value - at_0 for run, at_0 in start.scores.items()})
+            alternatives += self._make_last_step_case(values, sides, measured)
+        if initial_check.scores is not None and not self.options.accept and isinstance(self.request.measured, Endpoint):
+            gains = _of_numbers(
+                values,
+                sides,
+                {run: measured[run].value - initial_score for run, initial_score in initial_check.scores.items()},
+            )
             alternatives.append(Alternative(Doubt.before_training, gains.values, gains.bases, samples=gains.samples))
         if unshared is not None and not self.options.accept:
             alternatives += [_shifted(values, sign * unshared.reach, Doubt.problems) for sign in (1, -1)]
         sign_change = self._find_sign_change(values, sides, measured)
         if sign_change is not None:
             alternatives += sign_change.extremes
-        of_axes = note_sign_change(runs, sign_change, LOG_RATIO if self.is_log else self.request.measured.unit)
+        axis_notes = note_sign_change(runs, sign_change, LOG_RATIO if self.is_log else self.request.measured.unit)
         cost = measure_cost_ratio(runs, until)
-        of_scores = filter(None, (start.note, unshared.note if unshared else None, *assumptions(runs)))
-        of_steps = self._steps_remark(trained, at_steps, until) if self.request.compared_at is XAxis.step else ()
+        score_notes = filter(None, (initial_check.note, unshared.note if unshared else None, *assumptions(runs)))
+        step_notes = (
+            self._note_step_differences(trained, at_steps, until) if self.request.compared_at is XAxis.step else ()
+        )
         return replace(
             values,
-            conditions=tuple(each.accepting() for each in checked) if self.options.accept else checked,
+            conditions=tuple(condition.accepting() for condition in checked) if self.options.accept else checked,
             until=until,
             alternatives=tuple(alternatives),
             cost=cost,
             remarks=(
-                *of_axes,
+                *axis_notes,
                 *note_large_cost(runs, cost),
-                *of_steps,
-                *of_scores,
+                *step_notes,
+                *score_notes,
                 *departures(runs, self.request.compared_at),
             ),
-            by_run=full_length | {run: each.value for run, each in measured.items() if self.at_steps},
+            by_run=full_length | {run: measurement.value for run, measurement in measured.items() if self.at_steps},
         )
 
     def _find_sign_change(
@@ -523,61 +557,61 @@ class _Subtraction:
         if not axes:
             return None
         if values.samples is None:
-            return find_sign_change(axes, [self._subtract(self.selection.pairs, measured)], reduce_pairs)
-        levels = [_means(side, self._numbers(measured)) for side in sides]
+            return find_sign_change(axes, [self._subtract_pairs(self.selection.pairs, measured)], reduce_pairs)
+        levels = [_means(side, self._to_test_scale(measured)) for side in sides]
         return find_sign_change(axes, levels, lambda part: _samples(part, sides).alternative(Doubt.reversal))
 
-    def _at_last_step(
+    def _make_last_step_case(
         self, values: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
     ) -> Iterator[Alternative]:
         """The differences at the last evaluation, if they clearly depart from the late mean, which would hide that."""
-        lasts = {run: each.last for run, each in measured.items()}
-        changes = {run: each.last - each.value for run, each in measured.items()}
+        lasts = {run: measurement.last for run, measurement in measured.items()}
+        changes = {run: measurement.last - measurement.value for run, measurement in measured.items()}
         if np.isnan([lasts[run] for run in _ids(*sides)]).any() or not any(changes.values()):
             return
         if two_sided(_of_numbers(values, sides, changes).estimate(ONE_LOOK)) < _LAST_STEP_ALPHA:
             last = _of_numbers(values, sides, lasts)
             yield Alternative(Doubt.last_step, last.values, last.bases, samples=last.samples)
 
-    def _until(self, trained: Sequence[Account]) -> int | None:
+    def _find_cutoff_step(self, trained: Sequence[Account]) -> int | None:
         histories, key = self.histories, self.endpoint.key
         by_run = dict(zip(histories.run_ids, histories.horizon_of(key).tolist(), strict=True))
-        horizons = {by_run[str(each.run_id)] for each in trained}
-        is_cut = len(horizons) == 1 and max(horizons) < max(each.length for each in trained)
+        horizons = {by_run[str(run.run_id)] for run in trained}
+        is_cut = len(horizons) == 1 and max(horizons) < max(run.length for run in trained)
         is_by_step = self.request.budget is XAxis.step
         return max(horizons) if is_cut and is_by_step and not histories.has_finals(key) else None
 
-    def _steps_remark(
+    def _note_step_differences(
         self, trained: Sequence[Account], measured: Mapping[str, Measurement], until: int | None
     ) -> tuple[Note, ...]:
         """A remark if the runs have different numbers of steps, or were evaluated at different intervals."""
 
-        def remark(label: str, text: str) -> tuple[Note]:
+        def make_note(label: str, text: str) -> tuple[Note]:
             return (Note(NoteKind.steps, self.selection.variants, text, label),)
 
         if until is not None:
-            return remark(f"compared up to step {until}", "the last step at which all complete runs can be compared")
+            return make_note(f"compared up to step {until}", "the last step at which all complete runs can be compared")
         lengths = {
-            name: sorted({it.length for it in trained if it.variant == name}) for name in self.selection.variants
+            name: sorted({run.length for run in trained if run.variant == name}) for name in self.selection.variants
         }
-        lengths = {name: each for name, each in lengths.items() if each}
+        lengths = {name: steps for name, steps in lengths.items() if steps}
         if len(set(map(tuple, lengths.values()))) > 1:
-            both = ", ".join(f"{variant} {' or '.join(map(str, each))}" for variant, each in lengths.items())
-            return remark("compared after different numbers of steps", both)
-        denser = {it.variant for it in trained if it.run_id in measured and measured[str(it.run_id)].omitted}
+            listing = ", ".join(f"{variant} {' or '.join(map(str, steps))}" for variant, steps in lengths.items())
+            return make_note("compared after different numbers of steps", listing)
+        denser = {run.variant for run in trained if run.run_id in measured and measured[str(run.run_id)].omitted}
         if denser and denser < set(lengths):
-            return remark(
+            return make_note(
                 "compared at the steps that both have", f"{' and '.join(sorted(denser))} was evaluated more often"
             )
         return ()
 
 
 def _of_numbers(values: Values, sides: Sequence[Rows], numbers: Mapping[str, float]) -> Values:
-    """The same comparison of other numbers of its runs."""
+    """Repeats a comparison with other values of its runs. `numbers` has them by run_id."""
     levels = [_means(side, numbers) for side in sides]
     if values.samples is not None:
         return replace(values, samples=_samples(levels, sides), alternatives=())
-    by_unit = _by_unit({at: levels[0][at] - levels[1][at] for at in levels[0]})
+    by_unit = _by_unit({pair_key: levels[0][pair_key] - levels[1][pair_key] for pair_key in levels[0]})
     return replace(values, values=by_unit.values, alternatives=(), resolution=0.0)
 
 
@@ -603,17 +637,17 @@ def _mean(values: Sequence[float]) -> float:
 
 
 def _means(rows: Rows, numbers: Mapping[str, float]) -> dict[Place, float]:
-    return {at: _mean([numbers.get(run, np.nan) for run in row]) for at, row in rows.items()}
+    return {pair_key: _mean([numbers.get(run, np.nan) for run in row]) for pair_key, row in rows.items()}
 
 
 def _by_unit(values: Mapping[Place, float]) -> Sample:
     """The mean over the axes for each unit, sorted by base model and seed."""
     units: dict[tuple[int, int], list[float]] = {}
-    for at, value in values.items():
-        units.setdefault(at.unit, []).append(value)
+    for pair_key, value in values.items():
+        units.setdefault(pair_key.unit, []).append(value)
     order = sorted(units)
     means = np.array([_mean(units[unit]) for unit in order], dtype=np.float64)
-    labels = _base_labels({at.base: at.origin for at in values}, Counter(base for base, _ in order))
+    labels = _base_labels({pair_key.base: pair_key.origin for pair_key in values}, Counter(base for base, _ in order))
     return Sample(means, tuple(labels[base] for base, _ in order), tuple(seed for _, seed in order))
 
 
@@ -629,25 +663,31 @@ def _base_labels(origins: Mapping[int, int], seeds: Mapping[int, int]) -> dict[i
     return {base: str(base if len(sizes[origin]) == 1 else origin) for base, origin in origins.items()}
 
 
-def _weights(pairs: Rows, first: int) -> list[dict[str, float]]:
+def _weights(pairs: Rows, side_size: int) -> list[dict[str, float]]:
     """For each unit, the weight of every run in its difference. The weights of each side sum to 1 or -1."""
     units: dict[tuple[int, int], list[tuple[str, ...]]] = {}
-    for at, row in pairs.items():
-        units.setdefault(at.unit, []).append(row)
-    return [
-        {run: 1 / len(rows) / (first if at < first else first - len(row)) for row in rows for at, run in enumerate(row)}
-        for _, rows in sorted(units.items())
-    ]
+    for pair_key, row in pairs.items():
+        units.setdefault(pair_key.unit, []).append(row)
+    weights_by_unit = []
+    for _, rows in sorted(units.items()):
+        pair_weight = 1 / len(rows)
+        weights: dict[str, float] = {}
+        for row in rows:
+            variant_runs, baseline_runs = row[:side_size], row[side_size:]
+            weights |= {run: pair_weight / len(variant_runs) for run in variant_runs}
+            weights |= {run: -pair_weight / len(baseline_runs) for run in baseline_runs}
+        weights_by_unit.append(weights)
+    return weights_by_unit
 
 
 def _on_common_axes(sides: Sequence[Rows]) -> list[Rows]:
     """Keeps the axis values that both sides have, and the units that have all of them. Their means are comparable."""
-    common = {at.axes for at in sides[0]} & {at.axes for at in sides[1]}
+    common = {pair_key.axes for pair_key in sides[0]} & {pair_key.axes for pair_key in sides[1]}
     return [
         {
-            at: row
-            for at, row in side.items()
-            if at.axes in common and all(at._replace(axes=it) in side for it in common)
+            pair_key: row
+            for pair_key, row in side.items()
+            if pair_key.axes in common and all(pair_key._replace(axes=axes) in side for axes in common)
         }
         for side in sides
     ]
@@ -663,6 +703,6 @@ def _samples(levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> 
 def _too_sparse(variant: str, step: float, x: XAxis) -> Condition:
     """Advises four evaluations up to this step, so that one of them falls into the last quarter."""
     every = max(1, int(step / 4))
-    often = "after every step" if every == 1 else f"at least every {plural(every, 'step')}"
+    frequency = "after every step" if every == 1 else f"at least every {plural(every, 'step')}"
     reason = f"{variant} is compared{x.at_equal} near step {step:.0f}, between distant evaluations"
-    return conditions.too_sparse(reason, f"evaluate it {often} (evaluation.every={every})")
+    return conditions.too_sparse(reason, f"evaluate it {frequency} (evaluation.every={every})")

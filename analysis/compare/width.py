@@ -56,7 +56,10 @@ class Width:
 
 @dataclass(frozen=True)
 class Sampled:
-    """noise: the variance that sampled responses add to a unit's difference. responses: the total of one run."""
+    """The noise that sampling responses adds to a comparison.
+
+    noise: the variance that it adds to a unit's difference. responses: the total of one run.
+    """
 
     noise: float
     responses: int
@@ -69,15 +72,15 @@ class Widths:
         self._sources = sources
         self._evaluations = {endpoint: Evaluations(sources, endpoint) for endpoint in RECORDED}
 
-    def read(self, endpoint: str, several: Iterable[Values]) -> None:
-        """Reads the evaluations behind these differences in one pass, which is much faster than one by one in `of`."""
+    def read(self, endpoint: str, comparisons: Iterable[Values]) -> None:
+        """Preloads the evaluations behind these differences in one pass, which is much faster than one by one."""
         if endpoint in RECORDED:
-            runs = {run for pairs in several for unit in pairs.weights for run in unit}
+            runs = {run for pairs in comparisons for unit in pairs.weights for run in unit}
             self._evaluations[endpoint].read(runs)
 
     def of(self, endpoint: str, pairs: Values, about: About | None = None) -> Width | None:
         """The sources of the width of this interval; None for other endpoints, or if the responses are not recorded."""
-        recorded = self._units(endpoint, pairs)
+        recorded = self._read_problem_differences(endpoint, pairs)
         if recorded is None:
             return None
         units, evaluations = recorded
@@ -93,23 +96,25 @@ class Widths:
 
     def sampled(self, endpoint: str, pairs: Values) -> Sampled | None:
         """What sampled responses add to the variance of these differences; None as in `of`."""
-        recorded = self._units(endpoint, pairs)
+        recorded = self._read_problem_differences(endpoint, pairs)
         if recorded is None:
             return None
         units, evaluations = recorded
         noise = float(np.mean([unit.noise for unit in units])) / evaluations.repeats
         return Sampled(noise, evaluations.k * evaluations.logged * len(evaluations.problems))
 
-    def _units(self, endpoint: str, pairs: Values) -> tuple[list[ProblemDifferences], RecordedEvaluations] | None:
+    def _read_problem_differences(
+        self, endpoint: str, pairs: Values
+    ) -> tuple[list[ProblemDifferences], RecordedEvaluations] | None:
         """The differences of each unit by problem, and the evaluations of one run."""
         if endpoint not in RECORDED or not pairs.weights or len(pairs.values) < 2:
             return None
         weights = pairs.weights
-        drawn = self._evaluations[endpoint].drawn({run for unit in weights for run in unit})
-        if not drawn:
+        by_run = self._evaluations[endpoint].drawn({run for unit in weights for run in unit})
+        if not by_run:
             return None
-        units = [by_problem([drawn[run] for run in unit], list(unit.values())) for unit in weights]
-        return units, next(iter(drawn.values()))
+        units = [by_problem([by_run[run] for run in unit], list(unit.values())) for unit in weights]
+        return units, next(iter(by_run.values()))
 
     def advice(self, widths: Collection[Width | None], variants: Collection[str]) -> str | None:
         """Advice on the intervals of these variants; None if more responses would hardly narrow them.
@@ -119,15 +124,17 @@ class Widths:
         recorded = [width for width in widths if width is not None]
         if not recorded or median(width.narrower for width in recorded) < WORTH:
             return None
-        noise, removable = (median(each) for each in zip(*((w.noise, w.removable) for w in recorded), strict=True))
-        size = "Nearly all" if noise > NEARLY_ALL else f"{noise:.0%}"
-        those = "this interval" if len(widths) == 1 else "these intervals"
-        remedy = self._remedy(variants)
+        noise = median(width.noise for width in recorded)
+        removable = median(width.removable for width in recorded)
+        share_text = "Nearly all" if noise > NEARLY_ALL else f"{noise:.0%}"
+        intervals_text = "this interval" if len(widths) == 1 else "these intervals"
+        remedy = self._describe_remedy(variants)
         return (
-            f"{size} of the variance behind {those} is evaluation noise: {remedy} would remove {removable:.0%} of it."
+            f"{share_text} of the variance behind {intervals_text} is evaluation noise: "
+            f"{remedy} would remove {removable:.0%} of it."
         )
 
-    def _remedy(self, variants: Collection[str]) -> str:
+    def _describe_remedy(self, variants: Collection[str]) -> str:
         """The commands, or only the number of responses if minrl does not have the trained models."""
         sources = [source for source in self._sources if set(source.runs["variant"]) & set(variants)]
         if any(source.source.endswith(ENDING) or is_imported(source) or is_custom(source) for source in sources):

@@ -109,7 +109,7 @@ def all_figures(against: str | None = None) -> dict[str, Figure | Summary]:
         figure = figures[name]
         needs = partial(no_difference, against=against) if name == "differences" else figure.needs
         figures[name] = replace(figure, draw=partial(figure.draw, against=against), needs=needs)
-    return dict(sorted(figures.items(), key=lambda each: each[0] != "result"))
+    return dict(sorted(figures.items(), key=lambda item: item[0] != "result"))
 
 
 def suits(name: str, runs: Runs) -> bool:
@@ -140,11 +140,13 @@ def draw_all(runs: Runs, x: XAxis, against: str | None = None) -> tuple[list[Dra
     result. `against` is as in `all_figures`.
     """
     runs = prepared(runs)  # only once, so that the figures need not pool the runs again
-    figures = {name: it for name, it in all_figures(against).items() if x is XAxis.step or isinstance(it, Figure)}
+    figures = {
+        name: figure for name, figure in all_figures(against).items() if x is XAxis.step or isinstance(figure, Figure)
+    }
     drawings = {
         name: figure(runs, x) if isinstance(figure, Figure) else figure(runs)
         for name, figure in followed(figures.items(), "drawing figures")
         if suits(name, runs)
     }
-    missing = {name: figures[name].missing(runs) or "" for name, drawing in drawings.items() if drawing is None}
-    return [drawing for drawing in drawings.values() if drawing is not None], missing
+    skip_reasons = {name: figures[name].missing(runs) or "" for name, drawing in drawings.items() if drawing is None}
+    return [drawing for drawing in drawings.values() if drawing is not None], skip_reasons

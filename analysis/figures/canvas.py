@@ -97,7 +97,7 @@ def sheet(
     titles: Sequence[str],
     columns: int,
     panel_height: int,
-    entries: Sequence[str],
+    legend_names: Sequence[str],
     caption: str,
     heading: Heading = Heading(),  # the default is frozen
     right: int = 0,
@@ -108,7 +108,7 @@ def sheet(
 ) -> Grid:
     """An empty figure with one panel per title, filled row by row.
 
-    entries: the names in the legend.
+    legend_names: needed to reserve space for the legend.
     caption: plain text.
     right, left: margins in pixels; `right` is added to the space for the mode bar.
     row_gap: pixels between rows. `TITLED_GAP` leaves space for titles of x axes.
@@ -116,24 +116,26 @@ def sheet(
     grid: passed to `Grid.add_panels`.
     """
     rows = math.ceil(len(titles) / columns)
-    letters = int((WIDTH - left - right - _RIGHT) / columns / (_BOLD * (14 if columns < 4 else 12.5)))
-    wrapped_titles = [each if "<br>" in each else "<br>".join(textwrap.wrap(each, letters)) for each in titles]
-    title_lines = 1 + max(each.count("<br>") for each in wrapped_titles)
-    inner = rows * panel_height + row_gap * (rows - 1)
+    chars_per_line = int((WIDTH - left - right - _RIGHT) / columns / (_BOLD * (14 if columns < 4 else 12.5)))
+    wrapped_titles = [
+        title if "<br>" in title else "<br>".join(textwrap.wrap(title, chars_per_line)) for title in titles
+    ]
+    title_lines = 1 + max(title.count("<br>") for title in wrapped_titles)
+    plot_height = rows * panel_height + row_gap * (rows - 1)
     spacing: Spec = {"column_widths": [1] * columns, "horizontal_spacing": 0.075 if columns < 4 else 0.03}
     figure = Grid(layout=base_layout(13))
-    figure.add_panels(rows, vertical_spacing=row_gap / inner, **(spacing | grid))
+    figure.add_panels(rows, vertical_spacing=row_gap / plot_height, **(spacing | grid))
     figure.update_layout(
         annotations=_titles(figure, wrapped_titles, 14 if columns < 4 else 12.5),
         margin={"l": left, "r": _RIGHT + right},
         hovermode="closest",
         legend={"orientation": "h", "yref": "container", "yanchor": "top", "x": 0, "tracegroupgap": 0},
-        # `set_texts` needs this to write the texts again, and `printed` to place the panels again.
+        # Needed to place the texts again after a change, and to place the panels for print.
         meta={
             "title": heading.title,
             "finding": heading.finding,
             "caption": caption,
-            "entries": list(entries),
+            "entries": list(legend_names),
             "lines": title_lines,
             "titles": list(titles),
             "columns": columns,
@@ -143,7 +145,7 @@ def sheet(
     style_axes(figure, "y", gridcolor=GRID, title_standoff=6, nticks=6, exponentformat="power")
     if shared_x:
         figure.update_xaxes(matches="x")
-    set_texts(figure, WIDTH, inner)
+    set_texts(figure, WIDTH, plot_height)
     return figure
 
 
@@ -169,12 +171,12 @@ def base_layout(font: float) -> Spec:
 
 
 def text_width(text: str, font: float, bold: bool = False) -> float:
-    """An estimate in pixels for a line of plain text. It is not below the width in Helvetica or Arial."""
+    """Estimates the pixel width of a line of plain text. It is never below the width in Helvetica or Arial."""
     return sum(_letter_width(letter) for letter in text) * font * (1.08 if bold else 1)
 
 
 def _letter_width(letter: str) -> float:
-    """In units of the font size."""
+    """Estimates the width of a character, in units of the font size."""
     if letter in " .,:;()[]/-*'|!fijlrtI":
         return 0.36
     if letter in "MWmw%@" or east_asian_width(letter) in "WF":
@@ -213,8 +215,8 @@ def style_axes(figure: Grid, letter: Literal["x", "y"], **properties: Any) -> No
     update(figure.layout["template"]["layout"][f"{letter}axis"], properties)
 
 
-def set_texts(figure: Grid, width: int, inner: int) -> None:
-    """Sets the width of a figure from `sheet`, with `inner` pixels for the panels, and space for texts and legend."""
+def set_texts(figure: Grid, width: int, plot_height: int) -> None:
+    """Sizes a figure and places its heading, legend and caption. The panels get `plot_height` pixels."""
     meta = figure.layout["meta"]
     margin = figure.layout["margin"]
     lines = {name: textwrap.wrap(meta[name], int((width - 2 * _EDGE) / (_LETTER * _TEXTS[name][0]))) for name in _TEXTS}
@@ -226,21 +228,21 @@ def set_texts(figure: Grid, width: int, inner: int) -> None:
     per_row = max(1, int((width - margin["l"] - margin["r"]) // (entry_width + 42)))
     top = 22 + 18 * meta["lines"] + heading_height + _LEGEND_ROW * math.ceil(len(meta["entries"]) / per_row)
     bottom = 64 + heights["caption"]
-    height = top + inner + bottom
+    height = top + plot_height + bottom
     figure.update_layout(width=width, height=height, margin={"t": top, "b": bottom})
     figure.update_layout(legend={"y": 1 - (8 + heading_height) / height, "entrywidth": entry_width, "font_size": 12.5})
-    flush = {"xref": "paper", "yref": "paper", "x": 0, "xanchor": "left", "yanchor": "top", "showarrow": False}
-    flush |= {"align": "left", "xshift": _EDGE - margin["l"]}
-    places = {"title": (1, top - 8), "finding": (1, top - 8 - heights["title"]), "caption": (0, -54)}
+    left_aligned = {"xref": "paper", "yref": "paper", "x": 0, "xanchor": "left", "yanchor": "top", "showarrow": False}
+    left_aligned |= {"align": "left", "xshift": _EDGE - margin["l"]}
+    positions = {"title": (1, top - 8), "finding": (1, top - 8 - heights["title"]), "caption": (0, -54)}
     others = [note for note in figure.layout["annotations"] if note.get("name") not in _TEXTS]
     texts = []
-    for name, (y, shift) in places.items():
+    for name, (y, shift) in positions.items():
         if lines[name]:
             size, _, colour = _TEXTS[name]
             text = "<br>".join(as_plotly_text(line) for line in lines[name])
             text = f"<b>{text}</b>" if name == "title" else text
             texts.append({"name": name, "text": text, "y": y, "yshift": shift, "font": {"size": size, "color": colour}})
-    figure.layout["annotations"] = [*others, *(flush | text for text in texts)]
+    figure.layout["annotations"] = [*others, *(left_aligned | text for text in texts)]
 
 
 def add_note(figure: Grid, note: str) -> None:
@@ -264,7 +266,9 @@ def finish_x(figure: Grid, data: pd.DataFrame, title: str, panels: int | None = 
     meta = figure.layout["meta"]
     figure.update_layout(hovermode="x unified")
     figure.update_xaxes(range=[0, 1.01 * data["x"].max()])
-    for row, column in list(figure.cells)[: panels or len(meta["titles"])][-meta["columns"] :]:
+    used_cells = list(figure.cells)[: panels or len(meta["titles"])]
+    bottom_cells = used_cells[-meta["columns"] :]
+    for row, column in bottom_cells:
         figure.update_xaxes(title_text=title, showticklabels=True, row=row, col=column)
 
 
@@ -273,13 +277,13 @@ def label_rows(figure: Grid, names: Mapping[str, str]) -> None:
 
     The rows are close together, so they get no labels on their x axes. `finish_x` adds those of the last row.
     """
-    place = {"x": 0, "xref": "paper", "xanchor": "left", "xshift": _EDGE - NAMES, "y": 0.5, "showarrow": False}
-    for row, (name, below) in enumerate(names.items(), start=1):
+    position = {"x": 0, "xref": "paper", "xanchor": "left", "xshift": _EDGE - NAMES, "y": 0.5, "showarrow": False}
+    for row, (name, subtitle) in enumerate(names.items(), start=1):
         text = f"<b>{'<br>'.join(broken(name))}</b>"
-        if below:
-            text += f"<br>{below}"
+        if subtitle:
+            text += f"<br>{subtitle}"
         axis = f"{figure.cells[row, 1].y} domain"
-        figure.layout["annotations"].append({"text": text, "align": "left", "yref": axis, **place})
+        figure.layout["annotations"].append({"text": text, "align": "left", "yref": axis, **position})
     style_axes(figure, "x", showticklabels=False)
 
 
@@ -287,20 +291,20 @@ def broken(name: str) -> list[str]:
     """Breaks a row's name between words. A setting stays with its value (``n = 8``) if both fit on a line."""
     name = unescape(name)  # or a line could end within ``&lt;``
     settings = re.findall(r"\S+ = \S+", name)
-    for setting in (each for each in settings if len(each) <= _NAME_LETTERS):
+    for setting in (setting for setting in settings if len(setting) <= _NAME_LETTERS):
         name = name.replace(setting, setting.replace(" ", "\N{NO-BREAK SPACE}"))
     return list(map(as_plotly_text, textwrap.wrap(name, _NAME_LETTERS, break_on_hyphens=False)))
 
 
-def point_trace(look: Look, point: str | None, **properties: Any) -> Spec:
-    """A trace of one point, without a legend entry. A click on the point's entry from `add_legend` hides it."""
-    return scatter(name=look.name, legendgroup=point, showlegend=False, **properties)
+def point_trace(style: Look, series: str | None, **properties: Any) -> Spec:
+    """Makes a scatter trace without a legend entry. A click on the entry of `series` from `add_legend` hides it."""
+    return scatter(name=style.name, legendgroup=series, showlegend=False, **properties)
 
 
 def add_legend(
-    figure: Grid, looks: Mapping[str, Look], dash: str | None = None, areas: bool = False, marks: bool = False
+    figure: Grid, styles: Mapping[str, Look], dash: str | None = None, areas: bool = False, marks: bool = False
 ) -> None:
-    """Adds separate legend entries, so that each appears only once for all panels. A click hides a point.
+    """Adds one legend entry per series, for all panels together. A click on it hides the series.
 
     They show lines, lines with the marks that belong to each dash (`marks`), or filled squares (`areas`).
     """
@@ -310,16 +314,20 @@ def add_legend(
         mode = "lines+markers"
     else:
         mode = "lines"
-    for point, look in looks.items():
+    for series, style in styles.items():
         figure.add_trace(
             scatter(
                 x=[None],
                 y=[None],
                 mode=mode,
-                line={"color": look.colour, "dash": dash or look.dash, "width": 2.4},
-                marker={"symbol": "square" if areas else look.symbol, "size": 13 if areas else 9, "color": look.colour},
-                name=look.name,
-                legendgroup=point,
+                line={"color": style.colour, "dash": dash or style.dash, "width": 2.4},
+                marker={
+                    "symbol": "square" if areas else style.symbol,
+                    "size": 13 if areas else 9,
+                    "color": style.colour,
+                },
+                name=style.name,
+                legendgroup=series,
                 hoverinfo="skip",
             )
         )

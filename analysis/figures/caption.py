@@ -47,8 +47,8 @@ def is_single_import(runs: Runs) -> bool:
 
 def _sweep(runs: Runs) -> str:
     names = runs.sweep.split(" + ")
-    one, several = ("Study", "Studies") if is_imported(runs) else ("Sweep", "Sweeps")
-    return f"{one} {names[0]}" if len(names) == 1 else f"{several} {', '.join(names[:-1])} and {names[-1]}"
+    singular, plural = ("Study", "Studies") if is_imported(runs) else ("Sweep", "Sweeps")
+    return f"{singular} {names[0]}" if len(names) == 1 else f"{plural} {', '.join(names[:-1])} and {names[-1]}"
 
 
 def _seeds(runs: Runs, band: bool, paired: bool) -> str:
@@ -56,46 +56,46 @@ def _seeds(runs: Runs, band: bool, paired: bool) -> str:
         return ""
     if len(bases(runs)) > 1:
         return _bases_and_seeds(runs, band, paired)
-    by_point = {tuple(sorted(part)) for _, part in runs.runs.groupby("point")["seed"]}
-    everywhere = set.intersection(*map(set, by_point))
-    anywhere = sorted(set(runs.runs["seed"]))
-    if len(anywhere) == 1:
-        return f"One seed ({anywhere[0]})"
-    text = f"{'Seeds' if paired else 'Mean over seeds'} {seed_range(anywhere)}" + (f", {BAND}" if band else "")
-    if len(everywhere) < len(anywhere):
+    seeds_by_cell = {tuple(sorted(group)) for _, group in runs.runs.groupby("point")["seed"]}
+    common_seeds = set.intersection(*map(set, seeds_by_cell))
+    all_seeds = sorted(set(runs.runs["seed"]))
+    if len(all_seeds) == 1:
+        return f"One seed ({all_seeds[0]})"
+    text = f"{'Seeds' if paired else 'Mean over seeds'} {seed_range(all_seeds)}" + (f", {BAND}" if band else "")
+    if len(common_seeds) < len(all_seeds):
         text += "; not every variant has every seed"
     return text
 
 
 def _bases_and_seeds(runs: Runs, band: bool, paired: bool) -> str:
     """Describes the mean if there are several base models: their seeds, and those of the runs."""
-    by_point = [set(zip(part[BASE_SEED], part["seed"], strict=True)) for _, part in runs.runs.groupby("point")]
-    everywhere = set.intersection(*by_point)
-    anywhere = set.union(*by_point)
-    seeds = seed_range({seed for _, seed in anywhere})
+    seeds_by_cell = [set(zip(group[BASE_SEED], group["seed"], strict=True)) for _, group in runs.runs.groupby("point")]
+    common_seeds = set.intersection(*seeds_by_cell)
+    all_seeds = set.union(*seeds_by_cell)
+    seeds = seed_range({seed for _, seed in all_seeds})
     if own_bases(runs):
         opening = "Seeds" if paired else "Mean over seeds"
         text = f"{opening} {seeds}, each with its own base model"
         if band:
             text += f", {BAND}"
     else:
-        opening = "Base models" if paired else f"Mean over {len(anywhere)} runs, base models"
+        opening = "Base models" if paired else f"Mean over {len(all_seeds)} runs, base models"
         text = f"{opening} {seed_range(bases(runs))} and seeds {seeds}"
         if band:
             text += f", {BAND_OVER_BASES}"
-    if {base for base, _ in everywhere} != set(bases(runs)) and not paired:
+    if {base for base, _ in common_seeds} != set(bases(runs)) and not paired:
         text += "; not every variant has runs on every base, so curves may differ by their bases alone"
-    elif len(everywhere) < len(anywhere):
+    elif len(common_seeds) < len(all_seeds):
         text += "; not every variant has every run"
     return text
 
 
 def _unfinished(runs: Runs) -> list[str]:
-    mark_by_point = marks(runs)
-    if not mark_by_point:
+    status_by_cell = marks(runs)
+    if not status_by_cell:
         return []
-    names = looks(list(dict.fromkeys([*runs.points, *mark_by_point])))
-    listing = "; ".join(f"{names[point].name}: {mark}" for point, mark in mark_by_point.items())
+    styles = looks(list(dict.fromkeys([*runs.points, *status_by_cell])))
+    listing = "; ".join(f"{styles[cell].name}: {status}" for cell, status in status_by_cell.items())
     text = f"Runs that are not complete: {listing}"
     if not has_single_runs(runs):
         text += ". Where a curve ends, the mean is over the others"

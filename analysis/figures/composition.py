@@ -28,21 +28,23 @@ LAYERS = {
 
 
 def composition(runs: Runs, x: XAxis) -> Drawing:
-    """One panel per point with stacked shares of groups, which add up to 1. Means over seeds, without a band."""
-    drawn = drawn_looks(runs)
+    """Draws one panel per grid cell with stacked shares of groups. They are means over seeds, without a band."""
+    styles = drawn_looks(runs)
     columns = _columns(runs)
-    entries = [look.name for look in LAYERS.values()]
+    legend_names = [style.name for style in LAYERS.values()]
     note = "A group is the responses to one prompt"
-    titles = [look.name for look in drawn.values()]
+    titles = [style.name for style in styles.values()]
     heading = Heading("Groups with right, wrong and both kinds of answers", _finding(runs))
-    figure = sheet(titles, columns, 190, entries, caption(runs, note, band=False), heading=heading, shared_yaxes=True)
+    figure = sheet(
+        titles, columns, 190, legend_names, caption(runs, note, band=False), heading=heading, shared_yaxes=True
+    )
     data = pd.concat([curves(runs, key, x) for key in LAYERS], ignore_index=True)
     rows = data.groupby(["point", "key"]).indices
-    for place, (point, (row, column)) in enumerate(zip(drawn, figure.cells, strict=False)):
+    for index, (series, (row, column)) in enumerate(zip(styles, figure.cells, strict=False)):
         for key, layer in LAYERS.items():
-            part = data.iloc[rows.get((point, key), [])]
-            area = {"stackgroup": f"{place}", "fillcolor": layer.colour, "hovertemplate": "%{y:.3f}", **_EDGE}
-            figure.add_trace(point_trace(layer, key, x=part["x"], y=part["mean"], **area), row, column)
+            curve = data.iloc[rows.get((series, key), [])]
+            area = {"stackgroup": f"{index}", "fillcolor": layer.colour, "hovertemplate": "%{y:.3f}", **_EDGE}
+            figure.add_trace(point_trace(layer, key, x=curve["x"], y=curve["mean"], **area), row, column)
         if column == 1:
             figure.update_yaxes(title_text="share of groups", row=row, col=column)
     figure.update_yaxes(range=[0, 1], showgrid=False)
@@ -53,13 +55,13 @@ def composition(runs: Runs, x: XAxis) -> Drawing:
 
 @when_ended
 def _finding(runs: Runs) -> str:
-    late = mean_by_point(runs, late_by_run(runs, keys.GROUP_MIXED))
-    if late.empty:
+    late_means = mean_by_point(runs, late_by_run(runs, keys.GROUP_MIXED))
+    if late_means.empty:
         return ""
-    return f"Share of mixed groups late in training: {by_variant(runs, late)} ({means_of(runs)})"
+    return f"Share of mixed groups late in training: {by_variant(runs, late_means)} ({means_of(runs)})"
 
 
 def _columns(runs: Runs) -> int:
     """One row per variant if the axes have only a few values, otherwise up to four panels per row."""
-    places = len(runs.drawn) // runs.runs["variant"].nunique()
-    return places if 2 <= places <= MOST_COLUMNS else min(len(runs.drawn), MOST_COLUMNS)
+    cells_per_variant = len(runs.drawn) // runs.runs["variant"].nunique()
+    return cells_per_variant if 2 <= cells_per_variant <= MOST_COLUMNS else min(len(runs.drawn), MOST_COLUMNS)

@@ -49,42 +49,42 @@ _GAP = 18  # pixels between rows
 
 
 def differences(runs: Runs, x: XAxis, against: str | None = None, unpaired: bool = False) -> Drawing:
-    """One row per point, one column per metric: the difference from the variant `against`, by default `reference`."""
+    """Draws the differences from the baseline `against`, with a row per grid cell and a column per metric."""
     against = reference(runs, against)
     pairs = pairs_of_runs(runs, against, unpaired)
-    counts = Counter(map(str, pairs["point"]))
+    pair_counts = Counter(map(str, pairs["point"]))
     unmatched = without_pairs(pairs)
-    drawn = {point: look for point, look in drawn_looks(runs).items() if point in counts}
+    styles = {series: style for series, style in drawn_looks(runs).items() if series in pair_counts}
     panels = _panels(runs, pairs)
     titles = [f"{_column_title(panel, len(panels))}</b><br>{panel.unit}<b>" for panel in panels]
-    titles += [""] * (len(panels) * (len(drawn) - 1))
-    text = caption(runs, *_notes(runs, counts, unmatched, against, x), band=False, paired=True)
-    height = min(_HIGHEST, max(_LOWEST, _ALL_ROWS // len(drawn)))
+    titles += [""] * (len(panels) * (len(styles) - 1))
+    text = caption(runs, *_notes(runs, pair_counts, unmatched, against, x), band=False, paired=True)
+    height = min(_HIGHEST, max(_LOWEST, _ALL_ROWS // len(styles)))
     grid: dict[str, Any] = {"left": NAMES, "row_gap": _GAP, "horizontal_spacing": 0.065}
     finding = difference_from(runs, against, unpaired=unpaired) if x is XAxis.step else ""
     heading = Heading(_title(runs, against, bool(unmatched)), finding)
     figure = sheet(titles, len(panels), height, [], text, heading, **grid)
     tables = []
     for column, panel in enumerate(panels, start=1):
-        table, y_range = _table(runs, pairs, counts, panel, x)
-        parts = by_point(table)
-        for row, (point, look) in enumerate(drawn.items(), start=1):
-            if point in parts:
-                part = parts[point].assign(seed=np.nan) if is_single_import(runs) else parts[point]
-                _add_point(figure, part, point, look, panel.markers, row, column)
-                mark_beyond(figure, parts[point], {point: look}, y_range, row, column)
+        table, y_range = _table(runs, pairs, pair_counts, panel, x)
+        series_tables = by_point(table)
+        for row, (series, style) in enumerate(styles.items(), start=1):
+            if series in series_tables:
+                curve = series_tables[series].assign(seed=np.nan) if is_single_import(runs) else series_tables[series]
+                _add_point(figure, curve, series, style, panel.markers, row, column)
+                mark_beyond(figure, series_tables[series], {series: style}, y_range, row, column)
         figure.update_yaxes(range=y_range, col=column)
         tables.append(table)
     zero = {"zeroline": True, "zerolinecolor": INK, "zerolinewidth": 1.5}
     style_axes(figure, "y", nticks=5, tickfont_size=11.5, **zero)
-    marked, row_names = marks(runs), {}
-    for point, look in drawn.items():
-        noun = "run" if point in unmatched else "pair"
-        count = "" if is_single_import(runs) else plural(counts[point], noun)
+    status_notes, row_names = marks(runs), {}
+    for series, style in styles.items():
+        noun = "run" if series in unmatched else "pair"
+        count = "" if is_single_import(runs) else plural(pair_counts[series], noun)
         lines = [count]
-        if point in marked:
-            lines += marked[point].split(", ")
-        row_names[look.name] = "<br>".join(lines)
+        if series in status_notes:
+            lines += status_notes[series].split(", ")
+        row_names[style.name] = "<br>".join(lines)
     label_rows(figure, row_names)
     data = pd.concat(tables, ignore_index=True).assign(against=against)
     finish_x(figure, data, x.label)
@@ -105,15 +105,15 @@ def reference(runs: Runs, requested: str | None = None) -> str:
     present = set(runs.runs["variant"])
     if runs.baseline in present:
         return str(runs.baseline)
-    stated = imported_plan(runs).get("baseline")
-    if stated in present and "study_files" in imported_plan(runs):
-        return str(stated)
+    declared_baseline = imported_plan(runs).get("baseline")
+    if declared_baseline in present and "study_files" in imported_plan(runs):
+        return str(declared_baseline)
     planned = [entry["variant"] for entry in (runs.plan or {}).get("trials", ()) if entry["variant"] in present]
     controls = []
     if is_imported(runs):
         controls = sorted(filter(_is_control, present), key=lambda name: (len(_words(name)), name))
     grpo = labels_of(runs, [DEFAULT_BASELINE]).values()
-    preferred = [*controls, *grpo, base_variant(runs), stated, *planned]
+    preferred = [*controls, *grpo, base_variant(runs), declared_baseline, *planned]
     ordered = [str(name) for name in (*preferred, *map(variant_of, drawn_looks(runs))) if name]
     measured = _with_headline(runs) if is_imported(runs) else present
     return next((name for name in ordered if name in measured), ordered[0])
@@ -156,7 +156,7 @@ def no_difference(runs: Runs, against: str | None = None) -> str | None:
 
 
 def _panels(runs: Runs, pairs: pd.DataFrame) -> list[Panel]:
-    """Imported variants may log other metrics than the baseline, or at other steps. Such panels would be empty."""
+    """Selects the panels that have differences. Imported variants may log other metrics or steps than the baseline."""
     if not is_imported(runs):
         return compared(runs)
     return [panel for panel in compared(runs) if not single_differences(runs, pairs, panel.key).empty]
@@ -170,7 +170,8 @@ def _column_title(panel: Panel, columns: int) -> str:
 def _title(runs: Runs, against: str, is_unpaired: bool) -> str:
     if is_single_import(runs) or is_unpaired:
         return f"Difference from {_name(against)}"
-    name, same = _name(against), "seed and base model" if len(bases(runs)) > 1 else "seed"
+    name = _name(against)
+    same = "seed and base model" if len(bases(runs)) > 1 else "seed"
     return f"Difference from {name}: each run minus the {name} run of the same {same}"
 
 
@@ -178,19 +179,21 @@ def _name(variant: str) -> str:
     return looks([variant])[variant].name
 
 
-def _notes(runs: Runs, counts: Mapping[str, int], unmatched: Mapping[str, int], against: str, x: XAxis) -> list[str]:
-    """How to read the figure, what lines and bands mean, and which points are missing."""
+def _notes(
+    runs: Runs, pair_counts: Mapping[str, int], unmatched: Mapping[str, int], against: str, x: XAxis
+) -> list[str]:
+    """Explains the figure's lines and bands, and lists the grid cells that are missing."""
     notes = [f"Above 0: higher than {_name(against)}"]
     units = "pairs or runs" if unmatched else "pairs"
     if unmatched:
         notes.append(f'Rows with "runs": minus the mean of all runs of {_name(against)}, with Welch\'s interval')
-    if max(counts.values()) >= LEAST:
+    if max(pair_counts.values()) >= LEAST:
         notes.append(f"Line: mean over {units}; band: its 95% interval, at each step by itself")
-    if min(counts.values()) < LEAST and not is_single_import(runs):
+    if min(pair_counts.values()) < LEAST and not is_single_import(runs):
         notes.append(f"Thin lines: single {units}, where there are fewer than {LEAST}, which have no interval")
-    window, smoothed = smoothing(runs)
+    window, smoothing_note = smoothing(runs)
     if window == 1:
-        notes.append(smoothed)
+        notes.append(smoothing_note)
     elif not is_imported(runs):
         notes.append(f"Curves are centred running means over {window} steps, except for held-out accuracy")
     elif not all(panel.markers for panel in compared(runs)):
@@ -200,16 +203,20 @@ def _notes(runs: Runs, counts: Mapping[str, int], unmatched: Mapping[str, int], 
             "Between evaluations, curves and bands are interpolated, so they can show a difference that is none"
         )
     names = names_of(runs)
-    alone = [names[point] for point in runs.drawn if point not in counts and variant_of(point) != against]
-    if alone:
-        notes.append(f"Without a run of {_name(against)} to compare with, and so not shown: {', '.join(alone)}")
+    without_baseline = [
+        names[series] for series in runs.drawn if series not in pair_counts and variant_of(series) != against
+    ]
+    if without_baseline:
+        notes.append(
+            f"Without a run of {_name(against)} to compare with, and so not shown: {', '.join(without_baseline)}"
+        )
     if not is_imported(runs):  # another trainer may measure differently
         notes.append(describe_measured(runs))
     return notes
 
 
 def _table(
-    runs: Runs, pairs: pd.DataFrame, counts: Mapping[str, int], panel: Panel, x: XAxis
+    runs: Runs, pairs: pd.DataFrame, pair_counts: Mapping[str, int], panel: Panel, x: XAxis
 ) -> tuple[pd.DataFrame, list[float]]:
     """The data for one metric, and the range of y for all of its rows.
 
@@ -217,27 +224,29 @@ def _table(
     base model and seed instead. The range contains 0, and ignores single pairs that are far off.
     """
     window, _ = smoothing(runs)
-    single = single_differences(runs, pairs, panel.key, x, 1 if panel.markers else window)
-    few = single["point"].map(counts) < LEAST
-    single_rows = single.loc[few, SINGLE].rename(columns={"value": "mean"}).assign(seeds=1)
-    table = pd.concat([mean_differences(single[~few], runs.looks), single_rows], ignore_index=True)
-    by_pair = single.groupby(["point", "base", "seed"])["value"].agg(["min", "max"])
-    ends = within(usual_ends(by_pair["min"], by_pair["max"]), table)
-    if ends is None:
-        drawn = table[["mean", "low", "high"]].to_numpy(dtype=float)
-        drawn = drawn[~np.isnan(drawn)]  # empty if a variant diverged before it logged the metric
-        ends = (float(drawn.min()), float(drawn.max())) if len(drawn) else (0.0, 0.0)
-    return table, axis_range((min(0.0, ends[0]), max(0.0, ends[1])))
+    pair_differences = single_differences(runs, pairs, panel.key, x, 1 if panel.markers else window)
+    has_few_pairs = pair_differences["point"].map(pair_counts) < LEAST
+    single_rows = pair_differences.loc[has_few_pairs, SINGLE].rename(columns={"value": "mean"}).assign(seeds=1)
+    table = pd.concat([mean_differences(pair_differences[~has_few_pairs], runs.looks), single_rows], ignore_index=True)
+    by_pair = pair_differences.groupby(["point", "base", "seed"])["value"].agg(["min", "max"])
+    limits = within(usual_ends(by_pair["min"], by_pair["max"]), table)
+    if limits is None:
+        values = table[["mean", "low", "high"]].to_numpy(dtype=float)
+        values = values[~np.isnan(values)]  # empty if a variant diverged before it logged the metric
+        limits = (float(values.min()), float(values.max())) if len(values) else (0.0, 0.0)
+    return table, axis_range((min(0.0, limits[0]), max(0.0, limits[1])))
 
 
-def _add_point(figure: Grid, table: pd.DataFrame, point: str, look: Look, markers: bool, row: int, column: int) -> None:
+def _add_point(
+    figure: Grid, table: pd.DataFrame, series: str, style: Look, markers: bool, row: int, column: int
+) -> None:
     """Draws the mean with its band, or single pairs."""
     is_mean = table["seed"].isna()
-    add_curves(figure, table[is_mean], {point: look}, row, column, markers)
+    add_curves(figure, table[is_mean], {series: style}, row, column, markers)
     if is_mean.all():
         return
     for (base, seed), pair in table.groupby(["base", "seed"]):
-        style = {"mode": "lines", "line": {"color": look.colour, "width": 1.1}}
+        line_options = {"mode": "lines", "line": {"color": style.colour, "width": 1.1}}
         hover = f"%{{y:.4f}}  (base {base:g}, seed {seed:g})"
-        trace = point_trace(look, None, x=pair["x"], y=pair["mean"], hovertemplate=hover, **style)
+        trace = point_trace(style, None, x=pair["x"], y=pair["mean"], hovertemplate=hover, **line_options)
         figure.add_trace(trace, row, column)

@@ -61,27 +61,27 @@ def difficulty(runs: Runs, against: str | None = None, others: Mapping[str, Runs
     """
     against, others = reference(runs, against), others or {}
     variants = [str(name) for name in runs.runs["variant"].unique()]
-    drawn = {name: look for name, look in looks(variants).items() if name != against}
+    styles = {name: style for name, style in looks(variants).items() if name != against}
     baseline, axes = variant_names(variants)[against], difficulty_axes(runs)
     endpoints = _endpoints(runs)
-    panel_marks = _marks(runs, against, list(drawn), _places(runs, axes), endpoints)
-    studies = [_marks(it, against, list(drawn), {name: {}}, endpoints) for name, it in others.items()]
-    added = [[mark for study in studies for mark in study[panel]] for panel in range(len(endpoints))]
-    tables = [_table([*first, *second], against) for first, second in zip(panel_marks, added, strict=True)]
-    notes = [*_notes(runs, axes, panel_marks[0], baseline), *_other_studies(others, added[0])]
+    panel_marks = _marks(runs, against, list(styles), _places(runs, axes), endpoints)
+    studies = [_marks(other_runs, against, list(styles), {name: {}}, endpoints) for name, other_runs in others.items()]
+    other_study_marks = [[mark for study in studies for mark in study[panel]] for panel in range(len(endpoints))]
+    tables = [_table([*first, *second], against) for first, second in zip(panel_marks, other_study_marks, strict=True)]
+    notes = [*_notes(runs, axes, panel_marks[0], baseline), *_other_studies(others, other_study_marks[0])]
     text = caption(runs, *notes, band=False, paired=True)
     title = f"Does the difference from {baseline} depend on the share of groups that are all wrong?"
     heading = Heading(title, _finding(runs, panel_marks[0], variant_names(variants)))
-    words = [marks[0].ranked.difference.endpoint for marks in panel_marks]
-    titles = [f"{each[0].upper()}{each[1:]}" for each in words]
-    entries = [look.name for look in drawn.values()]
-    figure = sheet(titles, len(panel_marks), 380, entries, text, heading, shared_x=False, horizontal_spacing=0.1)
+    endpoint_names = [marks[0].ranked.difference.endpoint for marks in panel_marks]
+    titles = [f"{name[0].upper()}{name[1:]}" for name in endpoint_names]
+    legend_names = [style.name for style in styles.values()]
+    figure = sheet(titles, len(panel_marks), 380, legend_names, text, heading, shared_x=False, horizontal_spacing=0.1)
     for column, (table, marks) in enumerate(zip(tables, panel_marks, strict=True), start=1):
-        _add_panel(figure, table.dropna(subset=["all_wrong", "mean"]), drawn, list(others), column)
+        _add_panel(figure, table.dropna(subset=["all_wrong", "mean"]), styles, list(others), column)
         unit = f"Minus {baseline}, {marks[0].ranked.difference.unit}"
         figure.update_yaxes(title_text=unit, zeroline=True, zerolinecolor=INK, zerolinewidth=1.5, row=1, col=column)
     figure.update_xaxes(title_text=f"All-wrong groups of {baseline}, late", range=[-0.04, 1.04], tickformat=".0%")
-    add_legend(figure, drawn, marks=True)
+    add_legend(figure, styles, marks=True)
     return Drawing("difficulty", figure, pd.concat(tables, ignore_index=True))
 
 
@@ -103,8 +103,8 @@ def difficulty_axes(runs: Runs) -> list[str]:
     """The axes along which the late share of all-wrong groups changes, except settings of the update."""
     shares = pd.Series(late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy(), index=runs.runs.index)
     means = {axis: shares.groupby(runs.runs[axis].map(as_written)).mean() for axis in averaged_axes(runs)}
-    moving = [axis for axis, it in means.items() if it.max() - it.min() >= LEAST_RANGE]
-    return [axis for axis in moving if not axis.startswith(_UPDATE_SETTINGS)]
+    relevant_axes = [axis for axis, by_value in means.items() if by_value.max() - by_value.min() >= LEAST_RANGE]
+    return [axis for axis in relevant_axes if not axis.startswith(_UPDATE_SETTINGS)]
 
 
 def _endpoints(runs: Runs) -> list[str]:
@@ -118,26 +118,39 @@ def _places(runs: Runs, axes: Sequence[str]) -> dict[str, dict[str, Any]]:
     """Each combination of the axes' values, by its name."""
     rows = runs.runs[list(axes)][~runs.runs[list(axes)].map(as_written).duplicated()].to_dict("records")
     combinations = [{str(axis): value for axis, value in row.items()} for row in rows]
-    return {", ".join(f"{axis} = {as_written(value)}" for axis, value in at.items()): at for at in combinations}
+    return {
+        ", ".join(f"{axis} = {as_written(value)}" for axis, value in axis_values.items()): axis_values
+        for axis_values in combinations
+    }
 
 
 def _marks(
-    runs: Runs, against: str, variants: Sequence[str], places: Mapping[str, Mapping[str, Any]], endpoints: list[str]
+    runs: Runs,
+    against: str,
+    variants: Sequence[str],
+    combinations: Mapping[str, Mapping[str, Any]],
+    endpoints: list[str],
 ) -> list[list[_Mark]]:
     """For each endpoint, the differences of `minrl compare --at`, corrected for their number."""
     runs.check([against])
     comparisons = Comparisons([runs], checks=False)
-    cells = [(place, of) for place in places for of in variants if of in comparisons.variants]
+    cells = [
+        (condition, variant) for condition in combinations for variant in variants if variant in comparisons.variants
+    ]
     late = late_by_run(runs, keys.GROUP_ALL_WRONG).to_numpy()
     table = runs.runs[list(runs.axes)].map(as_written).assign(share=late)[runs.runs["variant"] == against]
-    shares = {
-        place: float(table.loc[(table[list(at)] == list(map(as_written, at.values()))).all(axis=1), "share"].mean())
-        for place, at in places.items()
-    }
+    shares = {}
+    for condition, axis_values in combinations.items():
+        matches = (table[list(axis_values)] == list(map(as_written, axis_values.values()))).all(axis=1)
+        shares[condition] = float(table.loc[matches, "share"].mean())
     marks = []
     for endpoint in endpoints:
-        ranked = corrected([comparisons.attempt(of, against, endpoint, places[place]) for place, of in cells])
-        marks.append([_Mark(place, shares[place], each) for (place, _), each in zip(cells, ranked, strict=True)])
+        ranked = corrected(
+            [comparisons.attempt(variant, against, endpoint, combinations[condition]) for condition, variant in cells]
+        )
+        marks.append(
+            [_Mark(condition, shares[condition], result) for (condition, _), result in zip(cells, ranked, strict=True)]
+        )
     return marks
 
 
@@ -153,16 +166,16 @@ def _table(marks: Sequence[_Mark], against: str) -> pd.DataFrame:
 
 
 def _add_panel(
-    figure: Grid, table: pd.DataFrame, drawn: Mapping[str, Look], others: Sequence[str], column: int
+    figure: Grid, table: pd.DataFrame, styles: Mapping[str, Look], others: Sequence[str], column: int
 ) -> None:
-    apart = min(_APART, _WIDEST / len(drawn)) if table["low"].notna().any() else 0
+    dodge_step = min(_APART, _WIDEST / len(styles)) if table["low"].notna().any() else 0
     is_other = table["place"].isin(others)
-    for number, (variant, look) in enumerate(drawn.items()):
-        shift = (number - (len(drawn) - 1) / 2) * apart
+    for index, (variant, style) in enumerate(styles.items()):
+        shift = (index - (len(styles) - 1) / 2) * dodge_step
         is_variant = table["variant"] == variant
-        figure.add_trace(_trace(table[is_variant & ~is_other], shift, variant, look, "lines+markers", 8), 1, column)
+        figure.add_trace(_trace(table[is_variant & ~is_other], shift, variant, style, "lines+markers", 8), 1, column)
         if (is_variant & is_other).any():
-            figure.add_trace(_trace(table[is_variant & is_other], shift, variant, look, "markers", 13), 1, column)
+            figure.add_trace(_trace(table[is_variant & is_other], shift, variant, style, "markers", 13), 1, column)
     cell = figure.cells[1, column]
     for name, share in dict(zip(table["place"][is_other], table["all_wrong"][is_other], strict=True)).items():
         axes = {"xref": cell.x, "yref": f"{cell.y} domain"}
@@ -174,19 +187,19 @@ def _add_panel(
         figure.layout["annotations"].append(axes | label | side | {"font": {"size": 12, "color": FAINT_INK}})
 
 
-def _trace(part: pd.DataFrame, shift: float, variant: str, look: Look, mode: str, size: int) -> Spec:
-    symbols = [look.symbol if is_clear else f"{look.symbol}-open" for is_clear in part["significant"]]
+def _trace(rows: pd.DataFrame, shift: float, variant: str, style: Look, mode: str, size: int) -> Spec:
+    symbols = [style.symbol if is_clear else f"{style.symbol}-open" for is_clear in rows["significant"]]
     return point_trace(
-        look,
+        style,
         variant,
-        x=part["all_wrong"] + shift,
-        y=part["mean"],
-        error_y={"array": part["high"] - part["mean"], "width": 0, "thickness": 1.5, "color": look.colour},
-        customdata=part.assign(place=part["place"].map(as_plotly_text))[["place", "all_wrong", "low", "high", "n"]],
+        x=rows["all_wrong"] + shift,
+        y=rows["mean"],
+        error_y={"array": rows["high"] - rows["mean"], "width": 0, "thickness": 1.5, "color": style.colour},
+        customdata=rows.assign(place=rows["place"].map(as_plotly_text))[["place", "all_wrong", "low", "high", "n"]],
         mode=mode,
-        line={"color": look.colour, "dash": look.dash, "width": 1.8},
-        marker={"symbol": symbols, "size": size, "color": look.colour, "line": {"width": 1.5, "color": look.colour}},
-        hovertemplate=f"{look.name}, %{{customdata[0]}}, %{{customdata[1]:.0%}} all wrong: %{{y:.4f}}  "
+        line={"color": style.colour, "dash": style.dash, "width": 1.8},
+        marker={"symbol": symbols, "size": size, "color": style.colour, "line": {"width": 1.5, "color": style.colour}},
+        hovertemplate=f"{style.name}, %{{customdata[0]}}, %{{customdata[1]:.0%}} all wrong: %{{y:.4f}}  "
         "(%{customdata[2]:.4f} to %{customdata[3]:.4f}, n = %{customdata[4]})<extra></extra>",
     )
 
@@ -223,12 +236,16 @@ def _other_studies(others: Mapping[str, Runs], marks: Sequence[_Mark]) -> list[s
 def _finding(runs: Runs, marks: Sequence[_Mark], names: Mapping[str, str]) -> str:
     """The significant differences in accuracy at the lowest and the highest share."""
     tested = [mark for mark in marks if mark.ranked.difference.is_tested and not isnan(mark.share)]
-    if is_tuning(runs) or not tested:
-        return "" if is_tuning(runs) else TOO_FEW
-    ends = [choose(tested, key=lambda mark: mark.share) for choose in (min, max)]
+    if is_tuning(runs):
+        return ""
+    if not tested:
+        return TOO_FEW
+    extremes = [choose(tested, key=lambda mark: mark.share) for choose in (min, max)]
     parts = []
-    for place, share in {end.place: end.share for end in ends}.items():
-        significant = [mark.ranked.difference for mark in tested if mark.place == place and mark.ranked.is_clear]
-        listing = few([f"{names[each.of]} {size(each)}" for each in significant], _MOST_NAMES) or "none"
+    for condition, share in {extreme.place: extreme.share for extreme in extremes}.items():
+        significant = [mark.ranked.difference for mark in tested if mark.place == condition and mark.ranked.is_clear]
+        listing = (
+            few([f"{names[difference.of]} {size(difference)}" for difference in significant], _MOST_NAMES) or "none"
+        )
         parts.append(f"at {share:.0%} all wrong: {listing}")
     return f"Significant differences in {tested[0].ranked.difference.endpoint} {'; '.join(parts)} ({SIGNS})"

@@ -23,8 +23,8 @@ _ROW = 28  # pixels
 
 
 def divergence(runs: Runs) -> Drawing:
-    """Two panels with one row per point: runs that diverged, and runs that collapsed."""
-    drawn = drawn_looks(runs)
+    """Draws the shares of diverged and of collapsed runs in two panels, with one row per grid cell."""
+    styles = drawn_looks(runs)
     table = divergence_table(runs)
     notes = [
         "Shares of the runs that ended, 95% Wilson interval; in brackets how many",
@@ -32,17 +32,17 @@ def divergence(runs: Runs) -> Drawing:
         f"quarter of the steps below {COLLAPSE:g} of that over the first {FIRST_STEPS} steps",
     ]
     labels = {
-        point: f"{look.name}  ({int(table.loc[table['point'] == point, 'seeds'].iloc[0])})"
-        for point, look in drawn.items()
+        cell: f"{style.name}  ({int(table.loc[table['point'] == cell, 'seeds'].iloc[0])})"
+        for cell, style in styles.items()
     }
     heading = Heading("Runs that came to nothing", _finding(runs, table))
     grid: dict[str, Any] = {"shared_yaxes": True, "horizontal_spacing": 0.06, "left": labels_width(labels.values())}
     text = caption(runs, *notes, band=False)
-    figure = sheet([DIVERGED, COLLAPSED], 2, max(120, _ROW * len(drawn)), [], text, heading, **grid)
-    for column, what in enumerate((DIVERGED, COLLAPSED), start=1):
-        part = table[table["what"] == what]
-        shown = part.assign(label=part["point"].map(labels), value=part["mean"], n=part["seeds"])
-        add_dots(figure, shown, [drawn[point].colour for point in part["point"]], 1, column)
+    figure = sheet([DIVERGED, COLLAPSED], 2, max(120, _ROW * len(styles)), [], text, heading, **grid)
+    for column, failure_kind in enumerate((DIVERGED, COLLAPSED), start=1):
+        rates = table[table["what"] == failure_kind]
+        dots = rates.assign(label=rates["point"].map(labels), value=rates["mean"], n=rates["seeds"])
+        add_dots(figure, dots, [styles[cell].colour for cell in rates["point"]], 1, column)
         name_rows(figure, list(labels.values()), 1, column, shown=column == 1)
         figure.update_xaxes(title_text="share of runs", range=[-0.02, 1.02], row=1, col=column)
     return Drawing("divergence", figure, table)
@@ -50,16 +50,20 @@ def divergence(runs: Runs) -> Drawing:
 
 @when_ended
 def _finding(runs: Runs, table: pd.DataFrame) -> str:
-    ended = int(table.loc[table["what"] == DIVERGED, "seeds"].sum())
-    if not ended:
+    num_ended = int(table.loc[table["what"] == DIVERGED, "seeds"].sum())
+    if not num_ended:
         return ""
     names = names_of(runs)
     counts = []
-    for what in (DIVERGED, COLLAPSED):
-        hit = table[(table["what"] == what) & (table["hits"] > 0)]
-        by_variant = ", ".join(f"{names[point]} {hits}" for point, hits in zip(hit["point"], hit["hits"], strict=True))
-        counts.append(f"{hit['hits'].sum() or 'none'} {what.lower()}" + (f" ({by_variant})" if by_variant else ""))
-    return f"Of {ended} runs that ended {' and '.join(counts)}"
+    for failure_kind in (DIVERGED, COLLAPSED):
+        failed = table[(table["what"] == failure_kind) & (table["hits"] > 0)]
+        by_variant = ", ".join(
+            f"{names[cell]} {num_failed}" for cell, num_failed in zip(failed["point"], failed["hits"], strict=True)
+        )
+        counts.append(
+            f"{failed['hits'].sum() or 'none'} {failure_kind.lower()}" + (f" ({by_variant})" if by_variant else "")
+        )
+    return f"Of {num_ended} runs that ended {' and '.join(counts)}"
 
 
 def divergence_table(runs: Runs) -> pd.DataFrame:
@@ -69,13 +73,21 @@ def divergence_table(runs: Runs) -> pd.DataFrame:
     early = _early(runs)
     collapsed = diverged | (late_by_run(runs, keys.REWARD_ACCURACY) < COLLAPSE * early).to_numpy()
     rows = []
-    for point in runs.drawn:
-        of_point = (runs.runs["point"] == point).to_numpy() & ended
-        for what, hit in ((DIVERGED, diverged), (COLLAPSED, collapsed)):
-            hits, n = int((hit & of_point).sum()), int(of_point.sum())
-            mean, low, high, _ = wilson_interval(hits, n)
+    for cell in runs.drawn:
+        in_cell = (runs.runs["point"] == cell).to_numpy() & ended
+        for failure_kind, has_failed in ((DIVERGED, diverged), (COLLAPSED, collapsed)):
+            num_failed, n = int((has_failed & in_cell).sum()), int(in_cell.sum())
+            mean, low, high, _ = wilson_interval(num_failed, n)
             rows.append(
-                {"point": point, "what": what, "hits": hits, "seeds": n, "mean": mean, "low": low, "high": high}
+                {
+                    "point": cell,
+                    "what": failure_kind,
+                    "hits": num_failed,
+                    "seeds": n,
+                    "mean": mean,
+                    "low": low,
+                    "high": high,
+                }
             )
     return pd.DataFrame(rows)
 

@@ -35,18 +35,18 @@ def add_dots(
     upper, lower = reaches(data["value"], data["low"], data["high"], bounds)
     interval = f"%{{customdata[0]:.{digits}f}} to %{{customdata[1]:.{digits}f}}, "
     # Error bars of a trace share one colour, and its dots share one hover text.
-    alike = pd.DataFrame({"colour": list(colours), "without": data["low"].isna().to_numpy()})
-    groups: Mapping[Any, Any] = alike.groupby(["colour", "without"], sort=False).indices
-    for (colour, without), places in groups.items():
-        labels = data["label"].iloc[places]
+    trace_keys = pd.DataFrame({"colour": list(colours), "without": data["low"].isna().to_numpy()})
+    groups: Mapping[Any, Any] = trace_keys.groupby(["colour", "without"], sort=False).indices
+    for (colour, lacks_interval), indices in groups.items():
+        labels = data["label"].iloc[indices]
         bar = {"color": colour, "thickness": 1.8, "width": 4}
         dots = scatter(
-            x=data["value"].iloc[places],
+            x=data["value"].iloc[indices],
             y=labels,
-            error_x={"array": upper.iloc[places], "arrayminus": lower.iloc[places], **bar},
+            error_x={"array": upper.iloc[indices], "arrayminus": lower.iloc[indices], **bar},
             marker={"size": 9, "color": colour, "symbol": symbol, "line": {"width": 1, "color": "white"}},
-            customdata=data[["low", "high", "n"]].iloc[places].assign(label=list(map(_hovered, labels))),
-            hovertemplate=f"%{{x:.{digits}f}}  ({'' if without else interval}"
+            customdata=data[["low", "high", "n"]].iloc[indices].assign(label=list(map(_hovered, labels))),
+            hovertemplate=f"%{{x:.{digits}f}}  ({'' if lacks_interval else interval}"
             "n = %{customdata[2]})%{customdata[3]}<extra></extra>",
             **_MARKERS,
         )
@@ -67,8 +67,8 @@ def reaches(
 
 def cut_off(low: pd.Series[Any], high: pd.Series[Any]) -> list[str]:
     """A note for the caption if intervals of shares go beyond 0 or 1; otherwise empty."""
-    beyond = (low < 0).any() or (high > 1).any()
-    return ["Intervals that reach below 0 or above 1 are cut off; the table has the full values"] if beyond else []
+    is_clipped = (low < 0).any() or (high > 1).any()
+    return ["Intervals that reach below 0 or above 1 are cut off; the table has the full values"] if is_clipped else []
 
 
 def add_single_runs(figure: Grid, values: pd.DataFrame, colours: Sequence[str], row: int, column: int) -> None:
@@ -86,8 +86,8 @@ def labels_width(labels: Iterable[str]) -> int:
 
 def _tick(label: str) -> str:
     """A label as text. ``<b>`` around the whole label comes from the figure itself and marks a heading."""
-    heading = label.startswith("<b>") and label.endswith("</b>")
-    return f"<b>{for_figure(label[3:-4])}</b>" if heading else for_figure(label)
+    is_heading = label.startswith("<b>") and label.endswith("</b>")
+    return f"<b>{for_figure(label[3:-4])}</b>" if is_heading else for_figure(label)
 
 
 def name_rows(figure: Grid, labels: Sequence[str], row: int, column: int, shown: bool = True) -> None:

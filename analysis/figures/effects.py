@@ -126,7 +126,7 @@ def _effects_of(runs: Runs) -> list[Effect]:
         if effect.weights.keys() <= labels.keys():
             weights = {labels[preset]: weight for preset, weight in effect.weights.items()}
             first, *others = weights
-            keys = [each.key for other in others for each in differing(settings, first, other)]
+            keys = [setting.key for other in others for setting in differing(settings, first, other)]
             if all(any(fnmatchcase(key, pattern) for pattern in SWITCHED[effect.switch]) for key in keys):
                 present.append(replace(effect, weights=weights))
     covered = [set(effect.weights) for effect in present]
@@ -138,7 +138,13 @@ def _effects_of(runs: Runs) -> list[Effect]:
 
 @dataclass(frozen=True)
 class _Row:
-    """An effect at one place on the axes. point: a treated one, which gives the colour. differences: by metric."""
+    """An effect at one combination of axis values.
+
+    Attributes:
+        place: The axis values as text.
+        point: A treated grid cell, which determines the colour.
+        differences: By metric key.
+    """
 
     effect: Effect
     place: str
@@ -148,7 +154,7 @@ class _Row:
     @property
     def label(self) -> str:
         """The effect, with the number of pairs and the runs that are not complete."""
-        counts = [each.n for each in self.differences.values()]
+        counts = [difference.n for difference in self.differences.values()]
         runs = next(iter(self.differences.values())).accounts
         remarks = ["-".join(map(str, dict.fromkeys((min(counts), max(counts)))))]
         remarks.append(counted(run.condition for run in runs if run.condition != Status.not_run))
@@ -156,17 +162,17 @@ class _Row:
             remarks.append(f"{collapsed} collapsed")
         if (cost := next(iter(self.differences.values())).cost) and cost.is_large:
             remarks.append(str(cost))
-        place = f", {spaced(self.place)}" if self.place else ""
-        return f"{self.effect.label}{place}  ({'; '.join(filter(None, remarks))})"
+        axis_label = f", {spaced(self.place)}" if self.place else ""
+        return f"{self.effect.label}{axis_label}  ({'; '.join(filter(None, remarks))})"
 
 
 def effects(runs: Runs) -> Drawing:
-    """Panels for held-out accuracy, training accuracy, KL and entropy. One row per effect and place on the axes."""
+    """Draws panels for held-out and training accuracy, KL and entropy, with a row per effect and axis values."""
     runs = _with_variants(runs)
     measured = measure_effects(runs)
-    table, single = effect_tables(measured)
+    table, pair_differences = effect_tables(measured)
     outcomes = list(_outcomes(runs))
-    point_looks = looks(runs.points)
+    styles = looks(runs.points)
     notes = [
         f"Differences of runs with the same base model, seed and values of the axes{_key(table)}; in brackets the "
         "number of pairs",
@@ -174,13 +180,13 @@ def effects(runs: Runs) -> Drawing:
         "responses, before any filter",
     ]
     notes += note_scored_sample(runs)
-    differences = [each for row in measured for each in row.differences.values()]
-    if any(each.method is Method.welch or len(set(each.counts)) > 1 for each in differences):
+    differences = [difference for row in measured for difference in row.differences.values()]
+    if any(difference.method is Method.welch or len(set(difference.counts)) > 1 for difference in differences):
         notes.append("Without enough pairs: each run minus the mean of the other variant, with Welch's interval")
     if any(switch.startswith("Factorial") for switch in table["switch"]):
         notes.append("Factorial: main effects over both values of the other setting, and their interaction")
-    shown = {variant for row in measured for variant in row.effect.weights}
-    if others := [variant for variant in runs.variants if variant not in shown]:
+    shown_variants = {variant for row in measured for variant in row.effect.weights}
+    if others := [variant for variant in runs.variants if variant not in shown_variants]:
         notes.append(f"Not shown, because not one part away from another variant: {few(others, 8)}")
     rows = _row_labels(table)
     titles = [outcome.title for outcome in outcomes]
@@ -189,21 +195,23 @@ def effects(runs: Runs) -> Drawing:
     grid: dict[str, Any] = {"shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.025}
     figure = sheet(titles, len(outcomes), _ROW * len(rows), [], text, heading, left=labels_width(rows), **grid)
     for column, outcome in enumerate(outcomes, start=1):
-        part = table[table["outcome"] == outcome.key]
-        marks = single[single["outcome"] == outcome.key]
-        add_single_runs(figure, marks, [point_looks[point].colour for point in marks["point"]], 1, column)
-        x_range = _range(part, marks)
+        estimates = table[table["outcome"] == outcome.key]
+        marks = pair_differences[pair_differences["outcome"] == outcome.key]
+        add_single_runs(figure, marks, [styles[cell].colour for cell in marks["point"]], 1, column)
+        x_range = _range(estimates, marks)
         bounds = (x_range[0], x_range[1]) if x_range else UNBOUNDED
-        colours = [point_looks[point].colour for point in part["point"]]
-        add_dots(figure, part, colours, 1, column, digits=4, bounds=bounds)
+        colours = [styles[cell].colour for cell in estimates["point"]]
+        add_dots(figure, estimates, colours, 1, column, digits=4, bounds=bounds)
         name_rows(figure, rows, 1, column, shown=column == 1)
         figure.add_vline(x=0, line={"color": INK, "width": 1, "dash": "dash"}, row=1, col=column)
         figure.update_xaxes(
             title_text=outcome.unit, range=x_range, nticks=4, tickangle=0, tickfont_size=11, row=1, col=column
         )
         if x_range:
-            row_looks = {label: point_looks[point] for label, point in zip(part["label"], part["point"], strict=True)}
-            mark_beyond(figure, _as_curves(part), row_looks, x_range, 1, column, across=True)
+            row_styles = {
+                label: styles[cell] for label, cell in zip(estimates["label"], estimates["point"], strict=True)
+            }
+            mark_beyond(figure, _as_curves(estimates), row_styles, x_range, 1, column, across=True)
     figure.update_yaxes(tickfont_size=12.5)
     return Drawing("effects", figure, table.drop(columns="label").rename(columns={"value": "mean", "n": "pairs"}))
 
@@ -212,15 +220,17 @@ def _with_variants(runs: Runs) -> Runs:
     return label_by_axes(runs) if varies_only_axes([runs]) else runs
 
 
-def _range(part: pd.DataFrame, marks: pd.DataFrame) -> list[float] | None:
-    """The range of an axis that a single pair far off would stretch; None if there is no such pair."""
-    ends = within(usual_ends(marks["value"].clip(upper=0), marks["value"].clip(lower=0)), _as_curves(part))
-    return axis_range((min(0.0, ends[0]), max(0.0, ends[1]))) if ends else None
+def _range(estimates: pd.DataFrame, marks: pd.DataFrame) -> list[float] | None:
+    """Returns an x range that contains 0 and leaves out outlying pairs; None if there is no outlier."""
+    limits = within(usual_ends(marks["value"].clip(upper=0), marks["value"].clip(lower=0)), _as_curves(estimates))
+    return axis_range((min(0.0, limits[0]), max(0.0, limits[1]))) if limits else None
 
 
-def _as_curves(part: pd.DataFrame) -> pd.DataFrame:
+def _as_curves(estimates: pd.DataFrame) -> pd.DataFrame:
     """Each row as a curve with one value, as the functions in `ranges` expect."""
-    return part.assign(point=part["label"], x=part["label"], mean=part["value"], seeds=part["n"])
+    return estimates.assign(
+        point=estimates["label"], x=estimates["label"], mean=estimates["value"], seeds=estimates["n"]
+    )
 
 
 @when_ended
@@ -253,16 +263,23 @@ def _finding(runs: Runs, rows: Sequence[_Row]) -> str:
 
 
 def measure_effects(runs: Runs) -> list[_Row]:
-    """The effects that these runs can show, at each place on the axes."""
-    comparisons, rows = Comparisons([runs], checks=False), []
-    endpoints = {each.key: STEADY if each.markers else _ENDPOINTS.get(each.key, each.key) for each in _outcomes(runs)}
-    of_point = runs.runs.drop_duplicates("point").set_index("point")[list(runs.axes)]
-    for effect, place, points in _possible(runs):
-        of, against = (tuple(name for name, weight in effect.weights.items() if weight * sign > 0) for sign in (1, -1))
-        point = points[effect.treated]
-        at = {axis: of_point[axis][point] for axis in runs.axes}
-        differences = {key: comparisons.attempt(of, against, name, at) for key, name in endpoints.items()}
-        rows.append(_Row(effect, place, point, differences))
+    """Computes each effect that the runs allow, at each combination of axis values."""
+    comparisons = Comparisons([runs], checks=False)
+    rows = []
+    endpoints = {
+        outcome.key: STEADY if outcome.markers else _ENDPOINTS.get(outcome.key, outcome.key)
+        for outcome in _outcomes(runs)
+    }
+    axes_by_cell = runs.runs.drop_duplicates("point").set_index("point")[list(runs.axes)]
+    for effect, axis_label, cells in _possible(runs):
+        treated = tuple(name for name, weight in effect.weights.items() if weight > 0)
+        controls = tuple(name for name, weight in effect.weights.items() if weight < 0)
+        cell = cells[effect.treated]
+        axis_values = {axis: axes_by_cell[axis][cell] for axis in runs.axes}
+        differences = {
+            key: comparisons.attempt(treated, controls, name, axis_values) for key, name in endpoints.items()
+        }
+        rows.append(_Row(effect, axis_label, cell, differences))
     return rows
 
 
@@ -278,7 +295,7 @@ def effect_tables(rows: Sequence[_Row]) -> tuple[pd.DataFrame, pd.DataFrame]:
             names = (key, row.effect.switch, row.effect.label, row.place, row.point)
             low, high = (difference.low, difference.high) if difference.is_tested else (nan, nan)
             means.append((*names, difference.effect, low, high, difference.n, row.label))
-            pairs += [(*names, each, row.label) for each in difference.units["difference"]]
+            pairs += [(*names, value, row.label) for value in difference.units["difference"]]
     shared = ["outcome", "switch", "effect", "place", "point", "value"]
     table = pd.DataFrame(means, columns=[*shared, "low", "high", "n", "label"])
     return table, pd.DataFrame(pairs, columns=[*shared, "label"])
@@ -296,30 +313,32 @@ def no_effect(runs: Runs) -> str | None:
     if not _outcomes(runs):
         return "no run has logged an accuracy, entropy or KL"
     runs = _with_variants(runs)
-    if any(True for _ in _possible(runs)):
+    if _possible(runs):
         return None
     return no_switch(runs) or "of the variants that differ in one part no two have a value of the axes in common"
 
 
 def _possible(runs: Runs) -> list[tuple[Effect, str, dict[str, str]]]:
-    """The effects that these runs can show: the effect, the place on the axes, and the point of each variant there."""
-    drawn, places = set(runs.drawn), dict.fromkeys(map(place_of, runs.drawn) if runs.axes else [""])
+    """Lists the effects that the runs allow, each with its axis values and the grid cell of each variant."""
+    drawn = set(runs.drawn)
+    axis_labels = dict.fromkeys(map(place_of, runs.drawn) if runs.axes else [""])
     possible = []
     for effect in _effects_of(runs):
-        for place in places:
-            points = {variant: ", ".join(filter(None, (variant, place))) for variant in effect.weights}
-            if drawn.issuperset(points.values()):
-                possible.append((effect, place, points))
+        for axis_label in axis_labels:
+            cells = {variant: ", ".join(filter(None, (variant, axis_label))) for variant in effect.weights}
+            if drawn.issuperset(cells.values()):
+                possible.append((effect, axis_label, cells))
     return possible
 
 
 def _outcomes(runs: Runs) -> list[Panel]:
     """The outcomes for comparing variants, as panels whose titles state when they are measured."""
     logged = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
+    logged[1:] = reversed(logged[1:])  # after accuracy, KL comes before entropy
     late = [Panel(panel.key, f"{panel.title}, late", panel.unit) for panel in logged]
     evaluated = held_out(runs)
     if evaluated is None:
-        return [*late[:1], *late[:0:-1]]
+        return late
     key = end_key(runs, evaluated.key)
     if key == evaluated.key:
         when = "late"
@@ -327,13 +346,13 @@ def _outcomes(runs: Runs) -> list[Panel]:
         when = "averaged weights"
     else:
         when = "final"
-    end = Panel(key, f"Held-out, {when}", evaluated.unit, markers=True)
-    return [end, *late[:1], *late[:0:-1]]
+    held_out_outcome = Panel(key, f"Held-out, {when}", evaluated.unit, markers=True)
+    return [held_out_outcome, *late]
 
 
 def _row_labels(table: pd.DataFrame) -> list[str]:
     """The rows of the plot from the top: the name of each setting as a heading, then its effects."""
     rows: list[str] = []
-    for switch, part in table.groupby("switch", sort=False):
-        rows += [f"<b>{switch}</b>", *dict.fromkeys(part["label"])]
+    for switch, estimates in table.groupby("switch", sort=False):
+        rows += [f"<b>{switch}</b>", *dict.fromkeys(estimates["label"])]
     return rows

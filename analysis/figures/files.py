@@ -49,37 +49,37 @@ def write_drawings(
     images: dict[str, Image] = {}
     for drawing in drawings:
         images |= _images(drawing, f"{drawing.name}{suffix}", pictures, width, note)
-    written = []
+    paths = []
     # The browser works meanwhile. If it fails to start, the other files are still written.
-    with ThreadPoolExecutor(1) as thread:
-        rendered = thread.submit(render, list(images.values()))
+    with ThreadPoolExecutor(1) as executor:
+        rendered = executor.submit(render, list(images.values()))
         write_atomically(folder / PLOTLY, get_plotlyjs().encode())
         for drawing in followed(drawings, "writing figures"):
             texts = {"html": figure_page(drawing.grid.spec, drawing.heading)}
             texts["csv"] = to_csv(pd.concat([drawing.data, *drawing.not_shown]))
             if pictures and isinstance(width, str):
                 texts["txt"] = _caption(drawing)
-            for ending, text in texts.items():
-                written.append(folder / f"{drawing.name}{suffix}.{ending}")
-                write_atomically(written[-1], text.encode())
+            for extension, text in texts.items():
+                paths.append(folder / f"{drawing.name}{suffix}.{extension}")
+                write_atomically(paths[-1], text.encode())
         for name, content in zip(images, rendered.result(), strict=True):
-            written.append(folder / name)
-            write_atomically(written[-1], content)
-    return written
+            paths.append(folder / name)
+            write_atomically(paths[-1], content)
+    return paths
 
 
 def _images(
     drawing: Drawing, name: str, pictures: Collection[str], width: int | str | None, note: Callable[[str, str], object]
 ) -> dict[str, Image]:
     """The images of a drawing by their file names. A PNG file is always laid out for a screen."""
-    on_paper = [ending for ending in pictures if ending != "png" and isinstance(width, str)]
+    print_formats = [extension for extension in pictures if extension != "png" and isinstance(width, str)]
     scale = SCALE if width is None or isinstance(width, str) else width / drawing.grid.layout["width"]
-    on_screen = [ending for ending in pictures if ending not in on_paper]
-    images = {f"{name}.{ending}": Image(drawing.grid.spec, ending, scale) for ending in on_screen}
-    parts, notes = printed(drawing, str(width)) if on_paper else ([], [])
+    screen_formats = [extension for extension in pictures if extension not in print_formats]
+    images = {f"{name}.{extension}": Image(drawing.grid.spec, extension, scale) for extension in screen_formats}
+    parts, notes = printed(drawing, str(width)) if print_formats else ([], [])
     for number, part in enumerate(parts, start=1):
         stem = name if number == 1 else f"{name}_part{number}"
-        images |= {f"{stem}.{ending}": Image(part, ending, 1) for ending in on_paper}
+        images |= {f"{stem}.{extension}": Image(part, extension, 1) for extension in print_formats}
     for text in notes:
         note(name, text)
     return images

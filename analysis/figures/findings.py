@@ -37,90 +37,97 @@ def too_few(runs: Runs) -> str:
     return "" if runs.runs["point"].value_counts().max() >= LEAST else TOO_FEW
 
 
-def when_ended(find: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenate[Runs, P], str]:
-    """Returns no finding while a run is running, because late and final values are not known yet."""
+def when_ended(describe: Callable[Concatenate[Runs, P], str]) -> Callable[Concatenate[Runs, P], str]:
+    """Makes a function return "" while a run is running, because late and final values are not known yet."""
 
-    def checked(runs: Runs, /, *args: P.args, **kwargs: P.kwargs) -> str:
-        return "" if (runs.runs["state"] == "running").any() else find(runs, *args, **kwargs)
+    def wrapper(runs: Runs, /, *args: P.args, **kwargs: P.kwargs) -> str:
+        return "" if (runs.runs["state"] == "running").any() else describe(runs, *args, **kwargs)
 
-    return checked
+    return wrapper
 
 
 @when_ended
-def difference_from(runs: Runs, reference: str, shown: Collection[str] | None = None, unpaired: bool = False) -> str:
-    """How the other variants differ from `reference` at the headline endpoints.
+def difference_from(runs: Runs, baseline: str, shown: Collection[str] | None = None, unpaired: bool = False) -> str:
+    """How the other variants differ from `baseline` at the headline endpoints.
 
     shown: names only these variants. They are still corrected for all, as in `minrl compare`.
     """
-    return "" if is_tuning(runs) else finding_of(Comparisons([runs], checks=False, unpaired=unpaired), reference, shown)
+    return "" if is_tuning(runs) else finding_of(Comparisons([runs], checks=False, unpaired=unpaired), baseline, shown)
 
 
-def finding_of(comparisons: Comparisons, reference: str, shown: Collection[str] | None = None) -> str:
+def finding_of(comparisons: Comparisons, baseline: str, shown: Collection[str] | None = None) -> str:
     """`difference_from` for runs whose comparisons exist already."""
     runs = comparisons.runs
-    main = main_rankings(comparisons, reference)
+    main = main_rankings(comparisons, baseline)
     rankings = [main[name] for name in map(comparisons.endpoint, headlines(runs))]
-    tested = [each.difference for ranked in rankings for each in ranked if each.difference.is_tested]
-    shown_rankings = [[each for each in ranked if shown is None or each.difference.of in shown] for ranked in rankings]
+    tested = [entry.difference for ranked in rankings for entry in ranked if entry.difference.is_tested]
+    shown_rankings = [
+        [entry for entry in ranked if shown is None or entry.difference.of in shown] for ranked in rankings
+    ]
     statements = sentences(list(filter(None, shown_rankings)), variant_names(comparisons.variants), intervals=True)
     if not statements and has_single_runs(runs) and len(comparisons.variants) > 1:
         statements = [SINGLE]
     text = " ".join(statements).removesuffix(".")
     kinds = {"pairs": Method.paired, "runs, Welch's test": Method.welch}
-    counts = {words: [each.counts[0] for each in tested if each.method is kind] for words, kind in kinds.items()}
-    method = [f"{between(sizes, '{:.0f}')} {words}" for words, sizes in counts.items() if sizes]
+    counts = {
+        description: [difference.counts[0] for difference in tested if difference.method is kind]
+        for description, kind in kinds.items()
+    }
+    method = [f"{between(sizes, '{:.0f}')} {description}" for description, sizes in counts.items() if sizes]
     if PLUS_MINUS in text:
         method.append(SIGNS)
     if axes := averaged_axes(runs):
         method.append(f"means over {' and '.join(axes)}")
     if text and method:
         text += f" ({'; '.join(method)})"
-    return ". ".join(filter(None, [text, *_remarks(comparisons, reference)]))
+    return ". ".join(filter(None, [text, *_remarks(comparisons, baseline)]))
 
 
-def remarks(runs: Runs, reference: str) -> list[str]:
+def remarks(runs: Runs, baseline: str) -> list[str]:
     """Notes that apply to all comparisons of imported runs, such as the step at which they are compared."""
-    return _remarks(Comparisons([runs], checks=False), reference) if is_imported(runs) else []
+    return _remarks(Comparisons([runs], checks=False), baseline) if is_imported(runs) else []
 
 
-def _remarks(comparisons: Comparisons, reference: str) -> list[str]:
+def _remarks(comparisons: Comparisons, baseline: str) -> list[str]:
     if not is_imported(comparisons.runs):
         return []
     endpoints = columns(comparisons.runs)
     if not endpoints:
         return []
-    differences = [ranked.difference for ranked in ranking(comparisons, reference, endpoints[0])]
+    differences = [ranked.difference for ranked in ranking(comparisons, baseline, endpoints[0])]
     notes = (note for difference in differences if difference.n for note in difference.notes)
     return [note.capitalized for note in other_than(notes, *ABOUT_RUNS)]
 
 
 def variant_names(variants: Collection[str]) -> dict[str, str]:
     """The name of each variant in legends."""
-    return {label: look.name for label, look in looks(sorted(variants)).items()}
+    return {label: style.name for label, style in looks(sorted(variants)).items()}
 
 
 @when_ended
 def levels(runs: Runs, metrics: Mapping[str, str]) -> str:
     """The late values of the variants for each metric in `metrics` (key: description)."""
-    by_run = {words: late_by_run(runs, key) for key, words in metrics.items()}
-    by_run = {words: values for words, values in by_run.items() if np.isfinite(values).any()}
+    by_run = {description: late_by_run(runs, key) for key, description in metrics.items()}
+    by_run = {description: values for description, values in by_run.items() if np.isfinite(values).any()}
     if not by_run:
         return ""
-    listing = "; ".join(f"{words} {by_variant(runs, mean_by_point(runs, values))}" for words, values in by_run.items())
-    missing = max(int((~np.isfinite(values)).sum()) for values in by_run.values())
-    without = f"without {missing} of {len(runs.runs)} that ended before" if missing else ""
-    method = ", ".join(filter(None, (means_of(runs), without)))
+    listing = "; ".join(
+        f"{description} {by_variant(runs, mean_by_point(runs, values))}" for description, values in by_run.items()
+    )
+    num_missing = max(int((~np.isfinite(values)).sum()) for values in by_run.values())
+    missing_note = f"without {num_missing} of {len(runs.runs)} that ended before" if num_missing else ""
+    method = ", ".join(filter(None, (means_of(runs), missing_note)))
     return f"{'Scores' if runs.has_one_step else 'Late in training'}: {listing}" + (f" ({method})" if method else "")
 
 
 def by_variant(runs: Runs, values: pd.Series[float]) -> str:
-    """One value per point: with names if there are two, otherwise from lowest to highest."""
+    """Formats one value per grid cell: both with their names if there are two, otherwise as a range."""
     if len(values) != 2:
         return between(values)
     names = names_of(runs)
-    order = [point for point in names if point in values.index]
-    numbers = written(*(values[point] for point in order))
-    return ", ".join(f"{names[point]} {number}" for point, number in zip(order, numbers, strict=True))
+    order = [cell for cell in names if cell in values.index]
+    numbers = written(*(values[cell] for cell in order))
+    return ", ".join(f"{names[cell]} {number}" for cell, number in zip(order, numbers, strict=True))
 
 
 def means_of(runs: Runs) -> str:
@@ -134,35 +141,35 @@ def means_of(runs: Runs) -> str:
 
 
 def names_of(runs: Runs) -> dict[str, str]:
-    """The names of points and variants in the legend, in its order."""
-    points = {label: look.name for label, look in looks(runs.points).items()}
-    return points | variant_names(set(runs.runs["variant"]))
+    """Returns the legend names of grid cells and variants, in the order of the legend."""
+    cell_names = {label: style.name for label, style in looks(runs.points).items()}
+    return cell_names | variant_names(set(runs.runs["variant"]))
 
 
 def mean_by_point(runs: Runs, values: pd.Series[float]) -> pd.Series[float]:
-    """The mean over the runs of each point that have a value."""
-    by_point: pd.Series[float] = pd.Series(values.to_numpy(), index=runs.runs["point"].to_numpy(), dtype=float)
-    return by_point[np.isfinite(by_point)].groupby(level=0, sort=False).mean()
+    """Averages `values` [runs] within each grid cell, without those that are not finite."""
+    by_cell: pd.Series[float] = pd.Series(values.to_numpy(), index=runs.runs["point"].to_numpy(), dtype=float)
+    return by_cell[np.isfinite(by_cell)].groupby(level=0, sort=False).mean()
 
 
-def between(values: Sequence[float] | pd.Series[float], form: str = "") -> str:
-    """``0.390 to 0.411``, or a single number if both are written the same."""
+def between(values: Sequence[float] | pd.Series[float], number_format: str = "") -> str:
+    """Formats the range as ``0.390 to 0.411``, or as one number if both ends round to it."""
     ends = min(values), max(values)
-    low, high = (form.format(end) for end in ends) if form else written(*ends)
+    low, high = (number_format.format(end) for end in ends) if number_format else written(*ends)
     return low if low == high else f"{low} to {high}"
 
 
 def written(*values: float) -> list[str]:
     """The numbers with three decimals, or more if the smallest one needs them. All have the same number of decimals."""
-    sizes = [abs(value) for value in values if value and np.isfinite(value)]
-    if sizes and max(sizes) < TINY / 10:
+    magnitudes = [abs(value) for value in values if value and np.isfinite(value)]
+    if magnitudes and max(magnitudes) < TINY / 10:
         return [with_minus(f"{value:.2e}") for value in values]
-    digits = 2 if sizes and LARGE <= min(sizes) <= max(sizes) < 1000 else 3
-    visible = [size for size in sizes if round(size, MOST_DECIMALS) > 0]
-    while any(round(size, digits) == 0 for size in visible):
+    digits = 2 if magnitudes and LARGE <= min(magnitudes) <= max(magnitudes) < 1000 else 3
+    visible = [magnitude for magnitude in magnitudes if round(magnitude, MOST_DECIMALS) > 0]
+    while any(round(magnitude, digits) == 0 for magnitude in visible):
         digits += 1
-    form = ",.0f" if any(size >= 1000 for size in sizes) and digits == 3 else f".{digits}f"
-    return [with_minus(f"{value:{form}}") for value in values]
+    number_format = ",.0f" if any(magnitude >= 1000 for magnitude in magnitudes) and digits == 3 else f".{digits}f"
+    return [with_minus(f"{value:{number_format}}") for value in values]
 
 
 def with_minus(text: str) -> str:

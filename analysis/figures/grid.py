@@ -19,7 +19,7 @@ _BEFORE_SECOND_AXIS = 0.94  # the share of the width that panels with two y axes
 
 @dataclass(frozen=True)
 class GridCell:
-    """A panel's place, counted from 1, and its axes as traces name them (``x2``). second: the y axis on its right."""
+    """A panel's row and column, counted from 1, and its axis ids (``x2``). `second` is the y axis on its right."""
 
     row: int
     col: int
@@ -30,7 +30,10 @@ class GridCell:
 
 @dataclass
 class Grid:
-    """Properties may be nested, or joined by underscores: ``title_text="k"``. None removes a property."""
+    """The traces, layout and panels of a figure.
+
+    Properties may be nested, or joined by underscores: ``title_text="k"``. None removes a property.
+    """
 
     data: list[Spec] = field(default_factory=list)
     layout: Spec = field(default_factory=dict)
@@ -54,23 +57,23 @@ class Grid:
         total_width = (_BEFORE_SECOND_AXIS if secondary_y else 1) - horizontal_spacing * (len(column_widths) - 1)
         widths = [total_width * width / sum(column_widths) for width in column_widths]
         height = (1 - vertical_spacing * (rows - 1)) / rows
-        places = [
+        positions = [
             (row, col) for row in range(rows) for col in range(len(widths)) if not (tall_first and row and not col)
         ]
         y_axes_per_panel = 2 if secondary_y else 1
-        for number, (row, col) in enumerate(places):
-            x = axis_name("x", number + 1)
-            y = axis_name("y", number * y_axes_per_panel + 1)
-            second = axis_name("y", 2 * number + 2) if secondary_y else None
-            self.cells[row + 1, col + 1] = GridCell(row + 1, col + 1, x, y, second)
+        for index, (row, col) in enumerate(positions):
+            x = axis_name("x", index + 1)
+            y = axis_name("y", index * y_axes_per_panel + 1)
+            secondary_axis = axis_name("y", 2 * index + 2) if secondary_y else None
+            self.cells[row + 1, col + 1] = GridCell(row + 1, col + 1, x, y, secondary_axis)
             left = sum(widths[:col]) + col * horizontal_spacing
             top = 1 - row * (height + vertical_spacing)
             bottom = 0.0 if tall_first and not col else max(0.0, top - height)
             self.layout[axis_key(x)] = {"anchor": y, "domain": [left, min(1.0, left + widths[col])]}
             shared = {"matches": self.cells[row + 1, 1].y, "showticklabels": False} if shared_yaxes and col else {}
             self.layout[axis_key(y)] = {"anchor": x, "domain": [bottom, top], **shared}
-            if second:
-                self.layout[axis_key(second)] = {"anchor": x, "overlaying": y, "side": "right"}
+            if secondary_axis:
+                self.layout[axis_key(secondary_axis)] = {"anchor": x, "overlaying": y, "side": "right"}
 
     def add_trace(self, trace: Spec, row: int = 1, col: int = 1, secondary_y: bool = False) -> None:
         cell = self.cells[row, col]
@@ -78,23 +81,23 @@ class Grid:
 
     def add_vline(self, x: float, line: Spec, row: int, col: int) -> None:
         cell = self.cells[row, col]
-        place = {"xref": cell.x, "x0": x, "x1": x, "yref": f"{cell.y} domain", "y0": 0, "y1": 1}
-        self.layout.setdefault("shapes", []).append({"type": "line", "line": line, **place})
+        position = {"xref": cell.x, "x0": x, "x1": x, "yref": f"{cell.y} domain", "y0": 0, "y1": 1}
+        self.layout.setdefault("shapes", []).append({"type": "line", "line": line, **position})
 
     def update_layout(self, **properties: Any) -> None:
         update(self.layout, properties)
 
     def update_xaxes(self, row: int | None = None, col: int | None = None, **properties: Any) -> None:
-        for cell in self._cells_at(row, col):
+        for cell in self._select_subplots(row, col):
             update(self.layout[axis_key(cell.x)], properties)
 
     def update_yaxes(
         self, row: int | None = None, col: int | None = None, secondary_y: bool = False, **properties: Any
     ) -> None:
-        for cell in self._cells_at(row, col):
+        for cell in self._select_subplots(row, col):
             update(self.layout[axis_key(str(cell.second if secondary_y else cell.y))], properties)
 
-    def _cells_at(self, row: int | None, col: int | None) -> list[GridCell]:
+    def _select_subplots(self, row: int | None, col: int | None) -> list[GridCell]:
         if row is not None and col is not None:
             return [self.cells[row, col]]
         return [cell for cell in self.cells.values() if row in (None, cell.row) and col in (None, cell.col)]

@@ -28,7 +28,7 @@ _SHOW = """(async (url, width, height) => {
 
 @dataclass(frozen=True)
 class Image:
-    """format: png, svg or pdf. scale: pixels of the image per pixel of the figure."""
+    """A figure to render as png, svg or pdf. `scale` is in pixels of the image per pixel of the figure."""
 
     figure: Spec
     format: str
@@ -44,7 +44,7 @@ def browser() -> str | None:
 
 
 def render(images: Sequence[Image]) -> list[bytes]:
-    """The content of each file. It runs an event loop, so a notebook must call it in another thread."""
+    """Returns the bytes of each image. It runs an event loop, so a notebook must call it in another thread."""
     import asyncio  # `minrl compare` imports this module, and seldom draws
 
     return asyncio.run(_render(images)) if images else []
@@ -80,14 +80,14 @@ async def _content(tab: Any, image: Image) -> bytes:
 
 
 async def _evaluate(tab: Any, script: str) -> Any:
-    answer = await _send(tab, "Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
-    return answer["result"].get("value")
+    reply = await _send(tab, "Runtime.evaluate", expression=script, awaitPromise=True, returnByValue=True)
+    return reply["result"].get("value")
 
 
 async def _send(tab: Any, command: str, **params: object) -> Any:
     import asyncio
 
-    answer = await asyncio.wait_for(tab.send_command(command, params=params), TIMEOUT)
-    if error := answer.get("error") or answer["result"].get("exceptionDetails"):
+    reply = await asyncio.wait_for(tab.send_command(command, params=params), TIMEOUT)
+    if error := reply.get("error") or reply["result"].get("exceptionDetails"):
         raise RuntimeError(f"the browser could not draw a figure: {error}")
-    return answer["result"]
+    return reply["result"]

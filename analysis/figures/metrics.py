@@ -45,8 +45,8 @@ def learning_curves(runs: Runs, x: XAxis) -> Drawing:
         heading = Heading("Learning curves", ". ".join(filter(None, findings)))
         return curve_panels("learning_curves", runs, x, panels, columns, [], heading)
     panels = [ACCURACY]
-    if evaluated := held_out(runs):
-        panels.append(evaluated)
+    if held_out_panel := held_out(runs):
+        panels.append(held_out_panel)
     panels += [ENTROPY, kl_panel(runs)]
     heading = Heading("Learning curves", _held_out_change(runs))
     return curve_panels("learning_curves", runs, x, panels, 2, [describe_measured(runs)], heading)
@@ -60,11 +60,11 @@ def no_curves(runs: Runs) -> str | None:
 @when_ended
 def _held_out_change(runs: Runs) -> str:
     """How much held-out accuracy has changed."""
-    evaluated = held_out(runs)
-    if evaluated is None:
+    held_out_panel = held_out(runs)
+    if held_out_panel is None:
         return levels(runs, {ACCURACY.key: "training accuracy"})
-    before = base_values(runs, evaluated.key).dropna()
-    after = late_by_run(runs, evaluated.key)
+    before = base_values(runs, held_out_panel.key).dropna()
+    after = late_by_run(runs, held_out_panel.key)
     if before.empty or after.isna().all():
         return ""
     last = by_variant(runs, mean_by_point(runs, after))
@@ -75,8 +75,8 @@ def ablation(runs: Runs, x: XAxis) -> Drawing:
     """Reward, KL and entropy, as in the paper's figure 4. Smoothed, because seven raw curves would be unreadable."""
     heading = Heading("Reward, KL and entropy of every variant", levels(runs, names_of_levels(runs)))
     panels = [REWARD, kl_panel(runs), ENTROPY]
-    window, smoothed = smoothing(runs)
-    return curve_panels("ablation", runs, x, panels, 3, [smoothed, describe_measured(runs)], heading, window)
+    window, smoothing_note = smoothing(runs)
+    return curve_panels("ablation", runs, x, panels, 3, [smoothing_note, describe_measured(runs)], heading, window)
 
 
 def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
@@ -86,9 +86,9 @@ def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
     metric_keys = [key if key in logged else _key_of(runs, key) for key in metric_keys]
     for key in metric_keys:
         if key not in logged:
-            near = nearest(key, logged, most=3)
+            suggestion = nearest(key, logged, most=3)
             sections = ", ".join(sorted({f"{name.partition('/')[0]}/*" for name in logged}))
-            raise ConfigError(f"sweep {runs.sweep!r} has logged no metric {key!r}{near}; it has {sections}")
+            raise ConfigError(f"sweep {runs.sweep!r} has logged no metric {key!r}{suggestion}; it has {sections}")
     panels = [metric_panel(runs, key) for key in metric_keys]
     heading = Heading("Logged metrics", levels(runs, {panel.key: panel.title for panel in panels}))
     notes = note_scored_sample(runs) if any(panel.key.startswith("rollout/") for panel in panels) else []
@@ -98,6 +98,6 @@ def metric_panels(runs: Runs, x: XAxis, metric_keys: Sequence[str]) -> Drawing:
 def _key_of(runs: Runs, name: str) -> str:
     """The metric for a name that `minrl compare --metric` accepts, or `name` itself."""
     key = endpoint_of(look_up(name, runs, imported_names([runs]))).key
-    if key == HELD_OUT and (evaluated := held_out(runs)):
-        return evaluated.key
+    if key == HELD_OUT and (held_out_panel := held_out(runs)):
+        return held_out_panel.key
     return key if key in runs.logged else name

@@ -18,11 +18,11 @@ from minrl.analysis.runs.slices import where_most_are
 
 @dataclass(frozen=True)
 class Needs:
-    """Called with runs, it returns None if they can be drawn, or one line with the reason if not.
+    """What a figure needs from the runs. A call returns why they cannot be drawn, or None if they can.
 
     metrics: shell patterns, each of which must match a logged metric.
     variants: presets, of which at least `least` must be present.
-    axes: whether a sweep with axes, and thus several points per variant, can be drawn. If not, the runs are restricted
+    axes: whether a sweep with axes, and thus several curves per variant, can be drawn. If not, the runs are restricted
     to the axis values with most of `variants`, if there is one such combination.
     """
 
@@ -61,9 +61,9 @@ class _Drawable:
 
     def missing(self, runs: Runs) -> str | None:
         """Why these runs cannot be drawn, in one line; None if they can."""
-        return self.needs(self._shown(runs))
+        return self.needs(self._select_runs(runs))
 
-    def _shown(self, runs: Runs) -> Runs:
+    def _select_runs(self, runs: Runs) -> Runs:
         pooled = prepared(runs)
         return self.needs.narrowed(pooled) if isinstance(self.needs, Needs) else pooled
 
@@ -72,16 +72,16 @@ class Figure(_Drawable):
     """A figure of curves. Called with runs and x, it returns the drawing, or None (see `missing`)."""
 
     def __call__(self, runs: Runs, x: XAxis) -> Drawing | None:
-        shown = self._shown(runs)
-        return None if self.needs(shown) else self.draw(shown, x)
+        selected = self._select_runs(runs)
+        return None if self.needs(selected) else self.draw(selected, x)
 
 
 class Summary(_Drawable):
     """Like `Figure`, for final results, which have no x."""
 
     def __call__(self, runs: Runs) -> Drawing | None:
-        shown = self._shown(runs)
-        return None if self.needs(shown) else self.draw(shown)
+        selected = self._select_runs(runs)
+        return None if self.needs(selected) else self.draw(selected)
 
 
 def prepared(runs: Runs) -> Runs:

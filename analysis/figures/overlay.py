@@ -27,7 +27,7 @@ from minrl.analysis.measures.x_axis import XAxis
 from minrl.analysis.runs import Runs
 from minrl.analysis.runs.scoring import note_scored_sample
 
-MOST = 3  # points that can be distinguished if each has two lines in a panel
+MOST = 3  # series that can be distinguished if each has two lines in a panel
 PAPER_PAIR = ("raftpp", "grpo")
 SECOND_DASH = "dot"
 TITLES = ("Accuracy and entropy", "Accuracy and KL to the base")
@@ -36,18 +36,18 @@ SECOND_AXIS: Spec = {"secondary_y": True, "showgrid": False, "rangemode": "tozer
 
 
 def overlay(runs: Runs, x: XAxis) -> Drawing:
-    """Two panels against `x`. With more than three points, only the paper's pair is shown: RAFT++ and GRPO."""
+    """Draws two panels against `x`. With more than three series, it shows only the paper's pair: RAFT++ and GRPO."""
     runs = _at_most_three(runs)
-    drawn = drawn_looks(runs)
-    window, smoothed = smoothing(runs)
+    styles = drawn_looks(runs)
+    window, smoothing_note = smoothing(runs)
     note = "Solid: training accuracy, left axis; dotted: entropy or KL, right axis"
-    entries = [look.name for look in drawn.values()]
+    legend_names = [style.name for style in styles.values()]
     heading = Heading("Accuracy with entropy and KL", levels(runs, names_of_levels(runs)))
-    text = caption(runs, note, smoothed, *note_scored_sample(runs), band=False)
-    figure = sheet(TITLES, 2, 310, entries, text, heading, **TWO_AXES)
+    text = caption(runs, note, smoothing_note, *note_scored_sample(runs), band=False)
+    figure = sheet(TITLES, 2, 310, legend_names, text, heading, **TWO_AXES)
     data = overlay_panels(figure, runs, x, ACCURACY, kl_panel(runs))
     finish_x(figure, data, x.label)
-    add_legend(figure, drawn, dash="solid")
+    add_legend(figure, styles, dash="solid")
     not_shown = tuple(curves(runs, key, x, window) for key in other_kl(runs, [kl_panel(runs)]))
     return Drawing("overlay", figure, data, not_shown)
 
@@ -55,36 +55,36 @@ def overlay(runs: Runs, x: XAxis) -> Drawing:
 def too_many(runs: Runs) -> str | None:
     """Why there is no overlay; None if there is one.
 
-    There is none with more than three points, unless the paper's pair can be selected, and none if two points have the
+    There is none with more than three series, unless the paper's pair can be selected, and none if two series have the
     same colour, because here the dash shows the axis.
     """
-    drawn = drawn_looks(_at_most_three(runs))
-    if len(drawn) > MOST:
+    styles = drawn_looks(_at_most_three(runs))
+    if len(styles) > MOST:
         return f"it shows at most {MOST} curves; choose them with --variants, e.g. --variants raftpp,grpo"
-    if len({look.colour for look in drawn.values()}) < len(drawn):
-        return f"it tells curves apart by colour alone, and of {', '.join(drawn)} two have the same"
+    if len({style.colour for style in styles.values()}) < len(styles):
+        return f"it tells curves apart by colour alone, and of {', '.join(styles)} two have the same"
     return None
 
 
 def overlay_panels(figure: Grid, runs: Runs, x: XAxis, accuracy: Panel, kl: Panel) -> pd.DataFrame:
     """Draws the two panels of the first row. `accuracy` is smoothed too, unless it is measured only every few steps."""
-    drawn = drawn_looks(runs)
+    styles = drawn_looks(runs)
     window, _ = smoothing(runs)
     accuracies = curves(runs, accuracy.key, x, 1 if accuracy.markers else window)
     tables = [accuracies]
     for column, panel in enumerate((ENTROPY, kl), start=1):
         table = curves(runs, panel.key, x, window)
-        for point, part in curves_by_point(accuracies, drawn).items():
-            figure.add_trace(curve_line(part, drawn[point], point, "solid", accuracy.markers), 1, column)
-        for point, part in curves_by_point(table, drawn).items():
-            figure.add_trace(curve_line(part, drawn[point], point, SECOND_DASH), 1, column, secondary_y=True)
+        for series, curve in curves_by_point(accuracies, styles).items():
+            figure.add_trace(curve_line(curve, styles[series], series, "solid", accuracy.markers), 1, column)
+        for series, curve in curves_by_point(table, styles).items():
+            figure.add_trace(curve_line(curve, styles[series], series, SECOND_DASH), 1, column, secondary_y=True)
         figure.update_yaxes(title_text=f"Accuracy, {accuracy.unit}", row=1, col=column)
         figure.update_yaxes(title_text=f"{panel.title}, {panel.unit}", **SECOND_AXIS, row=1, col=column)
-        if ends := ends_of(runs, panel.key, table):
-            y_range = axis_range(ends, from_zero=True)
+        if limits := ends_of(runs, panel.key, table):
+            y_range = axis_range(limits, from_zero=True)
             figure.update_yaxes(range=y_range, secondary_y=True, row=1, col=column)
             without_band = table.assign(low=table["mean"], high=table["mean"])
-            mark_beyond(figure, without_band, drawn, y_range, 1, column, secondary_y=True)
+            mark_beyond(figure, without_band, styles, y_range, 1, column, secondary_y=True)
         tables.append(table)
     return pd.concat(tables, ignore_index=True)
 

@@ -94,7 +94,9 @@ class _Head(HTMLParser):
 def write_index(folder: Path, title: str, order: Sequence[str]) -> Path:
     """Writes a page with all figures in `folder`, also earlier ones. Those in `order` come first. Returns its path."""
     names = sorted(file.stem for file in folder.glob("*.html") if file.name != INDEX)
-    names.sort(key=lambda name: next((at for at, figure in enumerate(order) if name.startswith(figure)), len(order)))
+    names.sort(
+        key=lambda name: next((index for index, figure in enumerate(order) if name.startswith(figure)), len(order))
+    )
     tables = sorted(file.name for file in folder.glob("*.md"))
     links = " · ".join(f'<a href="{escape(name)}">{escape(name)}</a>' for name in tables)
     body = [
@@ -108,16 +110,16 @@ def write_index(folder: Path, title: str, order: Sequence[str]) -> Path:
 
 def _index_entry(folder: Path, name: str) -> str:
     """Shows an image if there is one, because a page with fifteen interactive figures takes seconds to load."""
-    words = name.replace("_", " ")
+    title = name.replace("_", " ")
     page = f"{escape(name)}.html"
     heading, height = head_of(folder / f"{name}.html")
     finding = heading.finding
-    picture = f'<a href="{page}"><img src="{escape(name)}.png" alt="{escape(finding or words)}" loading="lazy"></a>'
+    picture = f'<a href="{page}"><img src="{escape(name)}.png" alt="{escape(finding or title)}" loading="lazy"></a>'
     frame_height = (height or _DEFAULT_HEIGHT) + _MARGINS
-    frame = f'<iframe src="{page}" title="{escape(words)}" height={frame_height} loading="lazy"></iframe>'
+    frame = f'<iframe src="{page}" title="{escape(title)}" height={frame_height} loading="lazy"></iframe>'
     links = f'<a href="{page}">interactive</a><a href="{escape(name)}.csv">numbers</a>'
     if (folder / f"{name}.pdf").is_file():
         links += f'<a href="{escape(name)}.pdf">PDF</a>'
-    shown = picture if (folder / f"{name}.png").is_file() else frame
+    preview = picture if (folder / f"{name}.png").is_file() else frame
     paragraph = f"<p class=finding>{escape(finding)}.</p>" if finding else ""
-    return f"<h2>{escape(words)}{links}</h2>{paragraph}<div class=scrolls tabindex=0>{shown}</div>"
+    return f"<h2>{escape(title)}{links}</h2>{paragraph}<div class=scrolls tabindex=0>{preview}</div>"

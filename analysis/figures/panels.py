@@ -36,7 +36,7 @@ Curve = Mapping[str, Array]  # x, mean, low, high and seeds [steps]
 class Panel:
     """One metric with its title and unit.
 
-    markers: for a metric that is measured only every few steps. points: shows only these points, if set.
+    markers: for a metric that is measured only every few steps. points: shows only these grid cells, if set.
     """
 
     key: str
@@ -92,19 +92,20 @@ def curve_panels(
     heading: Heading,
     window: int = 1,
 ) -> Drawing:
-    """One line per point in each panel, with a band over seeds, and one legend for all panels."""
-    drawn, tables = drawn_looks(runs), []
+    """Draws one line per grid cell in each panel, with a band over seeds, and one legend for all panels."""
+    styles = drawn_looks(runs)
+    tables = []
     for panel in panels:
         table = curves(runs, panel.key, x, 1 if panel.markers else window)
         tables.append(table if panel.points is None else table[table["point"].isin(panel.points)])
     titles = [for_figure(panel.title) for panel in panels]
-    entries = [look.name for look in drawn.values()]
-    figure = sheet(titles, columns, 270, entries, curves_caption(runs, tables, *notes), heading)
+    legend_names = [style.name for style in styles.values()]
+    figure = sheet(titles, columns, 270, legend_names, curves_caption(runs, tables, *notes), heading)
     for (row, column), panel, table in zip(figure.cells, panels, tables, strict=False):
         add_panel(figure, runs, table, panel, row, column)
     data = pd.concat(tables, ignore_index=True).drop_duplicates(ignore_index=True)
     finish_x(figure, data, x.label)
-    add_legend(figure, drawn)
+    add_legend(figure, styles)
     return Drawing(name, figure, data, tuple(curves(runs, key, x, window) for key in other_kl(runs, panels)))
 
 
@@ -124,37 +125,39 @@ def curves_caption(runs: Runs, tables: Sequence[pd.DataFrame], *notes: str) -> s
 
 
 def add_panel(figure: Grid, runs: Runs, table: pd.DataFrame, panel: Panel, row: int, column: int) -> None:
-    """Draws `table`, the curves of the panel's metric. The y axis ignores single runs that are far off."""
-    drawn = drawn_looks(runs)
-    add_curves(figure, table, drawn, row, column, panel.markers)
+    """Draws `table`, the curves of the panel's metric. The y range ignores outlying runs."""
+    styles = drawn_looks(runs)
+    add_curves(figure, table, styles, row, column, panel.markers)
     figure.update_yaxes(title_text=panel.unit, rangemode=panel.range_mode, row=row, col=column)
     if not _has_bands(table):
         table = table.assign(low=table["mean"], high=table["mean"])
-    if ends := ends_of(runs, panel.key, table):
-        y_range = axis_range(ends, panel.range_mode == "tozero")
+    if limits := ends_of(runs, panel.key, table):
+        y_range = axis_range(limits, panel.range_mode == "tozero")
         figure.update_yaxes(range=y_range, row=row, col=column)
-        mark_beyond(figure, table, drawn, y_range, row, column)
+        mark_beyond(figure, table, styles, y_range, row, column)
 
 
 def drawn_looks(runs: Runs) -> dict[str, Look]:
-    """The looks of the selected points, in the order of the legend. Names are escaped, so that they contain no HTML."""
-    drawn = set(runs.drawn)
+    """Returns the style of each selected grid cell, in the order of the legend. Names are escaped for HTML."""
+    selected = set(runs.drawn)
     return {
-        point: replace(look, name=for_figure(look.name)) for point, look in looks(runs.points).items() if point in drawn
+        series: replace(style, name=for_figure(style.name))
+        for series, style in looks(runs.points).items()
+        if series in selected
     }
 
 
 def held_out(runs: Runs) -> Panel | None:
-    """average@k over all held-out problems, with the largest logged k; None if nothing was evaluated."""
+    """Makes the panel of average@k over all held-out problems, for the largest k; None if nothing was evaluated."""
     key, k = held_out_keys(runs).get(keys.VAL_ALL, ("", 0))
     return Panel(key, f"Held-out accuracy (average@{k})", SHARE, markers=True) if key else None
 
 
 def kl_panel(runs: Runs) -> Panel:
-    """KL as in comparisons and claims (k1), unless more variants logged k3: TRL, for example, has no k1."""
+    """Chooses the k1 estimator, as comparisons and claims do, unless more variants logged k3. TRL has no k1."""
     if KL_K1.key not in runs.logged:
         return KL
-    with_k1, with_k3 = (runs.metrics["point"][runs.metrics["key"] == each.key].nunique() for each in (KL_K1, KL))
+    with_k1, with_k3 = (runs.metrics["point"][runs.metrics["key"] == panel.key].nunique() for panel in (KL_K1, KL))
     return KL if with_k3 > with_k1 else KL_K1
 
 
@@ -177,8 +180,8 @@ def compared(runs: Runs) -> list[Panel]:
     if is_imported(runs):
         benchmark_keys = benchmarks(runs).values() if MEAN in runs.logged else ()
         panels = [panel for panel in studied_panels(runs) if panel.key not in benchmark_keys]
-        keys_of, variants = runs.metrics["key"], runs.metrics["variant"]
-        shared = (panel for panel in panels if variants[keys_of == panel.key].nunique() > 1)
+        metric_keys, variants = runs.metrics["key"], runs.metrics["variant"]
+        shared = (panel for panel in panels if variants[metric_keys == panel.key].nunique() > 1)
         return list(islice(shared, MOST_COMPARED)) or panels[:MOST_COMPARED]
     return _standard_panels(runs)
 
@@ -186,10 +189,11 @@ def compared(runs: Runs) -> list[Panel]:
 def studied_panels(runs: Runs) -> list[Panel]:
     """Panels for the metrics that `minrl compare` shows for imported runs. The headline comes first."""
     standard = {panel.key: panel for panel in _standard_panels(runs)}
-    first, others = ([endpoint_of(name).key for name in each] for each in (headlines(runs), shown_columns(runs)))
-    evaluated = held_out(runs)
-    first = [evaluated.key if evaluated and key == HELD_OUT else key for key in first]
-    ordered = dict.fromkeys([*first, *benchmarks(runs).values(), *standard, *others])
+    main_keys = [endpoint_of(name).key for name in headlines(runs)]
+    other_keys = [endpoint_of(name).key for name in shown_columns(runs)]
+    held_out_panel = held_out(runs)
+    main_keys = [held_out_panel.key if held_out_panel and key == HELD_OUT else key for key in main_keys]
+    ordered = dict.fromkeys([*main_keys, *benchmarks(runs).values(), *standard, *other_keys])
     return [standard.get(key) or metric_panel(runs, key) for key in ordered if key in runs.logged]
 
 
@@ -205,71 +209,73 @@ def metric_panel(runs: Runs, key: str) -> Panel:
 
 
 def _standard_panels(runs: Runs) -> list[Panel]:
-    evaluated = held_out(runs)
+    held_out_panel = held_out(runs)
     logged = [panel for panel in (ACCURACY, ENTROPY, kl_panel(runs)) if panel.key in runs.logged]
-    if evaluated:
-        return [evaluated, *logged]
+    if held_out_panel:
+        return [held_out_panel, *logged]
     return logged
 
 
 def add_curves(
-    figure: Grid, data: pd.DataFrame, drawn: Mapping[str, Look], row: int, column: int, markers: bool
+    figure: Grid, data: pd.DataFrame, styles: Mapping[str, Look], row: int, column: int, markers: bool
 ) -> None:
-    """Draws a line for each point of `drawn` in `data`, a table from `curves`, and bands if there are few points.
+    """Draws a line for each series of `styles` in `data`, a table of mean curves, and bands if there are few.
 
     Bands are drawn first, so that they do not cover lines.
     """
-    parts = curves_by_point(data, drawn)
+    series_curves = curves_by_point(data, styles)
     if _has_bands(data):
-        for point, part in parts.items():
-            banded = {name: values[~np.isnan(part["low"])] for name, values in part.items()}
+        for series, curve in series_curves.items():
+            banded = {name: values[~np.isnan(curve["low"])] for name, values in curve.items()}
             if (banded["seeds"] > 1).any():
-                figure.add_trace(_band(banded, drawn[point].faint(0.16), point), row, column)
-    for point, part in parts.items():
-        figure.add_trace(curve_line(part, drawn[point], point, drawn[point].dash, markers), row, column)
+                figure.add_trace(_band(banded, styles[series].faint(0.16), series), row, column)
+    for series, curve in series_curves.items():
+        figure.add_trace(curve_line(curve, styles[series], series, styles[series].dash, markers), row, column)
 
 
 def curves_by_point(data: pd.DataFrame, order: Iterable[str]) -> dict[str, Curve]:
-    """The curves of these points in a table from `curves`. Arrays are much faster to select from than a data frame."""
-    points = data["point"].to_numpy()
+    """Splits a table of mean curves into arrays for each series. They are much faster to index than a data frame."""
+    row_series = data["point"].to_numpy()
     columns = {name: data[name].to_numpy(dtype=float) for name in ("x", "mean", "low", "high", "seeds")}
-    rows = {point: points == point for point in order}
-    return {point: {name: values[at] for name, values in columns.items()} for point, at in rows.items() if at.any()}
+    masks = {series: row_series == series for series in order}
+    return {
+        series: {name: values[mask] for name, values in columns.items()} for series, mask in masks.items() if mask.any()
+    }
 
 
-def curve_line(part: Curve, look: Look, point: str, dash: str, markers: bool = False) -> Spec:
-    """The mean over seeds of one point. Hovering shows the ends of the band and the number of seeds."""
+def curve_line(curve: Curve, style: Look, series: str, dash: str, markers: bool = False) -> Spec:
+    """Makes the trace of one series' mean over seeds. Hovering shows the band's limits and the number of seeds."""
     hover = "%{y:.4g}"
-    if part["seeds"].max() > 1:
+    if curve["seeds"].max() > 1:
         hover += _BAND_HOVER
     return point_trace(
-        look,
-        point,
-        x=part["x"],
-        y=part["mean"],
-        customdata=np.column_stack([part["low"], part["high"], part["seeds"]]),
+        style,
+        series,
+        x=curve["x"],
+        y=curve["mean"],
+        customdata=np.column_stack([curve["low"], curve["high"], curve["seeds"]]),
         cliponaxis=False,
         hovertemplate=hover,
-        **line_style(look, dash, markers),
+        **line_style(style, dash, markers),
     )
 
 
-def line_style(look: Look, dash: str, markers: bool) -> Spec:
+def line_style(style: Look, dash: str, markers: bool) -> Spec:
     """The properties of a trace that draw it as a curve."""
-    line = {"color": look.colour, "dash": dash, "width": 1.9}
-    marker = {"size": 6, "symbol": look.symbol}
+    line = {"color": style.colour, "dash": dash, "width": 1.9}
+    marker = {"size": 6, "symbol": style.symbol}
     return {"mode": "lines+markers" if markers else "lines", "line": line, "marker": marker}
 
 
-def _band(part: Curve, colour: str, point: str) -> Spec:
+def _band(curve: Curve, colour: str, series: str) -> Spec:
     return scatter(
-        x=np.concatenate([part["x"], part["x"][::-1]]),
-        y=np.concatenate([part["high"], part["low"][::-1]]),
+        x=np.concatenate([curve["x"], curve["x"][::-1]]),
+        y=np.concatenate([curve["high"], curve["low"][::-1]]),
         fill="toself",
         fillcolor=colour,
         mode="lines",
         line={"width": 0},
         hoverinfo="skip",
         showlegend=False,
-        legendgroup=point,
+        legendgroup=series,
     )

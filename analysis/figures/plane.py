@@ -35,42 +35,44 @@ def trajectories(runs: Runs) -> Drawing:
 
 
 def _plane(name: str, title: str, runs: Runs, x: Panel, y: Panel) -> Drawing:
-    """Paths on the left, their ends enlarged on the right."""
-    drawn = drawn_looks(runs)
+    """Draws each variant's mean trajectory on the left, and the late means of its runs on the right."""
+    styles = drawn_looks(runs)
     notes = [
         "Left: means over runs and over parts of the steps that double in length, from the open circle on; right: "
         "every run's mean over the last quarter of the steps (small) and the mean of those (large)",
         describe_measured(runs),
     ]
-    entries = [look.name for look in drawn.values()]
+    legend_names = [style.name for style in styles.values()]
     metrics = {panel.key: LEVELS.get(panel.key, panel.title) for panel in (y, x)}
     heading = Heading(title, levels(runs, metrics))
     grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.11}
     titles = ["Path of training", "Late in training"]
-    figure = sheet(titles, 2, 400, entries, caption(runs, *notes, band=False), heading, **grid)
-    paths, ends = _paths(runs, x, y), _ends(runs, x, y)
-    for point, look in drawn.items():
-        _add_path(figure, paths[paths["point"] == point], look, point)
-        _add_ends(figure, ends[ends["point"] == point], look, point)
+    figure = sheet(titles, 2, 400, legend_names, caption(runs, *notes, band=False), heading, **grid)
+    paths, late_means = _paths(runs, x, y), _ends(runs, x, y)
+    for series, style in styles.items():
+        _add_path(figure, paths[paths["point"] == series], style, series)
+        _add_ends(figure, late_means[late_means["point"] == series], style, series)
     figure.update_xaxes(title_text=f"{x.title}, {x.unit}", showgrid=True)
     figure.update_yaxes(title_text=f"{y.title}, {y.unit}")
-    late = ends.loc[ends["what"] == RUN, "x"]
-    for column, table in enumerate((paths, ends), start=1):
-        _limit_x(figure, table, usual_ends(np.zeros(len(late)), late), drawn, column)
-    add_legend(figure, drawn, marks=True)
-    return Drawing(name, figure, pd.concat([paths, ends], ignore_index=True))
+    late = late_means.loc[late_means["what"] == RUN, "x"]
+    for column, table in enumerate((paths, late_means), start=1):
+        _limit_x(figure, table, usual_ends(np.zeros(len(late)), late), styles, column)
+    add_legend(figure, styles, marks=True)
+    return Drawing(name, figure, pd.concat([paths, late_means], ignore_index=True))
 
 
-def _limit_x(figure: Grid, table: pd.DataFrame, usual: Ends | None, drawn: Mapping[str, Look], column: int) -> None:
-    """Keeps single runs far off from stretching the x axis, and draws arrows for marks of `table` outside of it."""
+def _limit_x(
+    figure: Grid, table: pd.DataFrame, inlier_limits: Ends | None, styles: Mapping[str, Look], column: int
+) -> None:
+    """Keeps outlying runs from stretching the x axis, and draws arrows for the rows of `table` outside it."""
     transposed = table.assign(
         mean=table["x"], low=table["x"], high=table["x"], x=table["mean"], point=table.index.astype(str)
     )
-    if ends := within(usual, transposed):
-        x_range = axis_range(ends)
+    if limits := within(inlier_limits, transposed):
+        x_range = axis_range(limits)
         figure.update_xaxes(range=x_range, row=1, col=column)
-        looks = {str(mark): drawn[point] for mark, point in table["point"].items()}
-        mark_beyond(figure, transposed, looks, x_range, 1, column, across=True)
+        marker_styles = {str(mark): styles[series] for mark, series in table["point"].items()}
+        mark_beyond(figure, transposed, marker_styles, x_range, 1, column, across=True)
 
 
 def _paths(runs: Runs, x: Panel, y: Panel) -> pd.DataFrame:
@@ -79,11 +81,11 @@ def _paths(runs: Runs, x: Panel, y: Panel) -> pd.DataFrame:
     Each part is twice as long as the one before, because a policy changes quickly at first. Single late steps would
     form a tangle, even if smoothed.
     """
-    both = curves(runs, x.key).merge(curves(runs, y.key), on=["point", "x"], suffixes=("_x", "_y"))
-    last = both["x"].max()
-    ends = last / 2.0 ** np.arange(PARTS - 1, -1, -1)
-    both["step"] = ends[np.searchsorted(ends, both["x"])].round()
-    path = both.groupby(["point", "step"], sort=False).agg(
+    merged = curves(runs, x.key).merge(curves(runs, y.key), on=["point", "x"], suffixes=("_x", "_y"))
+    last_step = merged["x"].max()
+    segment_ends = last_step / 2.0 ** np.arange(PARTS - 1, -1, -1)
+    merged["step"] = segment_ends[np.searchsorted(segment_ends, merged["x"])].round()
+    path = merged.groupby(["point", "step"], sort=False).agg(
         x=("mean_x", "mean"), mean=("mean_y", "mean"), seeds=("seeds_y", "min")
     )
     return path.reset_index().assign(what=PATH)[["point", "what", "step", "x", "mean", "seeds"]]
@@ -101,26 +103,32 @@ def _ends(runs: Runs, x: Panel, y: Panel) -> pd.DataFrame:
     return pd.concat([table.assign(what=RUN, seeds=1), means.assign(what=MEAN)], ignore_index=True)
 
 
-def _add_path(figure: Grid, path: pd.DataFrame, look: Look, point: str) -> None:
+def _add_path(figure: Grid, path: pd.DataFrame, style: Look, series: str) -> None:
     """Draws a path that starts with an open circle and ends with a filled one."""
     inner = [5] * max(0, len(path) - 2)
-    symbols = ["circle-open", *[look.symbol] * (len(path) - 1)]
-    style = {
+    symbols = ["circle-open", *[style.symbol] * (len(path) - 1)]
+    trace_options = {
         "mode": "lines+markers",
-        "line": {"color": look.colour, "dash": look.dash, "width": 1.9},
-        "marker": {"size": [9, *inner, 11][: len(path)], "symbol": symbols, "color": look.colour},
+        "line": {"color": style.colour, "dash": style.dash, "width": 1.9},
+        "marker": {"size": [9, *inner, 11][: len(path)], "symbol": symbols, "color": style.colour},
     }
-    figure.add_trace(_trace(path, look, point, "to step %{customdata}", customdata=path["step"], **style), 1, 1)
+    figure.add_trace(
+        _trace(path, style, series, "to step %{customdata}", customdata=path["step"], **trace_options), 1, 1
+    )
 
 
-def _add_ends(figure: Grid, ends: pd.DataFrame, look: Look, point: str) -> None:
-    for what, size, opacity, label in ((RUN, 8, 0.55, "seed %{customdata}"), (MEAN, 13, 1.0, "mean")):
-        part = ends[ends["what"] == what]
+def _add_ends(figure: Grid, late_means: pd.DataFrame, style: Look, series: str) -> None:
+    for kind, size, opacity, label in ((RUN, 8, 0.55, "seed %{customdata}"), (MEAN, 13, 1.0, "mean")):
+        rows = late_means[late_means["what"] == kind]
         edge = {"width": 1.2, "color": "white"}
-        marker = {"size": size, "symbol": look.symbol, "color": look.colour, "opacity": opacity, "line": edge}
-        figure.add_trace(_trace(part, look, point, label, customdata=part["seed"], mode="markers", marker=marker), 1, 2)
+        marker = {"size": size, "symbol": style.symbol, "color": style.colour, "opacity": opacity, "line": edge}
+        figure.add_trace(
+            _trace(rows, style, series, label, customdata=rows["seed"], mode="markers", marker=marker), 1, 2
+        )
 
 
-def _trace(part: pd.DataFrame, look: Look, point: str, label: str, **style: Any) -> Spec:
-    hover = f"{look.name}, {label}: %{{x:.4f}}, %{{y:.4f}}<extra></extra>"
-    return point_trace(look, point, x=part["x"], y=part["mean"], cliponaxis=False, hovertemplate=hover, **style)
+def _trace(rows: pd.DataFrame, style: Look, series: str, label: str, **trace_options: Any) -> Spec:
+    hover = f"{style.name}, {label}: %{{x:.4f}}, %{{y:.4f}}<extra></extra>"
+    return point_trace(
+        style, series, x=rows["x"], y=rows["mean"], cliponaxis=False, hovertemplate=hover, **trace_options
+    )

@@ -1,7 +1,7 @@
 """Lays figures out for a paper: in the width of a column or a page, with type of a fixed size.
 
-The panels of a figure from `sheet` get new places. Title, finding and caption are left out, because a paper has its own
-caption. Panels that do not fit on one page continue in a further figure.
+It rearranges the panels of a figure from `make_subplot_grid`. Title, finding and caption are left out, because a paper
+has its own caption. Panels that do not fit on one page continue in a further figure.
 """
 
 from __future__ import annotations
@@ -61,9 +61,13 @@ def printed(drawing: Drawing, width: str) -> tuple[list[Spec], list[str]]:
 
 @dataclass(frozen=True)
 class _Panel:
-    """x, y, second: its axes, as traces name them. name: the text to the left of its row.
+    """The axes and texts of one panel.
 
-    labels: those of a y axis with names. x_title, y_title: if it has none, those of the panel below or to its left.
+    Attributes:
+        x, y, second: Axis ids, as traces name them. `second` is the y axis on the right.
+        name: The text to the left of its row.
+        labels: The tick labels of a categorical y axis.
+        x_title, y_title: Its axis titles, or else those of the panel below it or to its left.
     """
 
     x: str
@@ -99,7 +103,7 @@ class _PanelRow:
 
 
 class _PrintLayout:
-    """Places the panels of a figure from `sheet` on a medium."""
+    """Places the panels of a figure from `make_subplot_grid` on pages of a given size."""
 
     def __init__(self, grid: Grid, medium: Medium) -> None:
         self.data = grid.data
@@ -110,7 +114,7 @@ class _PrintLayout:
         self.has_names = any(panel.name for panel in panels)
         self.titles = [panel.title for panel in panels[: self.columns]]
         groups = groupby(panels, self._group_key)
-        self.rows = [row for _, group in groups for row in self._panel_rows(list(group))]
+        self.rows = [row for _, group in groups for row in self._arrange_in_rows(list(group))]
         self.fits = all(row.width >= _NARROWEST for row in self.rows)
         self.entries = [trace for trace in grid.data if _is_entry(trace)]
         name_width = medium.width - _LEGEND_MARK - 2 * _GAP
@@ -129,40 +133,43 @@ class _PrintLayout:
 
     def parts(self) -> list[Spec]:
         height = self.medium.height - self.legend - 2 * _EDGE
-        return list(map(self._part, paged(self.rows, lambda rows: sum(map(sum, self._heights(rows))) <= height)))
+        pages = paged(self.rows, lambda rows: sum(map(sum, self._compute_row_heights(rows))) <= height)
+        return [self._build_page(page) for page in pages]
 
-    def _panel_rows(self, panels: Sequence[_Panel]) -> list[_PanelRow]:
-        """As many panels in a row as the screen has, or as fit. Rows with names cannot be broken."""
-        share = 0.3 if self.medium.width > 2 * _NARROWEST * 3 else 0.55
-        labels = [_broken(label, share * self.medium.width) for label in panels[0].labels]
-        named = [*labels, *(panel.name for panel in panels if panel.name)]
-        edges = 2 * _EDGE if named else _EDGE
-        left = max(map(_width, named), default=0) + edges
-        lines = max(_lines(_broken(self._y_title(panel.y), _HIGHEST * 0.8)) for panel in panels)
+    def _arrange_in_rows(self, panels: Sequence[_Panel]) -> list[_PanelRow]:
+        """Puts as many panels in a row as the screen has, or as fit. Rows with names cannot be split."""
+        label_share = 0.3 if self.medium.width > 2 * _NARROWEST * 3 else 0.55
+        labels = [_broken(label, label_share * self.medium.width) for label in panels[0].labels]
+        margin_texts = [*labels, *(panel.name for panel in panels if panel.name)]
+        edges = 2 * _EDGE if margin_texts else _EDGE
+        left = max(map(_width, margin_texts), default=0) + edges
+        lines = max(_lines(_broken(self._get_y_title(panel.y), _HIGHEST * 0.8)) for panel in panels)
         before = _EDGE if labels else _Y_TICKS + _TEXT * lines
-        seconds = [_lines(_broken(self._y_title(panel.second), _HIGHEST * 0.8)) for panel in panels if panel.second]
-        after = _Y_TICKS + _TEXT * max(seconds) + _EDGE if seconds else 1.5 * _GAP
+        secondary_title_lines = [
+            _lines(_broken(self._get_y_title(panel.second), _HIGHEST * 0.8)) for panel in panels if panel.second
+        ]
+        after = _Y_TICKS + _TEXT * max(secondary_title_lines) + _EDGE if secondary_title_lines else 1.5 * _GAP
         width = self.medium.width - left
-        across = min(self.columns, len(panels))
+        num_columns = min(self.columns, len(panels))
         if not self.has_names:
-            across = max(1, min(across, int(width // (before + _NARROWEST + after))))
-            across = math.ceil(len(panels) / math.ceil(len(panels) / across))
-        height = min(_HIGHEST, max(0.8 * _HIGHEST, 0.75 * (width / across - before - after)))
+            num_columns = max(1, min(num_columns, int(width // (before + _NARROWEST + after))))
+            num_columns = math.ceil(len(panels) / math.ceil(len(panels) / num_columns))
+        height = min(_HIGHEST, max(0.8 * _HIGHEST, 0.75 * (width / num_columns - before - after)))
         if labels:
             height = (len(labels) + 0.2) * (_TEXT * max(map(_lines, labels)) + 1)
         rows = []
-        for at in range(0, len(panels), across):
-            in_row = panels[at : at + across]
+        for start in range(0, len(panels), num_columns):
+            in_row = panels[start : start + num_columns]
             row_height = max(_NAMED_ROW, _TEXT * _lines(in_row[0].name)) if self.has_names else height
-            is_last = at + across >= len(panels)
-            rows.append(_PanelRow(in_row, labels, left, before, after, width / across, row_height, is_last))
+            is_last = start + num_columns >= len(panels)
+            rows.append(_PanelRow(in_row, labels, left, before, after, width / num_columns, row_height, is_last))
         return rows
 
-    def _y_title(self, axis: str) -> str:
+    def _get_y_title(self, axis: str) -> str:
         return _title(self.layout[axis_key(axis)])
 
-    def _titles(self, row: _PanelRow, is_first: bool) -> list[str]:
-        """In a figure with a row for each variant, each part has the titles of the columns."""
+    def _wrap_panel_titles(self, row: _PanelRow, is_first: bool) -> list[str]:
+        """Wraps the panel titles of a row. With one row per variant, only the first row of each page has titles."""
         if not self.has_names:
             titles = [panel.title for panel in row.panels]
         elif is_first:
@@ -171,23 +178,23 @@ class _PrintLayout:
             titles = []
         return [_broken(title, row.width + 2 * min(row.before, _GAP), bold=True) for title in titles]
 
-    def _x_titles(self, row: _PanelRow, is_last: bool) -> list[str]:
+    def _wrap_x_titles(self, row: _PanelRow, is_last: bool) -> list[str]:
         is_shown = is_last or row.is_last or bool(row.labels)
         titles = [panel.x_title if is_shown else "" for panel in row.panels]
         return [_broken(title, row.width + _GAP) for title in titles]
 
-    def _heights(self, rows: Sequence[_PanelRow]) -> list[tuple[float, float, float]]:
+    def _compute_row_heights(self, rows: Sequence[_PanelRow]) -> list[tuple[float, float, float]]:
         """The space above the panels of each row, for them, and below them."""
         heights = []
         for row in rows:
             is_last = row is rows[-1]
-            above = _TEXT * max(map(_lines, self._titles(row, row is rows[0])), default=0) + _GAP
-            below = _TEXT * max(map(_lines, self._x_titles(row, is_last))) + _X_TICKS
+            above = _TEXT * max(map(_lines, self._wrap_panel_titles(row, row is rows[0])), default=0) + _GAP
+            below = _TEXT * max(map(_lines, self._wrap_x_titles(row, is_last))) + _X_TICKS
             heights.append((above, row.height, below if is_last or not self.has_names else _EDGE))
         return heights
 
-    def _part(self, rows: Sequence[_PanelRow]) -> Spec:
-        heights, width = self._heights(rows), self.medium.width
+    def _build_page(self, rows: Sequence[_PanelRow]) -> Spec:
+        heights, width = self._compute_row_heights(rows), self.medium.width
         height = math.ceil(self.legend + sum(map(sum, heights)) + 2 * _EDGE)
         layout = {
             "width": width,
@@ -201,41 +208,43 @@ class _PrintLayout:
             "uniformtext": {"mode": "show", "minsize": FONT},
         }
         top = self.legend + _EDGE
-        for row, (above, inner, below) in zip(rows, heights, strict=True):
-            domain = [1 - (top + above + inner) / height, 1 - (top + above) / height]
-            self._place(layout, row, domain, row is rows[0], row is rows[-1])
-            top += above + inner + below
+        for row, (above, panel_height, below) in zip(rows, heights, strict=True):
+            domain = [1 - (top + above + panel_height) / height, 1 - (top + above) / height]
+            self._add_row_to_layout(layout, row, domain, row is rows[0], row is rows[-1])
+            top += above + panel_height + below
         first = rows[0].panels[0]
-        shown = {panel.x for row in rows for panel in row.panels}
-        layout["shapes"] = [each for each in self.layout.get("shapes", ()) if each["xref"] in shown]
-        data = [each for each in self.data if not _is_entry(each) and each["xaxis"] in shown]
+        x_axis_ids = {panel.x for row in rows for panel in row.panels}
+        layout["shapes"] = [shape for shape in self.layout.get("shapes", ()) if shape["xref"] in x_axis_ids]
+        data = [trace for trace in self.data if not _is_entry(trace) and trace["xaxis"] in x_axis_ids]
         data += [
             trace | {"xaxis": first.x, "yaxis": first.y, "name": name}
             for trace, name in zip(self.entries, self.entry_names, strict=True)
         ]
         return {"data": list(map(_thinner, data)), "layout": layout}
 
-    def _place(self, layout: Spec, row: _PanelRow, domain: list[float], is_first: bool, is_last: bool) -> None:
+    def _add_row_to_layout(
+        self, layout: Spec, row: _PanelRow, domain: list[float], is_first: bool, is_last: bool
+    ) -> None:
         """Adds the axes and texts of a row to `layout`."""
         note = {"showarrow": False, "borderpad": 0, "borderwidth": 0}
-        titles = self._titles(row, is_first)
-        x_titles = self._x_titles(row, is_last)
-        for place, panel in enumerate(row.panels):
-            start = row.left + place * row.step + row.before
-            x = _axis(self.layout[axis_key(panel.x)], x_titles[place], row.width / (3.4 * FONT))
+        titles = self._wrap_panel_titles(row, is_first)
+        x_titles = self._wrap_x_titles(row, is_last)
+        for column, panel in enumerate(row.panels):
+            start = row.left + column * row.step + row.before
+            x = _axis(self.layout[axis_key(panel.x)], x_titles[column], row.width / (3.4 * FONT))
             x["domain"] = [start / self.medium.width, (start + row.width) / self.medium.width]
             layout[axis_key(panel.x)] = x | {"showticklabels": is_last or not self.has_names, "tickangle": 0}
-            title = _broken(self._y_title(panel.y) if place else panel.y_title, row.height)
+            title = _broken(self._get_y_title(panel.y) if column else panel.y_title, row.height)
             y = _axis(self.layout[axis_key(panel.y)], title, row.height / (1.6 * FONT))
             if row.labels:
                 y["ticktext"] = row.labels
-            layout[axis_key(panel.y)] = y | {"domain": domain, "showticklabels": not (row.labels and place)}
+            layout[axis_key(panel.y)] = y | {"domain": domain, "showticklabels": not (row.labels and column)}
             if panel.second:
-                title = _broken(self._y_title(panel.second), row.height)
+                title = _broken(self._get_y_title(panel.second), row.height)
                 layout[axis_key(panel.second)] = _axis(self.layout[axis_key(panel.second)], title, y["nticks"])
             above = {"xref": f"{panel.x} domain", "x": 0.5, "yref": f"{panel.y} domain", "y": 1, "yanchor": "bottom"}
             layout["annotations"] += [
-                note | above | {"text": text, "yshift": 3} for text in titles[place : place + 1] if text
+                note | above | {"text": text, "yshift": 3} for text in titles[column : column + 1] if text
             ]
             if panel.name:
                 at_left = {"xref": "paper", "x": 0, "xanchor": "left", "yref": f"{panel.y} domain", "y": 0.5}
@@ -244,19 +253,29 @@ class _PrintLayout:
 
 def _panels(grid: Grid) -> list[_Panel]:
     """The panels, row by row, without the empty places of the last row."""
-    layout, cells, panels = grid.layout, list(grid.cells.values()), []
+    layout = grid.layout
+    cells = list(grid.cells.values())
+    panels = []
     names = {note["yref"]: note["text"] for note in layout["annotations"]}
     for cell, title in zip(cells, layout["meta"]["titles"], strict=False):
-        below = (_title(layout[axis_key(it.x)]) for it in cells if it.col == cell.col and it.row >= cell.row)
-        before = (_title(layout[axis_key(it.y)]) for it in reversed(cells) if it.row == cell.row and it.col <= cell.col)
+        x_titles_below = (
+            _title(layout[axis_key(other.x)]) for other in cells if other.col == cell.col and other.row >= cell.row
+        )
+        y_titles_to_left = (
+            _title(layout[axis_key(other.y)])
+            for other in reversed(cells)
+            if other.row == cell.row and other.col <= cell.col
+        )
         labels = tuple(layout[axis_key(cell.y)].get("ticktext", ()))
-        titles = next(filter(None, below), ""), "" if labels else next(filter(None, before), "")
-        panels.append(_Panel(cell.x, cell.y, cell.second, title, names.get(f"{cell.y} domain", ""), labels, *titles))
+        x_title = next(filter(None, x_titles_below), "")
+        y_title = "" if labels else next(filter(None, y_titles_to_left), "")
+        row_name = names.get(f"{cell.y} domain", "")
+        panels.append(_Panel(cell.x, cell.y, cell.second, title, row_name, labels, x_title, y_title))
     return panels
 
 
 def _axis(axis: Spec, title: str, ticks: float) -> Spec:
-    """A copy that does not depend on other axes, which may be in another part. All such axes have their own range."""
+    """Copies an axis without its links to others, which may be on another page. Each linked axis has its own range."""
     copy = {name: value for name, value in axis.items() if name not in ("matches", "tickfont")}
     return copy | {"title": {"text": title}, "nticks": min(6, max(4, int(ticks)))}
 
@@ -274,7 +293,7 @@ def _plotly_version() -> tuple[int, int]:
 
 
 def _template(layout: Spec) -> Spec:
-    """Powers of ten are written as 1e-5, because a raised exponent would be smaller than the other type."""
+    """Copies the template with print sizes. It writes 1e-5, because a raised exponent would be too small."""
     template: Spec = deepcopy(layout["template"])
     for name in ("xaxis", "yaxis"):
         axis = template["layout"][name]
@@ -290,7 +309,7 @@ def _thinner(trace: Spec) -> Spec:
     trace = dict(trace)
     for part, name in (("line", "width"), ("marker", "size"), ("error_x", "thickness"), ("error_y", "thickness")):
         if (value := trace.get(part, {}).get(name)) is not None:
-            smaller = [each * _THINNER for each in value] if isinstance(value, list | tuple) else value * _THINNER
+            smaller = [size * _THINNER for size in value] if isinstance(value, list | tuple) else value * _THINNER
             trace[part] = trace[part] | {name: smaller}
     return trace
 
@@ -301,7 +320,7 @@ def _broken(text: str, width: float, bold: bool = False) -> str:
     for line in text.split("<br>"):
         bold = bold or line.startswith("<b>")
         lines = map(as_plotly_text, wrapped(_plain(line), width, FONT, bold))
-        all_lines += [f"<b>{each}</b>" if bold else each for each in lines]
+        all_lines += [f"<b>{piece}</b>" if bold else piece for piece in lines]
         bold = bold and "</b>" not in line
     return "<br>".join(all_lines)
 

@@ -74,12 +74,16 @@ def result(runs: Runs, against: str | None = None) -> Drawing:
 
 def result_figures(content: Result, medium: Medium) -> list[Spec]:
     """The panels without finding and caption: one figure, or several if one would be taller than the medium."""
-    layout, (main, *others) = _ResultLayout(content, medium), content.panels
-    most = max(1, min(3, int(layout.right_of_names / (_NARROWEST * medium.font))))
-    across = math.ceil(len(others) / math.ceil(len(others) / most)) if others else 1
+    layout = _ResultLayout(content, medium)
+    main, *others = content.panels
+    max_columns = max(1, min(3, int(layout.right_of_names / (_NARROWEST * medium.font))))
+    num_columns = math.ceil(len(others) / math.ceil(len(others) / max_columns)) if others else 1
     groups = [_PanelGroup([main], 1, is_main=True)]
-    groups += [_PanelGroup(others[at : at + across], across) for at in range(0, len(others), across)]
-    return list(map(layout.figure, paged(groups, lambda page: sum(map(layout.height, page)) <= medium.height)))
+    groups += [
+        _PanelGroup(others[start : start + num_columns], num_columns) for start in range(0, len(others), num_columns)
+    ]
+    pages = paged(groups, lambda page: sum(map(layout.height, page)) <= medium.height)
+    return [layout.figure(page) for page in pages]
 
 
 @dataclass(frozen=True)
@@ -107,7 +111,7 @@ class _Column:
 class _ResultLayout:
     """Places the panels, for a screen or for print. All lengths are in pixels.
 
-    It does not use `sheet` and `printing`, because the heights of rows and the widths of panels depend on their texts.
+    It does not use the layouts of `canvas` and `printing`, because row heights and panel widths depend on the texts.
     """
 
     def __init__(self, content: Result, medium: Medium) -> None:
@@ -119,7 +123,8 @@ class _ResultLayout:
         name_width = medium.width * (0.27 if self.is_wide else 0.36)
         self.names = _names([row.name for row in self.rows], name_width, self.font)
         self.marks = [
-            [it for part in row.mark.split(", ") for it in wrapped(part, name_width, self.font)] for row in self.rows
+            [line for part in row.mark.split(", ") for line in wrapped(part, name_width, self.font)]
+            for row in self.rows
         ]
         widest = max(text_width(line, self.font) for lines in (*self.names, *self.marks) for line in lines)
         self.edge, self.right = (3, 3) if medium.is_print else (14, 38)  # a screen has the mode bar on the right
@@ -127,38 +132,52 @@ class _ResultLayout:
         self.right_of_names = medium.width - self.left - self.right
 
     def height(self, group: _PanelGroup) -> float:
-        return self._head_height(group) + sum(self._row_heights(group)) + _TICKS * self.font
+        return self._header_height(group) + sum(self._compute_row_heights(group)) + _TICKS * self.font
 
     def figure(self, groups: Sequence[_PanelGroup]) -> Spec:
-        top, bottom = self._head_height(groups[0]), _TICKS * self.font
+        top, bottom = self._header_height(groups[0]), _TICKS * self.font
         height = math.ceil(sum(map(self.height, groups)))
         layout = base_layout(self.font) | {"annotations": [], "showlegend": False, "hovermode": "closest"}
         layout |= {"width": self.medium.width, "height": height}
         layout["margin"] = {"l": self.left, "r": self.right, "t": top, "b": bottom, "autoexpand": False}
-        spec, inner, start = {"data": [], "layout": layout}, height - top - bottom, -top
+        spec = {"data": [], "layout": layout}
+        plot_height = height - top - bottom
+        start = -top
         for group in groups:
-            first = start + self._head_height(group)
+            first = start + self._header_height(group)
             last = start + self.height(group) - bottom
-            for place, panel in enumerate(group.panels):
-                self._add_panel(spec, group, panel, place, [max(0.0, 1 - last / inner), min(1.0, 1 - first / inner)])
+            for panel_index, panel in enumerate(group.panels):
+                self._add_panel(
+                    spec,
+                    group,
+                    panel,
+                    panel_index,
+                    [max(0.0, 1 - last / plot_height), min(1.0, 1 - first / plot_height)],
+                )
             start += self.height(group)
         return spec
 
-    def _add_panel(self, spec: Spec, group: _PanelGroup, panel: ResultPanel, place: int, domain: list[float]) -> None:
-        """Each panel has a y axis in pixels, an x axis for the dots, and one in pixels for the numbers."""
+    def _add_panel(
+        self, spec: Spec, group: _PanelGroup, panel: ResultPanel, panel_index: int, domain: list[float]
+    ) -> None:
+        """Adds a panel, with a y axis in pixels, an x axis for the dots, and an x axis in pixels for the numbers."""
         layout = spec["layout"]
         font = self.font
-        heights = self._row_heights(group)
+        heights = self._compute_row_heights(group)
         number = 1 + sum(key.startswith("yaxis") for key in layout)
         y = axis_name("y", number)
         x = axis_name("x", 2 * number - 1)
         x_text = axis_name("x", 2 * number)
-        middles = [end - height / 2 for end, height in zip(accumulate(heights), heights, strict=True)]
-        share = self.right_of_names / group.across
-        text = max(sum(column.width(font) for column in self._columns(group, member)) for member in group.panels)
+        row_centres = [end - height / 2 for end, height in zip(accumulate(heights), heights, strict=True)]
+        slot_width = self.right_of_names / group.across
+        numbers_width = max(
+            sum(column.width(font) for column in self._build_number_columns(group, member)) for member in group.panels
+        )
         gap = _GAP * font if group.across > 1 else 0.0
-        width = max(share - text - gap, 3 * font)
-        start, split, end = (min(1.0, (place * share + edge) / self.right_of_names) for edge in (0, width, share))
+        width = max(slot_width - numbers_width - gap, 3 * font)
+        start, split, end = (
+            min(1.0, (panel_index * slot_width + edge) / self.right_of_names) for edge in (0, width, slot_width)
+        )
         scale = _scale(panel, width, font)
         layout[axis_key(y)] = {
             "domain": domain,
@@ -166,33 +185,38 @@ class _ResultLayout:
             "range": [sum(heights), 0],
             "fixedrange": True,
             "showline": False,
-            "tickvals": middles,
-            "ticktext": self._labels(group),
-            "showticklabels": place == 0,
+            "tickvals": row_centres,
+            "ticktext": self._format_row_labels(group),
+            "showticklabels": panel_index == 0,
             "ticks": "",
             "showgrid": False,
             "ticklabelstandoff": round(font / 3),
         }
         layout[axis_key(x)] = {"domain": [start, split], "anchor": y, "gridcolor": GRID, "tickangle": 0, **scale}
         hidden = {"anchor": y, "visible": False, "fixedrange": True}
-        layout[axis_key(x_text)] = {"domain": [split, end], "range": [0, share - width], **hidden}
+        layout[axis_key(x_text)] = {"domain": [split, end], "range": [0, slot_width - width], **hidden}
         size = min(0.95 * font, 0.5 * min(heights), max(0.5 * font, width / 18))
-        traces = [*_guides(panel, middles, scale["range"], sum(heights)), *_marks(panel, middles, size, width)]
+        traces = [*_guides(panel, row_centres, scale["range"], sum(heights)), *_marks(panel, row_centres, size, width)]
         spec["data"] += [trace | {"xaxis": x, "yaxis": y} for trace in traces]
         above = {"yref": f"{y} domain", "y": 1, "yanchor": "bottom", "xanchor": "left", "align": "left"}
         above |= {"showarrow": False, "borderpad": 0, "borderwidth": 0, "yshift": font / 4}
         shift = self.edge - self.left if group.is_main else 0
-        title = {"text": f"<b>{_joined(self._title(group, panel))}</b>", "xref": f"{x} domain", "x": 0, "xshift": shift}
+        title = {
+            "text": f"<b>{_joined(self._wrap_panel_title(group, panel))}</b>",
+            "xref": f"{x} domain",
+            "x": 0,
+            "xshift": shift,
+        }
         layout["annotations"].append(above | title)
-        at = _GAP * font
-        for column in self._columns(group, panel):
-            spec["data"].append(_numbers(column, panel.rows, at, middles) | {"xaxis": x_text, "yaxis": y})
+        x_offset = _GAP * font
+        for column in self._build_number_columns(group, panel):
+            spec["data"].append(_numbers(column, panel.rows, x_offset, row_centres) | {"xaxis": x_text, "yaxis": y})
             if column.heading:
-                layout["annotations"].append(above | {"text": _joined(column.heading), "xref": x_text, "x": at})
-            at += column.width(font)
+                layout["annotations"].append(above | {"text": _joined(column.heading), "xref": x_text, "x": x_offset})
+            x_offset += column.width(font)
 
-    def _columns(self, group: _PanelGroup, panel: ResultPanel) -> list[_Column]:
-        """The main panel has intervals, and means if there is space. The others have only differences."""
+    def _build_number_columns(self, group: _PanelGroup, panel: ResultPanel) -> list[_Column]:
+        """Builds the numbers next to a panel. The main panel has intervals, and means if they fit."""
         word = "mean" if any(len(row.dots) > 1 for row in panel.rows) else "value"
         means_heading = [word] if group.is_main else []
         means = _Column(means_heading, [[row.mean_text] for row in panel.rows], False)
@@ -214,42 +238,44 @@ class _ResultLayout:
         differences = _Column(wrapped(heading, width, self.font), cells, True)
         return [means, differences] if self.is_wide else [differences]
 
-    def _title(self, group: _PanelGroup, panel: ResultPanel) -> list[str]:
+    def _wrap_panel_title(self, group: _PanelGroup, panel: ResultPanel) -> list[str]:
         width = self.right_of_names / group.across - _GAP * self.font
         if not group.is_main:
             return wrapped(panel.title, width, self.font, bold=True)
-        width += self.left - self.edge - sum(column.width(self.font) for column in self._columns(group, panel))
+        width += (
+            self.left - self.edge - sum(column.width(self.font) for column in self._build_number_columns(group, panel))
+        )
         title = f"{panel.title} ({panel.unit})" if panel.unit else panel.title
         return wrapped(title, width, self.font, bold=True)
 
-    def _head_height(self, group: _PanelGroup) -> float:
-        texts = [self._title(group, panel) for panel in group.panels]
-        texts += [list(column.heading) for column in self._columns(group, group.panels[0])]
+    def _header_height(self, group: _PanelGroup) -> float:
+        texts = [self._wrap_panel_title(group, panel) for panel in group.panels]
+        texts += [list(column.heading) for column in self._build_number_columns(group, group.panels[0])]
         return (LINE * max(map(len, texts)) + 0.5) * self.font
 
-    def _labels(self, group: _PanelGroup) -> list[str]:
-        """The names of the rows, each followed by its mark."""
+    def _format_row_labels(self, group: _PanelGroup) -> list[str]:
+        """Formats the name of each row, with its note on incomplete or unused runs below."""
         faint = f'<br><span style="color:{FAINT_INK}">{{}}</span>'
         return [
             _joined(name) + "".join(faint.format(as_plotly_text(line)) for line in mark)
-            for name, mark in zip(self.names, self._shown_marks(group), strict=True)
+            for name, mark in zip(self.names, self._get_status_lines(group), strict=True)
         ]
 
-    def _shown_marks(self, group: _PanelGroup) -> list[list[str]]:
-        """The lines of each row's mark. Only the main panel shows marks."""
+    def _get_status_lines(self, group: _PanelGroup) -> list[list[str]]:
+        """Returns the lines of each row's note on its runs. Only the main panel shows them."""
         if group.is_main:
             return self.marks
         return [[] for _ in self.marks]
 
-    def _row_heights(self, group: _PanelGroup) -> list[float]:
-        is_close = not group.is_main or len(self.rows) > _MANY
-        space = 0.2 if is_close else 0.8
+    def _compute_row_heights(self, group: _PanelGroup) -> list[float]:
+        is_compact = not group.is_main or len(self.rows) > _MANY
+        space = 0.2 if is_compact else 0.8
         if not self.medium.is_print:
-            space += 0.3 if is_close else 0.9
-        cells = [column.cells for column in self._columns(group, group.panels[0])]
+            space += 0.3 if is_compact else 0.9
+        cells = [column.cells for column in self._build_number_columns(group, group.panels[0])]
         lines = [
             max(len(name) + len(mark), *map(len, numbers))
-            for name, mark, *numbers in zip(self.names, self._shown_marks(group), *cells, strict=True)
+            for name, mark, *numbers in zip(self.names, self._get_status_lines(group), *cells, strict=True)
         ]
         return [(LINE * count + space) * self.font for count in lines]
 
@@ -264,25 +290,28 @@ def _names(names: Sequence[str], width: float, font: float) -> list[list[str]]:
     return [lines if short.count(lines) == 1 else full for lines, full in zip(short, wrapped_names, strict=True)]
 
 
-def _guides(panel: ResultPanel, middles: Sequence[float], ends: Sequence[float], height: float) -> list[Spec]:
+def _guides(panel: ResultPanel, row_centres: Sequence[float], x_range: Sequence[float], height: float) -> list[Spec]:
     """A faint line along each row, and a dotted one at the baseline's mean."""
-    along = {"x": [*ends, None] * len(middles), "y": [y for middle in middles for y in (middle, middle, None)]}
+    along = {
+        "x": [*x_range, None] * len(row_centres),
+        "y": [y for centre in row_centres for y in (centre, centre, None)],
+    }
     lines: list[Spec] = [along | {"line": {"color": "#F2F2F2", "width": 1}}]
     dotted = {"y": [0, height], "line": {"color": FAINT_INK, "width": 1, "dash": "dot"}}
     lines += [dotted | {"x": [row.mean] * 2} for row in panel.rows if row.is_baseline and row.mean is not None]
     return [trace | {"type": "scatter", "mode": "lines", "hoverinfo": "skip", "name": "guides"} for trace in lines]
 
 
-def _marks(panel: ResultPanel, middles: Sequence[float], size: float, width: float) -> list[Spec]:
+def _marks(panel: ResultPanel, row_centres: Sequence[float], size: float, width: float) -> list[Spec]:
     """A trace with the runs, and one with the means."""
     values = [dot.value for row in panel.rows for dot in row.dots]
-    reach = size * (max(values, default=0) - min(values, default=0)) / width
+    dot_width = size * (max(values, default=0) - min(values, default=0)) / width
     placed = [
-        (row, dot, middle + lane * 0.45 * size)
-        for row, middle in zip(panel.rows, middles, strict=True)
-        for dot, lane in zip(row.dots, _lanes([dot.value for dot in row.dots], reach), strict=True)
+        (row, dot, centre + lane * 0.45 * size)
+        for row, centre in zip(panel.rows, row_centres, strict=True)
+        for dot, lane in zip(row.dots, _lanes([dot.value for dot in row.dots], dot_width), strict=True)
     ]
-    is_plain = [dot.kind == "complete" for _, dot, _ in placed]
+    is_complete = [dot.kind == "complete" for _, dot, _ in placed]
     runs = {
         "name": "runs",
         "x": values,
@@ -291,39 +320,41 @@ def _marks(panel: ResultPanel, middles: Sequence[float], size: float, width: flo
         "marker": {
             "color": [COLOURS[row.side] if dot.kind in ("complete", "unused") else INK for row, dot, _ in placed],
             "symbol": [SYMBOLS[dot.kind] for _, dot, _ in placed],
-            "opacity": [0.6 if plain else 1 for plain in is_plain],
+            "opacity": [0.6 if complete else 1 for complete in is_complete],
             "size": size,
         },
     }
-    several = [(row, middle) for row, middle in zip(panel.rows, middles, strict=True) if len(row.dots) > 1]
+    rows_with_mean = [(row, centre) for row, centre in zip(panel.rows, row_centres, strict=True) if len(row.dots) > 1]
     means = {
         "name": "means",
-        "x": [row.mean for row, _ in several],
-        "y": [middle for _, middle in several],
-        "hovertext": [_hover(f"{row.name}, mean: {row.mean_text}") for row, _ in several],
+        "x": [row.mean for row, _ in rows_with_mean],
+        "y": [centre for _, centre in rows_with_mean],
+        "hovertext": [_hover(f"{row.name}, mean: {row.mean_text}") for row, _ in rows_with_mean],
         "marker": {"symbol": "line-ns", "size": 1.35 * size, "line": {"width": size / 5, "color": INK}},
     }
     return [trace | {"type": "scatter", "mode": "markers", "hoverinfo": "text"} for trace in (runs, means)]
 
 
-def _lanes(values: Sequence[float], reach: float) -> list[int]:
-    """0 for a dot in the middle of its row. Dots that would cover it are above or below (-1, 1)."""
-    last, lanes = dict.fromkeys((0, -1, 1), -math.inf), [0] * len(values)
-    for at, value in sorted(enumerate(values), key=lambda each: each[1]):
-        lanes[at] = next((lane for lane in last if value - last[lane] > 0.7 * reach), min(last, key=last.__getitem__))
-        last[lanes[at]] = value
+def _lanes(values: Sequence[float], dot_width: float) -> list[int]:
+    """Returns each dot's vertical offset: 0 for the middle of its row, and -1 or 1 where dots would overlap."""
+    last_in_lane = dict.fromkeys((0, -1, 1), -math.inf)
+    lanes = [0] * len(values)
+    for index, value in sorted(enumerate(values), key=lambda item: item[1]):
+        free_lanes = [lane for lane in last_in_lane if value - last_in_lane[lane] > 0.7 * dot_width]
+        lanes[index] = free_lanes[0] if free_lanes else min(last_in_lane, key=last_in_lane.__getitem__)
+        last_in_lane[lanes[index]] = value
     return lanes
 
 
-def _numbers(column: _Column, rows: Sequence[VariantRow], at: float, middles: Sequence[float]) -> Spec:
+def _numbers(column: _Column, rows: Sequence[VariantRow], x_offset: float, row_centres: Sequence[float]) -> Spec:
     return {
         "type": "scatter",
         "mode": "text",
         "name": "numbers",
         "hoverinfo": "skip",
         "cliponaxis": False,
-        "x": [at] * len(rows),
-        "y": middles,
+        "x": [x_offset] * len(rows),
+        "y": row_centres,
         "textposition": "middle right",
         "text": list(map(_joined, column.cells)),
         "textfont": {"color": [COLOURS[row.side] if row.side and column.is_difference else INK for row in rows]},
@@ -338,17 +369,17 @@ def _scale(panel: ResultPanel, width: float, font: float) -> Spec:
     if not any(values):  # such as a benchmark that no run solves
         low = -margin / 25
     power = 10.0 ** math.floor(math.log10(high - low) - 1)
-    ticked: Spec = {}
-    for step in (power * each for each in (1, 2, 5, 10, 20, 50)):
-        ticks = [step * at for at in range(math.ceil(low / step), math.floor(high / step) + 1)]
+    tick_options: Spec = {}
+    for step in (power * factor for factor in (1, 2, 5, 10, 20, 50)):
+        ticks = [step * multiple for multiple in range(math.ceil(low / step), math.floor(high / step) + 1)]
         if len(ticks) < 2:  # the outer ticks of the previous step have enough space
-            ticked = {name: [each[0], each[-1]] for name, each in ticked.items()}
+            tick_options = {name: [entries[0], entries[-1]] for name, entries in tick_options.items()}
             break
-        ticked = {"tickvals": ticks, "ticktext": _tick_labels(ticks, step)}
-        needed = max(text_width(text, font) for text in ticked["ticktext"]) + max(0.7 * font, width / 20)
+        tick_options = {"tickvals": ticks, "ticktext": _tick_labels(ticks, step)}
+        needed = max(text_width(text, font) for text in tick_options["ticktext"]) + max(0.7 * font, width / 20)
         if needed <= width * step / (high - low):
             break
-    return {"range": [low, high], "fixedrange": True, **ticked}
+    return {"range": [low, high], "fixedrange": True, **tick_options}
 
 
 def _tick_labels(ticks: Sequence[float], step: float) -> list[str]:

@@ -68,7 +68,7 @@ class Dot:
 class VariantRow:
     """The runs of one variant, and its difference from the baseline. Values that do not exist are None or "".
 
-    label: the variant; or the point, if the runs allow no differences (only one variant, or `minrl tune`).
+    label: the variant; or the grid cell, if the runs allow no differences (only one variant, or `minrl tune`).
     mark: counts the runs that are not complete or not used, as in ``1 diverged, 1 of 10 collapsed``.
     low, high: the 95% interval of `effect`. p: corrected as in `minrl compare`. side: "" unless it is significant.
     half: half of the width of `interval`, which without a test is that of repeats or over problems.
@@ -108,9 +108,12 @@ class ResultPanel:
 
 @dataclass(frozen=True)
 class Result:
-    """panels: the main one first. All have the same rows, in the order of the first one's differences.
+    """Everything that the figure `result` shows.
 
-    key: how to read the figure. notes: lines that name every run that is left out, is not complete, or has collapsed.
+    Attributes:
+        panels: The main panel comes first. All have the same rows, ordered by the differences in the main panel.
+        key: How to read the figure.
+        notes: Lines that name every run that is left out, is not complete, or has collapsed.
     """
 
     against: str
@@ -134,7 +137,7 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
         rows = _ranked_rows(comparisons, endpoint, ranked, names) if is_compared else _point_rows(comparisons, endpoint)
         panels.append(ResultPanel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
     if panels:
-        order = {row.label: place for place, row in enumerate(panels[0].rows)}
+        order = {row.label: index for index, row in enumerate(panels[0].rows)}
         panels = [replace(panel, rows=tuple(sorted(panel.rows, key=lambda row: order[row.label]))) for panel in panels]
     notes = run_notes_of([entry.difference for ranked in by_endpoint.values() for entry in ranked])
     finding = _unfinished(runs) or (finding_of(comparisons, against) if is_compared and panels else "")
@@ -159,15 +162,18 @@ def in_percent(result: Result) -> Result:
 
 
 def _row_in_percent(row: VariantRow, decimals: int) -> VariantRow:
-    def text(value: float | None, sign: str = "") -> str:
+    def format_percent(value: float | None, sign: str = "") -> str:
         # Scaling a Decimal is exact, so the percentage rounds as the share does.
         return "" if value is None else with_minus(f"{Decimal(value).scaleb(2):{sign}.{decimals}f}")
 
-    texts = {"mean_text": text(row.mean), "difference": text(row.effect, "+") or row.difference}
+    texts = {"mean_text": format_percent(row.mean), "difference": format_percent(row.effect, "+") or row.difference}
     if row.low is not None:
-        texts |= {"interval": f"({text(row.low)} to {text(row.high)})", "margin": f"{PLUS_MINUS} {text(row.half)}"}
+        texts |= {
+            "interval": f"({format_percent(row.low)} to {format_percent(row.high)})",
+            "margin": f"{PLUS_MINUS} {format_percent(row.half)}",
+        }
     elif row.interval:
-        texts["interval"] = f"({row.spread} {PLUS_MINUS} {text(row.half)})"
+        texts["interval"] = f"({row.spread} {PLUS_MINUS} {format_percent(row.half)})"
     shares = {name: getattr(row, name) for name in ("mean", "effect", "low", "high", "half")}
     numbers = {name: 100 * share for name, share in shares.items() if share is not None}
     dots = tuple(replace(dot, value=100 * dot.value) for dot in row.dots)
@@ -182,15 +188,19 @@ def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict
     # With axes, the table of benchmarks has a row for each point, and so another correction.
     sets = [MEAN, *comparisons.benchmarks.values()] if comparisons.benchmarks and not runs.axes else []
     if not is_compared:
-        own = headlines(replace(runs, main_metrics=())) if runs.main_metrics else []
-        return {comparisons.endpoint(name): [] for name in [*(headlines(runs) or columns(runs)), *own, *sets]}
+        default_endpoints = headlines(replace(runs, main_metrics=())) if runs.main_metrics else []
+        return {
+            comparisons.endpoint(name): [] for name in [*(headlines(runs) or columns(runs)), *default_endpoints, *sets]
+        }
     main = main_rankings(comparisons, against)
     if not main:
         return {name: ranking(comparisons, against, name) for name in map(comparisons.endpoint, columns(runs))}
     if runs.main_metrics:  # the study's own main result stays, next to the metric that the user has named
-        own = list(dict.fromkeys(map(comparisons.endpoint, leading(replace(runs, main_metrics=())))))
-        main = main | rankings(comparisons, against, own) | main
-    return main if MEAN in main else main | rankings(comparisons, against, sets) | main
+        default_endpoints = list(dict.fromkeys(map(comparisons.endpoint, leading(replace(runs, main_metrics=())))))
+        main = main | rankings(comparisons, against, default_endpoints) | main
+    if MEAN in main:
+        return main
+    return main | rankings(comparisons, against, sets) | main  # the main endpoints stay first and keep their values
 
 
 def _ranked_rows(
@@ -198,34 +208,34 @@ def _ranked_rows(
 ) -> list[VariantRow]:
     """The rows in the order of `ranked`, with the baseline before the first variant that is below it."""
     first = ranked[0].difference
-    run_accounts = [run for each in ranked for run in each.difference.accounts]
+    run_accounts = [run for entry in ranked for run in entry.difference.accounts]
     dots = _dots(comparisons, endpoint, first.against, run_accounts)
     scale = comparisons.scale(endpoint)
 
-    def row(variant: str) -> VariantRow:
+    def make_row(variant: str) -> VariantRow:
         return _row(variant, names[variant], [dot for dot, _ in dots[variant]], scale)
 
-    rows = [_with_difference(row(each.difference.of), each) for each in ranked]
+    rows = [_with_difference(make_row(entry.difference.of), entry) for entry in ranked]
     mark = accounts.mark(first.accounts, first.against, partners=False)
-    place = next((at for at, each in enumerate(rows) if each.effect is None or each.effect < 0), len(rows))
-    rows.insert(place, replace(row(first.against), mark=mark, is_baseline=True, difference="baseline"))
+    baseline_index = next((index for index, row in enumerate(rows) if row.effect is None or row.effect < 0), len(rows))
+    rows.insert(baseline_index, replace(make_row(first.against), mark=mark, is_baseline=True, difference="baseline"))
     return rows
 
 
 def _point_rows(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
-    """A row for each point, highest mean first."""
+    """Builds a row for each grid cell, highest mean first."""
     runs, scale = comparisons.runs, comparisons.scale(endpoint)
     dots = list(chain.from_iterable(_dots(comparisons, endpoint).values()))
-    condition = statuses(comparisons.histories, comparisons.measured(endpoint))
+    status_by_run = statuses(comparisons.histories, comparisons.measured(endpoint))
     rows = []
-    for point, look in looks(runs.drawn).items():
-        of_point = [dot for dot, of in dots if of == point]
-        collapsed = sum(dot.kind == "collapsed" for dot in of_point)
+    for cell, style in looks(runs.drawn).items():
+        cell_dots = [dot for dot, dot_cell in dots if dot_cell == cell]
+        collapsed = sum(dot.kind == "collapsed" for dot in cell_dots)
         marks = [
-            counted(condition[run] for run in runs.runs["run_id"][runs.runs["point"] == point]),
+            counted(status_by_run[run] for run in runs.runs["run_id"][runs.runs["point"] == cell]),
             f"{collapsed} {accounts.COLLAPSED}" if collapsed else "",
         ]
-        rows.append(replace(_row(point, look.name, of_point, scale), mark=", ".join(filter(None, marks))))
+        rows.append(replace(_row(cell, style.name, cell_dots, scale), mark=", ".join(filter(None, marks))))
     return sorted(rows, key=lambda row: inf if row.mean is None else -row.mean)
 
 
@@ -257,16 +267,16 @@ def _with_difference(row: VariantRow, ranked: Ranked) -> VariantRow:
 def _dots(
     comparisons: Comparisons, endpoint: str, against: str | None = None, run_accounts: Sequence[Account] = ()
 ) -> dict[str, list[tuple[Dot, str]]]:
-    """The runs that have a value, each with its point, by variant. run_accounts: from the comparisons."""
+    """Returns a dot and grid cell for each run with a value, by variant. `run_accounts` come from the comparisons."""
     runs = comparisons.runs
     scale = comparisons.scale(endpoint)
-    condition = statuses(comparisons.histories, comparisons.measured(endpoint))
-    condition |= {str(run.run_id): run.condition for run in run_accounts}
+    status_by_run = statuses(comparisons.histories, comparisons.measured(endpoint))
+    status_by_run |= {str(run.run_id): run.condition for run in run_accounts}
     unused = {str(run.run_id) for run in run_accounts} - {str(run.run_id) for run in run_accounts if run.used}
-    of_accounts = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}
-    collapses = of_accounts if run_accounts else comparisons.collapses.by_run
+    compared_collapses = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}
+    collapses = compared_collapses if run_accounts else comparisons.collapses.by_run
     names = _run_names(runs)
-    points = dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
+    cell_by_run = dict(zip(runs.runs["run_id"], map(str, runs.runs["point"]), strict=True))
     by_variant: dict[str, list[tuple[Dot, str]]] = {variant: [] for variant in comparisons.variants}
     for variant, dots in by_variant.items():
         for run, value in comparisons.values(variant, endpoint, against).items():
@@ -274,7 +284,7 @@ def _dots(
                 continue
             seed, name = names[str(run)]
             collapse = collapses.get(str(run))
-            status = condition[str(run)]
+            status = status_by_run[str(run)]
             kind: Kind
             if collapse:
                 kind = "collapsed"
@@ -292,17 +302,19 @@ def _dots(
             if run in unused:
                 facts.append("not used in the difference")
             dot = Dot(str(run), seed, float(value), kind, "", name, tuple(facts))
-            dots.append((dot.with_value(dot.value, with_minus(number(value, scale, DIGITS))), points[run]))
+            dots.append((dot.with_value(dot.value, with_minus(number(value, scale, DIGITS))), cell_by_run[run]))
     return by_variant
 
 
 def _run_names(runs: Runs) -> dict[str, tuple[int | None, str]]:
     """The seed of each run, and what distinguishes it within its variant: ``n = 8, base 1, seed 3``."""
-    table, seedless, has_bases = runs.runs, without_seed(runs), len(bases(runs)) > 1
+    table = runs.runs
+    seedless = without_seed(runs)
+    has_bases = len(bases(runs)) > 1
     names = {}
-    for at, (run, point, seed) in enumerate(zip(table["run_id"], table["point"], table["seed"], strict=True)):
-        base = f"base {table[BASE_SEED].iloc[at]}" if has_bases else ""
-        parts = [spaced(place_of(str(point))), base, "" if run in seedless else f"seed {seed}"]
+    for index, (run, cell, seed) in enumerate(zip(table["run_id"], table["point"], table["seed"], strict=True)):
+        base = f"base {table[BASE_SEED].iloc[index]}" if has_bases else ""
+        parts = [spaced(place_of(str(cell))), base, "" if run in seedless else f"seed {seed}"]
         names[str(run)] = None if run in seedless else int(seed), ", ".join(filter(None, parts))
     return names
 
@@ -324,14 +336,14 @@ def _key(panels: Sequence[ResultPanel], against: str) -> str:
         parts.append("line: mean")
     if any(row.is_baseline and row.dots for row in rows):
         parts.append(f"dotted line: {against}")
-    parts += [words for kind, words in _SYMBOLS.items() if kind in kinds]
+    parts += [description for kind, description in _SYMBOLS.items() if kind in kinds]
     sentences = ["; ".join(parts)]
     if any(row.effect is not None for row in rows):
         numbers = f"Numbers: difference from {against}"
         if any(row.p is not None for row in rows):
             numbers += ", with its 95% interval"
         sentences.append(numbers)
-    sentences += [words for kind, words in _SPREADS.items() if any(row.spread == kind for row in rows)]
+    sentences += [description for kind, description in _SPREADS.items() if any(row.spread == kind for row in rows)]
     if any(row.side or (row.low or 0) * (row.high or 0) > 0 for row in rows):
         sentences.append("Star and colour: significant after Holm's correction (5%); the intervals are not corrected")
     return ". ".join(sentences)

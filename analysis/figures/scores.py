@@ -1,4 +1,4 @@
-"""Draws the level of every variant on each benchmark, or in each metric of a table of final scores."""
+"""Draws the mean score of every variant on each benchmark, or in each metric of a table of final scores."""
 
 from __future__ import annotations
 
@@ -35,25 +35,30 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
     """One panel per benchmark or metric, with a bar for each variant and a line at the baseline."""
     comparisons, against = Comparisons([runs], checks=False), reference(runs, against)
     endpoints = list(dict.fromkeys(map(comparisons.endpoint, leading(runs) if benchmarks(runs) else columns(runs))))
-    drawn = dict(sorted(looks(comparisons.variants).items(), key=lambda each: each[0] != base_variant(runs)))
-    labels = [look.name for look in drawn.values()]
-    text = caption(runs, f"Dashed line: {drawn[against].name}", band=False)
-    across = min(_COLUMNS, len(endpoints)) if len(endpoints) != _COLUMNS + 1 else 2
+    styles = dict(sorted(looks(comparisons.variants).items(), key=lambda item: item[0] != base_variant(runs)))
+    labels = [style.name for style in styles.values()]
+    text = caption(runs, f"Dashed line: {styles[against].name}", band=False)
+    num_columns = min(_COLUMNS, len(endpoints)) if len(endpoints) != _COLUMNS + 1 else 2
     grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.04, "left": labels_width(labels)}
     titles = [for_figure(comparisons.measured(name).words) for name in endpoints]
     heading = Heading("Scores of every variant", difference_from(runs, against))
-    figure = sheet(titles, across, _ROW * max(3, len(drawn)), [], text, heading, row_gap=TITLED_GAP, **grid)
+    figure = sheet(titles, num_columns, _ROW * max(3, len(styles)), [], text, heading, row_gap=TITLED_GAP, **grid)
     tables = []
     for name, (row, column) in zip(endpoints, figure.cells, strict=False):
-        levels = pd.Series({variant: comparisons.level(variant, name) for variant in drawn})
-        written = [number(level, comparisons.scale(name), 3) for level in levels]
-        bars = {"x": levels, "y": labels, "text": written, "marker_color": [look.colour for look in drawn.values()]}
-        style = {"orientation": "h", "textposition": "auto", "insidetextanchor": "start", "hoverinfo": "x+y"}
-        figure.add_trace(bar(**bars, **style, showlegend=False), row, column)
+        means = pd.Series({variant: comparisons.level(variant, name) for variant in styles})
+        bar_labels = [number(mean, comparisons.scale(name), 3) for mean in means]
+        bars = {
+            "x": means,
+            "y": labels,
+            "text": bar_labels,
+            "marker_color": [style.colour for style in styles.values()],
+        }
+        bar_options = {"orientation": "h", "textposition": "auto", "insidetextanchor": "start", "hoverinfo": "x+y"}
+        figure.add_trace(bar(**bars, **bar_options, showlegend=False), row, column)
         name_rows(figure, labels, row, column, shown=column == 1)
-        if pd.notna(levels[against]):
-            figure.add_vline(x=levels[against], line={"color": INK, "width": 1, "dash": "dash"}, row=row, col=column)
+        if pd.notna(means[against]):
+            figure.add_vline(x=means[against], line={"color": INK, "width": 1, "dash": "dash"}, row=row, col=column)
         key = comparisons.measured(name).key
-        tables.append(pd.DataFrame({"variant": levels.index, "key": key, "mean": levels.to_numpy()}))
+        tables.append(pd.DataFrame({"variant": means.index, "key": key, "mean": means.to_numpy()}))
     figure.update_yaxes(showgrid=False)
     return Drawing("scores", figure, pd.concat(tables, ignore_index=True))

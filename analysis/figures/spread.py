@@ -31,38 +31,38 @@ def too_few(runs: Runs) -> str | None:
 
 
 def seed_spread(runs: Runs, x: XAxis) -> Drawing:
-    """One panel per metric, one line per point."""
-    drawn, panels = drawn_looks(runs), compared(runs)
+    """Draws the standard deviation between seeds, with one panel per metric and one line per grid cell."""
+    styles, panels = drawn_looks(runs), compared(runs)
     text = caption(runs, NOTE, band=False, paired=True)
     heading = Heading("Spread between seeds", _finding(runs))
     titles = [for_figure(panel.title) for panel in panels]
-    entries = [look.name for look in drawn.values()]
-    figure = sheet(titles, 2, 270, entries, text, heading)
+    legend_names = [style.name for style in styles.values()]
+    figure = sheet(titles, 2, 270, legend_names, text, heading)
     data = spreads(runs, panels, x)
     for panel, (row, column) in zip(panels, figure.cells, strict=False):
-        for point, part in by_point(data[data["key"] == panel.key]).items():
-            if (look := drawn.get(point)) is not None:
-                style = line_style(look, look.dash, panel.markers)
-                style |= {"customdata": part["seeds"], "hovertemplate": "%{y:.4f}  (seeds: %{customdata})"}
-                figure.add_trace(point_trace(look, point, x=part["x"], y=part["sd"], **style), row, column)
+        for series, curve in by_point(data[data["key"] == panel.key]).items():
+            if (style := styles.get(series)) is not None:
+                line_options = line_style(style, style.dash, panel.markers)
+                line_options |= {"customdata": curve["seeds"], "hovertemplate": "%{y:.4f}  (seeds: %{customdata})"}
+                figure.add_trace(point_trace(style, series, x=curve["x"], y=curve["sd"], **line_options), row, column)
         figure.update_yaxes(title_text=panel.unit, rangemode="tozero", row=row, col=column)
     finish_x(figure, data, x.label)
-    add_legend(figure, drawn)
+    add_legend(figure, styles)
     return Drawing("seed_spread", figure, data)
 
 
 def spreads(runs: Runs, panels: Sequence[Panel], x: XAxis) -> pd.DataFrame:
     """Columns point, key, x, mean, sd and seeds, wherever at least `FEWEST` runs have a value."""
-    single = pd.concat(run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
-    table = single.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
+    per_run = pd.concat(run_curves(runs, panel.key, x) for panel in panels).astype({"value": float})
+    table = per_run.groupby(["point", "key", "x"], sort=False)["value"].agg(mean="mean", sd="std", seeds="count")
     enough: pd.DataFrame = table[table["seeds"] >= FEWEST]
     return enough.reset_index().sort_values("x", kind="stable", ignore_index=True)
 
 
 @when_ended
 def _finding(runs: Runs) -> str:
-    evaluated = held_out(runs)
-    if evaluated is None:
+    held_out_panel = held_out(runs)
+    if held_out_panel is None:
         return ""
-    spread = spreads(runs, [evaluated], XAxis.step).groupby("point", sort=False)["sd"].last()
+    spread = spreads(runs, [held_out_panel], XAxis.step).groupby("point", sort=False)["sd"].last()
     return "" if spread.empty else f"Standard deviation of held-out accuracy at the end: {by_variant(runs, spread)}"

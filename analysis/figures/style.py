@@ -90,7 +90,7 @@ _ALIKE = ({SKY, PURPLE}, {GREEN, PURPLE}, {GREEN, GREY}, {PURPLE, GREY}, {BLUE, 
 
 @dataclass(frozen=True)
 class Look:
-    """The name, colour and dash of a point."""
+    """The legend name, colour and dash of a series. A series is usually one grid cell of a sweep."""
 
     name: str
     colour: str
@@ -107,50 +107,54 @@ class Look:
         return f"rgba({red},{green},{blue},{opacity})"
 
 
-def looks(points: Sequence[str]) -> dict[str, Look]:
-    """A look for each point of a sweep, in the order of the legend. Pass all of its points, drawn or not.
+def looks(cells: Sequence[str]) -> dict[str, Look]:
+    """Assigns a style to each grid cell of a sweep, in the order of the legend. Pass all cells, drawn or not.
 
-    All are different as long as there are enough combinations of colour and dash. If the sweep has axes, the colour
-    shows the variant and the dash the values of the axes. With only one variant, more variants than colours, or more
-    combinations of values than dashes, the first point of each variant has the variant's look, and the others are
+    All styles differ as long as there are enough combinations of colour and dash. If the sweep has axes, the colour
+    shows the variant and the dash the axis values. With only one variant, more variants than colours, or more
+    combinations of values than dashes, the first cell of each variant gets the variant's style, and the others are
     treated like further variants.
     """
-    return dict(_looks(tuple(points)))
+    return dict(_looks(tuple(cells)))
 
 
 @lru_cache(maxsize=32)  # the dashboard requests the looks of the same points repeatedly
-def _looks(points: Sequence[str]) -> Mapping[str, Look]:
-    variants = sorted(dict.fromkeys(map(variant_of, points)), key=_rank)
-    places = list(dict.fromkeys(place_of(point) for point in points))
-    ordered = sorted(points, key=lambda point: (_rank(variant_of(point)), places.index(place_of(point))))
-    by_dash = 1 < len(places) <= len(DASHES) and 1 < len(variants) <= len(_COLOURS)
-    base = _variant_looks(variants)
+def _looks(cells: Sequence[str]) -> Mapping[str, Look]:
+    variants = sorted(dict.fromkeys(map(variant_of, cells)), key=_rank)
+    axis_labels = list(dict.fromkeys(place_of(cell) for cell in cells))
+    ordered = sorted(cells, key=lambda cell: (_rank(variant_of(cell)), axis_labels.index(place_of(cell))))
+    by_dash = 1 < len(axis_labels) <= len(DASHES) and 1 < len(variants) <= len(_COLOURS)
+    variant_styles = _variant_looks(variants)
     if by_dash:
-        point_looks = {
-            point: replace(base[variant_of(point)], dash=DASHES[places.index(place_of(point))]) for point in ordered
+        cell_styles = {
+            cell: replace(variant_styles[variant_of(cell)], dash=DASHES[axis_labels.index(place_of(cell))])
+            for cell in ordered
         }
     else:
-        first = {variant_of(point): point for point in reversed(ordered)}
-        labels = {point: variant if first[variant := variant_of(point)] == point else point for point in ordered}
-        label_looks = _variant_looks(list(labels.values()))
-        point_looks = {point: label_looks[label] for point, label in labels.items()}
-    names = {point: (base[variant_of(point)].name, spaced(place_of(point))) for point in ordered}
-    return {point: replace(look, name=", ".join(filter(None, names[point]))) for point, look in point_looks.items()}
+        first_cells = {variant_of(cell): cell for cell in reversed(ordered)}
+        labels = {}
+        for cell in ordered:
+            variant = variant_of(cell)
+            labels[cell] = variant if first_cells[variant] == cell else cell
+        label_styles = _variant_looks(list(labels.values()))
+        cell_styles = {cell: label_styles[label] for cell, label in labels.items()}
+    names = {cell: (variant_styles[variant_of(cell)].name, spaced(place_of(cell))) for cell in ordered}
+    return {cell: replace(style, name=", ".join(filter(None, names[cell]))) for cell, style in cell_styles.items()}
 
 
 def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
-    """The looks of `variants`, which must be in the order of the legend."""
+    """Assigns a style to each of `variants`, which must be in the order of the legend."""
     exact_last = sorted(variants, key=lambda variant: variant == canonical(variant))
     # If a preset has several spellings, only one gets its look.
-    spelled = {canonical(variant): variant for variant in exact_last}
-    presets = {variant: Look(*_PRESETS[name]) for name, variant in spelled.items() if name in _PRESETS}
-    presets = {label: look for label, look in presets.items() if look.name == label or look.name not in variants}
+    label_by_preset = {canonical(variant): variant for variant in exact_last}
+    presets = {variant: Look(*_PRESETS[name]) for name, variant in label_by_preset.items() if name in _PRESETS}
+    presets = {label: style for label, style in presets.items() if style.name == label or style.name not in variants}
     assigned: dict[str, Look] = {}
     for variant in filter(presets.__contains__, variants):
-        look, taken = presets[variant], assigned.values()
-        if look.colour not in {each.colour for each in taken}:
-            is_clear = look.dash not in _dashes_like(look.colour, taken)
-            assigned[variant] = look if is_clear else replace(look, dash=_free_dash(look.colour, taken))
+        style, used_styles = presets[variant], assigned.values()
+        if style.colour not in {other.colour for other in used_styles}:
+            is_distinct = style.dash not in _dashes_like(style.colour, used_styles)
+            assigned[variant] = style if is_distinct else replace(style, dash=_free_dash(style.colour, used_styles))
     combinations = cycle(product(DASHES, _COLOURS))
     for variant in variants:
         if variant not in assigned:
@@ -163,35 +167,43 @@ def _variant_looks(variants: Sequence[str]) -> dict[str, Look]:
     return assigned
 
 
-def _free_colour(taken: Collection[Look], preset: Look | None) -> str:
+def _free_colour(used_styles: Collection[Look], preset: Look | None) -> str:
     """The least used colour that has a dash to distinguish it.
 
     Of those it is the preset's own, because presets of one colour are rarely in one figure. Otherwise it is the one
     that is least like the others.
     """
-    colours = Counter(look.colour for look in taken)
-    alike = {colour: _dashes_like(colour, taken) for colour in _COLOURS}
-    own = None if preset is None else preset.colour
-    return min(_COLOURS, key=lambda it: (set(DASHES) <= set(alike[it]), colours[it], it != own, len(alike[it])))
+    colours = Counter(style.colour for style in used_styles)
+    similar_dashes = {colour: _dashes_like(colour, used_styles) for colour in _COLOURS}
+    preset_colour = None if preset is None else preset.colour
+    return min(
+        _COLOURS,
+        key=lambda colour: (
+            set(DASHES) <= set(similar_dashes[colour]),
+            colours[colour],
+            colour != preset_colour,
+            len(similar_dashes[colour]),
+        ),
+    )
 
 
-def _free_dash(colour: str, taken: Collection[Look]) -> str:
+def _free_dash(colour: str, used_styles: Collection[Look]) -> str:
     """The dash that is least used with this colour, then with colours like it, then with any colour."""
-    same = [look.dash for look in taken if look.colour == colour]
-    alike = _dashes_like(colour, taken)
-    dashes = Counter(look.dash for look in taken)
-    return min(DASHES, key=lambda dash: (same.count(dash), alike.count(dash), dashes[dash]))
+    same = [style.dash for style in used_styles if style.colour == colour]
+    similar_dashes = _dashes_like(colour, used_styles)
+    dashes = Counter(style.dash for style in used_styles)
+    return min(DASHES, key=lambda dash: (same.count(dash), similar_dashes.count(dash), dashes[dash]))
 
 
-def _dashes_like(colour: str, taken: Collection[Look]) -> list[str]:
-    """The dashes of the looks that have this colour, or one that some readers confuse with it."""
-    return [look.dash for look in taken if look.colour == colour or {colour, look.colour} in _ALIKE]
+def _dashes_like(colour: str, used_styles: Collection[Look]) -> list[str]:
+    """Lists the dashes that are used with this colour, or with one that some readers confuse with it."""
+    return [style.dash for style in used_styles if style.colour == colour or {colour, style.colour} in _ALIKE]
 
 
 def canonical(variant: str) -> str:
     """The preset for a variant's label, whatever its spelling: ``remove-both`` is ``reinforce_rej``."""
-    plain = variant.replace("/", "_").replace("-", "_").replace(".", "_").lower()
-    return _ALIASES.get(plain, plain)
+    normalized = variant.replace("/", "_").replace("-", "_").replace(".", "_").lower()
+    return _ALIASES.get(normalized, normalized)
 
 
 def is_built_in(variant: str) -> bool:
@@ -205,16 +217,16 @@ def _rank(variant: str) -> tuple[int, str]:
     return (order.index(name) if name in order else len(order), variant)
 
 
-def variant_of(point: str) -> str:
-    """``grpo`` for ``grpo, n=8``."""
-    return point.partition(", ")[0]
+def variant_of(cell: str) -> str:
+    """Returns the variant in a grid cell's label: ``grpo`` for ``grpo, n=8``."""
+    return cell.partition(", ")[0]
 
 
-def spaced(place: str) -> str:
+def spaced(axis_label: str) -> str:
     """``n = 8`` for ``n=8``. The axis value itself does not change."""
-    return _AXIS.sub(r"\1 = ", place)
+    return _AXIS.sub(r"\1 = ", axis_label)
 
 
-def place_of(point: str) -> str:
-    """``n=8`` for ``grpo, n=8``; empty if the sweep has no axes."""
-    return point.partition(", ")[2]
+def place_of(cell: str) -> str:
+    """Returns the axis values in a grid cell's label: ``n=8`` for ``grpo, n=8``; "" without axes."""
+    return cell.partition(", ")[2]

@@ -47,7 +47,7 @@ def updates_drawing(explanation: Explanation) -> Drawing:
     """One row for each variant. The bars of the kinds add up to the whole update."""
     total = sum(explanation.responses.values())
     variants = explanation.variants
-    kinds = {
+    kind_styles = {
         kind: Look(f"{kind} ({count / total:.0%})", colour, "solid")
         for (kind, count), colour in zip(explanation.responses.items(), _COLOURS, strict=True)
     }
@@ -59,35 +59,35 @@ def updates_drawing(explanation: Explanation) -> Drawing:
     if hidden := {name: variant["not_shown"] for name, variant in variants.items() if variant["not_shown"]}:
         caption += f" *Not shown: {few(list(dict.fromkeys(chain.from_iterable(hidden.values()))), 5)}."
     titles = [title for title, _ in _PANELS.values()]
-    entries = [look.name for look in (*kinds.values(), _TOTAL)]
+    legend_names = [style.name for style in (*kind_styles.values(), _TOTAL)]
     heading = Heading("Which responses do the work?", explanation.sentence)
     height = max(120, _ROW * len(variants))
     grid: Spec = {"left": NAMES, "shared_x": False, "shared_yaxes": True, "horizontal_spacing": 0.03}
-    figure = sheet(titles, len(_PANELS), height, entries, caption, heading, **grid)
+    figure = sheet(titles, len(_PANELS), height, legend_names, caption, heading, **grid)
     data = explanation.table[explanation.table["quantity"].isin(list(_PANELS))]
     for column, (quantity, (_, unit)) in enumerate(_PANELS.items(), start=1):
         for kind, rows in data[data["quantity"] == quantity].groupby("kind", sort=False):
             if kind != ALL:
-                figure.add_trace(_bars(rows, str(kind), kinds[str(kind)]), 1, column)
+                figure.add_trace(_bars(rows, str(kind), kind_styles[str(kind)]), 1, column)
         figure.add_trace(_marks(data[(data["quantity"] == quantity) & (data["kind"] == ALL)]), 1, column)
         figure.update_xaxes(title_text=unit, zeroline=True, zerolinecolor=INK, row=1, col=column)
     figure.update_layout(barmode="relative", bargap=0.3)
-    variant_looks = looks(list(variants))
+    variant_styles = looks(list(variants))
     names = []
     for name in variants:
-        label = variant_looks[name].name
+        label = variant_styles[name].name
         if name in hidden:
             label += "*"
         names.append("<br>".join(wrap(label, _LETTERS)))
     figure.update_yaxes(
         tickvals=list(range(len(names))), ticktext=names, range=[len(names) - 0.5, -0.5], showgrid=False
     )
-    add_legend(figure, kinds | {ALL: _TOTAL}, areas=True)
+    add_legend(figure, kind_styles | {ALL: _TOTAL}, areas=True)
     return Drawing("updates", figure, data.reset_index(drop=True))
 
 
 def _places(rows: pd.DataFrame) -> Spec:
-    """Each quantity and kind has one row for each variant, in their order."""
+    """Returns the coordinates and hover text of a trace, in percent. `rows` has one row per variant, in order."""
     return {
         "x": 100 * rows["value"],
         "y": list(range(len(rows))),
@@ -97,8 +97,8 @@ def _places(rows: pd.DataFrame) -> Spec:
     }
 
 
-def _bars(rows: pd.DataFrame, kind: str, look: Look) -> Spec:
-    return bar(**_places(rows), orientation="h", marker={"color": look.colour}, name=kind, legendgroup=kind)
+def _bars(rows: pd.DataFrame, kind: str, style: Look) -> Spec:
+    return bar(**_places(rows), orientation="h", marker={"color": style.colour}, name=kind, legendgroup=kind)
 
 
 def _marks(rows: pd.DataFrame) -> Spec:

@@ -1,12 +1,12 @@
 """Reads the runs of other tools as a study.
 
-- `opening` sorts what the user has named into minrl's own runs and other sources. `reading` then chooses between a
+- `opening` sorts what the user has named into minrl's own runs and other sources. `read_files` then chooses between a
   study file and detection.
 - `formats` opens files and servers, and returns their rows or runs.
 - `study_file` reads what a study file describes.
 - `detection` guesses what files without a study file mean, and proposes a study file.
 - The other modules serve both ways. `finishing`, `endings`, `checks`, `metric_names` and `study` turn their runs into a
-  study, `shown` prints it, and `writing` saves it.
+  study, `summary` prints it, and `writing` saves it.
 
 This module has `LoggedRun`, the form in which all of them pass runs.
 """
@@ -84,23 +84,23 @@ class Log:
 
     def add_columns(self, columns: Iterable[Column]) -> None:
         """Adds many values at once. Their positions give the order in which they were logged."""
-        begin = self._count
-        for key, places, steps, values in columns:
-            self._columns.setdefault(key, []).append((begin + places, steps, values))
-            self._count = max(self._count, begin + int(places[-1]) + 1)
+        offset = self._count
+        for key, positions, steps, values in columns:
+            self._columns.setdefault(key, []).append((offset + positions, steps, values))
+            self._count = max(self._count, offset + int(positions[-1]) + 1)
 
     def add(self, key: str, step: int, value: float) -> None:
-        self._append((key,), step, [value])
+        self._append_row((key,), step, [value])
 
     def add_row(self, step: int, row: Mapping[str, Any]) -> None:
         """Adds the values of one step. Values that are not numbers are skipped."""
-        self._append(tuple(row), step, list(row.values()))
+        self._append_row(tuple(row), step, list(row.values()))
 
-    def _append(self, names: tuple[str, ...], step: int, values: list[Any]) -> None:
+    def _append_row(self, names: tuple[str, ...], step: int, values: list[Any]) -> None:
         if names not in self._rows:
             self._rows[names] = [], [], []
-        places, steps, rows = self._rows[names]
-        places.append(self._count)
+        positions, steps, rows = self._rows[names]
+        positions.append(self._count)
         steps.append(step)
         rows.append(values)
         self._count += 1
@@ -108,8 +108,8 @@ class Log:
     def metrics(self) -> tuple[dict[str, Series], int]:
         """The metrics, and the number of steps that were logged more than once."""
         by_metric = {name: list(chunks) for name, chunks in self._columns.items()}
-        for names, (places, steps, values) in self._rows.items():
-            positions, step_array = np.array(places), np.array(steps)
+        for names, (position_list, steps, values) in self._rows.items():
+            positions, step_array = np.array(position_list), np.array(steps)
             for name, column in zip(names, _as_columns(values), strict=True):
                 by_metric.setdefault(name, []).append((positions, step_array, column))
         return ordered({name: _in_order(chunks) for name, chunks in by_metric.items()}, is_log=True)
@@ -147,7 +147,7 @@ def ordered(logged: Mapping[str, Series], is_log: bool = False) -> tuple[dict[st
     """Sorts every metric by step with one value for each (`one_per_step`), removes NaN, and counts repeated steps.
 
     is_log: NaN is a logged value, not an empty cell. If a `VITAL` metric is NaN from some step to the end, its first
-    NaN stays, so that `endings.with_divergence` can mark the run as diverged.
+    NaN stays, so that `endings.mark_diverged_runs` can mark the run as diverged.
     """
     metrics: dict[str, Series] = {}
     repeated = 0
@@ -155,8 +155,8 @@ def ordered(logged: Mapping[str, Series], is_log: bool = False) -> tuple[dict[st
         steps = np.asarray(logged_steps, np.int64)
         is_kept = ~np.isnan(values)
         if not is_kept.all():
-            if is_log and VITAL.fullmatch(key) and (place := _turned_nan(key, steps, is_kept)) is not None:
-                is_kept[place] = True
+            if is_log and VITAL.fullmatch(key) and (nan_index := _turned_nan(key, steps, is_kept)) is not None:
+                is_kept[nan_index] = True
             steps, values = steps[is_kept], values[is_kept]
         if not len(steps):
             continue
@@ -174,7 +174,7 @@ def has_several_per_step(steps: Ints) -> bool:
 
 
 def one_per_step(steps: Ints, values: Floats) -> Series:
-    """Several values in a row for one step give their mean. A counter that goes back to a logged step is a resume.
+    """Keeps one value per step. Consecutive values of a step give their mean; a counter that goes back is a resume.
 
     After a resume the later values count, and the run ends where its last attempt has ended. A single value for
     an earlier step is no attempt: that step was evaluated again.
@@ -194,9 +194,11 @@ def one_per_step(steps: Ints, values: Floats) -> Series:
 def _turned_nan(key: str, steps: Ints, has_number: npt.NDArray[np.bool_]) -> int | None:
     """The position from which a metric is NaN until the end. None if it has recovered from an equally long gap."""
     with_number = np.unique(steps[has_number])
-    pauses = np.bincount(np.searchsorted(with_number, np.setdiff1d(steps, with_number)), minlength=len(with_number) + 1)
-    harmless = int("grad_norm" in key)  # in float16, single gradients overflow, and their updates are skipped
-    if not len(with_number) or pauses[-1] <= pauses[:-1].max(initial=harmless):
+    gap_lengths = np.bincount(
+        np.searchsorted(with_number, np.setdiff1d(steps, with_number)), minlength=len(with_number) + 1
+    )
+    harmless_gap = int("grad_norm" in key)  # in float16, single gradients overflow, and their updates are skipped
+    if not len(with_number) or gap_lengths[-1] <= gap_lengths[:-1].max(initial=harmless_gap):
         return None
     later = np.flatnonzero(steps > with_number[-1])
     return int(later[steps[later].argmin()])

@@ -16,7 +16,7 @@ _START = 4096  # bytes of a file in which the name of the format must be
 
 
 def is_baseline(path: Path) -> bool:
-    """Whether this is such a file, in any encoding."""
+    """Whether the file was written by `--save-baseline`. It may have any encoding."""
     if path.suffix.lower() != ".json" or not path.is_file():
         return False
     try:

@@ -31,7 +31,7 @@ def read_baseline(path: Path) -> Runs:
         if not cells or len({cell.run_id for cell in cells}) < len(cells):
             raise ValueError("it has no run, or a seed twice")
         names = dict(content["names"])
-        described = {name: content.get(name) for name in DESCRIBED}
+        setup = {name: content.get(name) for name in DESCRIBED}
         plan: dict[str, Any] = {"benchmarks": dict(content["benchmarks"]), "names": names}
         plan |= {"study_files": list(content.get("study_files", ())), "main": str(content.get("main", ""))}
         plan["stated"] = {
@@ -43,9 +43,7 @@ def read_baseline(path: Path) -> Runs:
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         raise ConfigError(f"the baseline {path} is corrupted ({cause}): restore it, or save it again") from error
     runs = as_study(f"{path.stem}@baseline", cells, (), {}, plan).runs()
-    table = runs.runs.assign(
-        **{name: pd.array([text] * len(cells), dtype="string") for name, text in described.items()}
-    )
+    table = runs.runs.assign(**{name: pd.array([text] * len(cells), dtype="string") for name, text in setup.items()})
     return replace(runs, runs=table)
 
 

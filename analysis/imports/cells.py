@@ -25,7 +25,9 @@ def spellings(runs: RunNames) -> tuple[dict[str, str], list[str]]:
         f"{other!r} counts as {name!r}, because they differ only in case or spaces: rename it if it is another variant"
         for other, name in merged.items()
     ]
-    respelled = [(merged.get(name, name), -1 - at if seed is None else seed) for at, (name, seed) in enumerate(runs)]
+    respelled = [
+        (merged.get(name, name), -1 - index if seed is None else seed) for index, (name, seed) in enumerate(runs)
+    ]
     return merged, warnings + [
         f"{few(list(map(repr, names)), 4)} count as different variants: use one spelling if they are the same"
         for names in _similar_names(respelled, lambda name: name_key(name).rstrip(".,;"))
@@ -62,8 +64,8 @@ def variant_named(name: str, variants: Collection[str]) -> str:
     def by_words(text: str) -> object:
         return distinct_words(text, shared) or core_words(text) or text
 
-    for form in (label_of, _spelling, _former_label, by_words):
-        if len(matching := [variant for variant in variants if form(variant) == form(label_of(name))]) == 1:
+    for normalize in (label_of, _spelling, _former_label, by_words):
+        if len(matching := [variant for variant in variants if normalize(variant) == normalize(label_of(name))]) == 1:
             return matching[0]
     folder = name.rpartition("/")[0]  # earlier releases kept the name of the file
     return folder if folder in variants else name

@@ -56,8 +56,8 @@ def _identical_runs(cells: Sequence[StudyCell]) -> Iterable[str]:
     for copies in by_hash.values():
         if len(copies) > 1:
             variants = {cell.variant for cell in copies}
-            why = "the seed" if len(variants) == 1 else "the variant"
-            yield f"{run_list(copies)} logged identical values: {why} changed nothing, or these are copies of one run"
+            cause = "the seed" if len(variants) == 1 else "the variant"
+            yield f"{run_list(copies)} logged identical values: {cause} changed nothing, or these are copies of one run"
 
 
 def _fingerprint(run: LoggedRun) -> str | None:
@@ -76,11 +76,11 @@ def _short_runs(cells: Sequence[StudyCell]) -> Iterable[str]:
     short = [cell for cell in cells if cell.state == "interrupted" and cell.run.last_step != 1]
     if short:
         ends = sorted({cell.run.last_step for cell in short})
-        when = f"step {ends[0]}" if len(ends) == 1 else f"steps {ends[0]} to {ends[-1]}"
+        steps_text = f"step {ends[0]}" if len(ends) == 1 else f"steps {ends[0]} to {ends[-1]}"
         can_cut = 0 < ends[0] >= max(cell.run.first_step for cell in cells)
         advice = f"; `--until {ends[0]}` compares all runs up to there" if can_cut else ""
         runs = run_list(short)
-        yield f"{runs} ended at {when}, long before the others. Comparisons count such runs as failed{advice}"
+        yield f"{runs} ended at {steps_text}, long before the others. Comparisons count such runs as failed{advice}"
 
 
 def _late_starts(cells: Sequence[StudyCell]) -> Iterable[str]:
@@ -105,15 +105,16 @@ def _mixed_units(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports an accuracy that some runs have as a share and others in percent."""
     for key in filter(is_accuracy, dict.fromkeys(key for cell in cells for key in cell.run.metrics)):
         highest = [(float(cell.run.metrics[key][1].max()), cell) for cell in cells if key in cell.run.metrics]
-        shares, others = ([cell for value, cell in highest if low < value <= high] for low, high in ((0, 1), (5, 100)))
-        if shares and others:
+        shares = [cell for value, cell in highest if 0 < value <= 1]
+        percentages = [cell for value, cell in highest if 5 < value <= 100]
+        if shares and percentages:
             yield f"{key} is at most 1 for {run_list(shares)}, and may be in percent for the others: use one unit"
             return
 
 
 def _other_rankings(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports an evaluation's further accuracies that put the variants in another order than its main one."""
-    lasts: dict[tuple[str, str], dict[str, list[tuple[float, float]]]] = defaultdict(lambda: defaultdict(list))
+    last_values: dict[tuple[str, str], dict[str, list[tuple[float, float]]]] = defaultdict(lambda: defaultdict(list))
     for cell in cells:
         metrics = cell.run.metrics
         for setting, name in cell.run.settings.items():
@@ -121,8 +122,8 @@ def _other_rankings(cells: Sequence[StudyCell]) -> Iterable[str]:
             if setting.startswith("accuracy.") and (main := prefix + name) in metrics:
                 for other in accuracies_in([key.removeprefix(prefix) for key in metrics if key.startswith(prefix)]):
                     pair = metrics[main][1][-1], metrics[prefix + other][1][-1]
-                    lasts[main, prefix + other][cell.point].append(pair)
-    for (main, other), by_variant in lasts.items():
+                    last_values[main, prefix + other][cell.point].append(pair)
+    for (main, other), by_variant in last_values.items():
         means = sorted(tuple(np.mean(pairs, axis=0).round(6)) for pairs in by_variant.values())
         if any(first[1] > second[1] for first, second in pairwise(means)):
             yield f"{other} ranks the variants differently from {main}, which is used as accuracy: choose with --metric"
@@ -141,15 +142,17 @@ def _stopped_runs(cells: Sequence[StudyCell]) -> Iterable[str]:
 def _unused_columns(cells: Sequence[StudyCell]) -> Iterable[str]:
     """Reports columns with cells that are not numbers, and columns that are empty in all runs."""
     logged = {key for cell in cells for key in cell.run.metrics}
-    reasons = {name: why for cell in cells for name, why in cell.run.unused.items()}
-    by_reason = lists_by_key((why, name) for name, why in reasons.items() if why != Skip.EMPTY or name not in logged)
+    reasons = {name: reason for cell in cells for name, reason in cell.run.unused.items()}
+    by_reason = lists_by_key(
+        (reason, name) for name, reason in reasons.items() if reason != Skip.EMPTY or name not in logged
+    )
     unlisted: list[str] = []
-    for why, names in by_reason.items():
-        if why == Skip.EMPTY:
+    for reason, names in by_reason.items():
+        if reason == Skip.EMPTY:
             noun = "columns" if len(names) > 1 else "column"
-            yield f"left out the {noun} {few(names, 12)}: {why}"
+            yield f"left out the {noun} {few(names, 12)}: {reason}"
         elif len(by_reason) < MOST_NAMED or any(map(is_result, names)):
-            yield f"{why}: such cells count as missing"
+            yield f"{reason}: such cells count as missing"
         else:
             unlisted += names
     if unlisted:
@@ -227,7 +230,7 @@ def _data_order(cells: Sequence[StudyCell]) -> Iterable[str]:
 
 
 def run_list(cells: Sequence[StudyCell]) -> str:
-    """``grpo seeds 0-2, raft seed 1``"""
+    """Names the runs for a message: ``grpo seeds 0-2, raft seed 1``."""
     by_variant = lists_by_key((cell.variant, cell.seed) for cell in cells)
     if all(cell.is_alone for cell in cells):
         return few(list(by_variant), MOST_NAMED)

@@ -37,20 +37,24 @@ def _flag(name: str) -> str:
 
 
 def with_divergence(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
-    """Gives a run the state "diverged" if one of its metrics ends in NaN (see `ordered`), and removes that NaN.
+    """Gives a run the state "diverged" if one of its metrics ends in NaN, and removes that NaN.
 
     If a metric ends in NaN at the same step in every run, it is only missing there. For example, the row of a final
     evaluation may have no loss.
     """
-    ends = [
+    nan_steps_by_run = [
         {key: int(steps[-1]) for key, (steps, values) in run.metrics.items() if np.isnan(values[-1])} for run in runs
     ]
-    missing_everywhere = {key for key in set().union(*ends) if len({nan_steps.get(key) for nan_steps in ends}) == 1}
+    missing_everywhere = {
+        key
+        for key in set().union(*nan_steps_by_run)
+        if len({nan_steps.get(key) for nan_steps in nan_steps_by_run}) == 1
+    }
     marked = []
-    for run, ended in zip(runs, ends, strict=True):
-        cut = {key: (run.metrics[key][0][:-1], run.metrics[key][1][:-1]) for key in ended}
-        state = {"state": "diverged"} if ended.keys() - missing_everywhere else {}
-        marked.append(replace(run, metrics=run.metrics | cut, settings=run.settings | state))
+    for run, run_nan_steps in zip(runs, nan_steps_by_run, strict=True):
+        trimmed = {key: (run.metrics[key][0][:-1], run.metrics[key][1][:-1]) for key in run_nan_steps}
+        state = {"state": "diverged"} if run_nan_steps.keys() - missing_everywhere else {}
+        marked.append(replace(run, metrics=run.metrics | trimmed, settings=run.settings | state))
     return marked
 
 
@@ -60,12 +64,12 @@ def reported_state(cell: StudyCell) -> str:
     The source is a column or parameter such as ``status``, ``exit_code``, ``completed`` or ``error``. In a
     table of problems, only ``state`` and ``status`` count, because ``error`` may be about one problem.
     """
-    lasts = {name: f"{values[-1]:g}" for name, (_, values) in cell.run.metrics.items() if len(values)}
-    for name, text in (lasts | cell.run.settings).items():
+    last_values = {name: f"{values[-1]:g}" for name, (_, values) in cell.run.metrics.items() if len(values)}
+    for name, text in (last_values | cell.run.settings).items():
         states = (word for word in words_of(text) if word in UNFINISHED or word == "diverged")
         if is_status(name) and (state := next(states, "")):
             return state
-        if not cell.problems and (state := _flagged_state(_flag(name), text, is_metric=name in lasts)):
+        if not cell.problems and (state := _flagged_state(_flag(name), text, is_metric=name in last_values)):
             return state
     return ""
 
@@ -85,17 +89,17 @@ def with_states(cells: Sequence[StudyCell]) -> list[StudyCell]:
     A run has ended early if it is shorter than `NEARLY` times the longest run of its variant, unless it ends at a
     usual length. The longer runs have then been continued.
     """
-    by_point = lists_by_key((cell.point, cell.run) for cell in cells)
-    usual = {point: _usual_end(runs) for point, runs in by_point.items()}
+    by_grid_cell = lists_by_key((cell.point, cell.run) for cell in cells)
+    usual_ends = {grid_cell: _usual_end(runs) for grid_cell, runs in by_grid_cell.items()}
     marked = []
     for cell in cells:
-        ends = [run.last_step for run in by_point[cell.point]]
+        ends = [run.last_step for run in by_grid_cell[cell.point]]
         # In a table of results, each run may have stopped at its best step.
-        is_planned = any(run.has_curves for run in by_point[cell.point]) or ends.count(max(ends)) > 1
+        is_planned = any(run.has_curves for run in by_grid_cell[cell.point]) or ends.count(max(ends)) > 1
         is_early = not cell.is_reference and is_planned and cell.run.last_step < NEARLY * max(ends)
         if is_early and not reported_state(cell):
-            of_others = [end for point, end in usual.items() if point != cell.point]
-            is_early = not _has_planned_length(cell.run, of_others or [usual[cell.point]])
+            other_ends = [end for grid_cell, end in usual_ends.items() if grid_cell != cell.point]
+            is_early = not _has_planned_length(cell.run, other_ends or [usual_ends[cell.point]])
         marked.append(replace(cell, state=_state_in_files(cell) or ("interrupted" if is_early else "done")))
     return marked
 

@@ -98,11 +98,11 @@ def _evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool) -> dict
 
     The run table cannot provide them, because it only has settings with one value in each variant.
     """
-    tests = [is_part_of_score, counts_training]
+    predicates = [is_part_of_score, counts_training]
     if with_numbers:
-        tests += [counts_problems, sets_evaluation]
+        predicates += [counts_problems, sets_evaluation]
     all_names = {name for cell in cells for name in cell.run.settings}
-    names = {name for name in all_names if any(test(name) for test in tests)}
+    names = {name for name in all_names if any(predicate(name) for predicate in predicates)}
     unlimited = {name: "none" for name in names if name.startswith("limit.")}
     by_run = {
         cell.run_id: unlimited | {name: cell.run.settings[name] for name in sorted(names & cell.run.settings.keys())}
@@ -114,7 +114,7 @@ def _evaluation_settings(cells: Sequence[StudyCell], with_numbers: bool) -> dict
 def _place_finals(runs: Sequence[Joined], reference: str | None, notes: list[Note]) -> None:
     """Puts values without a step at the end of their run. Those of the reference apply to every step."""
     others = [entry for entry in runs if entry.variant != reference]
-    longest = max((entry.run.last_step for entry in others), default=0) or NO_STEP
+    max_step = max((entry.run.last_step for entry in others), default=0) or NO_STEP
     differing = {
         key
         for entry in others
@@ -122,23 +122,23 @@ def _place_finals(runs: Sequence[Joined], reference: str | None, notes: list[Not
         if key in entry.run.metrics and not agree(final, entry.run.metrics[key][1][-1])
     }
     for entry in others:
-        last, metrics = entry.run.last_step or longest, dict(entry.run.metrics)
+        last, metrics = entry.run.last_step or max_step, dict(entry.run.metrics)
         for key, value in entry.finals.items():
             if key not in metrics or key in differing:  # otherwise every run repeats the end of its curve
                 metrics[key] = _with_final(metrics.get(key), value, last, notes)
         entry.run = replace(entry.run, metrics=metrics)
     for entry in runs:
         if entry.variant == reference:
-            _repeat_at_all_steps(entry, [other.run for other in others], longest)
+            _repeat_at_all_steps(entry, [other.run for other in others], max_step)
 
 
-def _repeat_at_all_steps(reference: Joined, others: Sequence[LoggedRun], longest: int) -> None:
+def _repeat_at_all_steps(reference: Joined, others: Sequence[LoggedRun], max_step: int) -> None:
     """Gives the reference its last value of each metric at all steps at which other runs have that metric."""
-    lasts = {key: float(values[-1]) for key, (_, values) in reference.run.metrics.items()} | reference.finals
+    last_values = {key: float(values[-1]) for key, (_, values) in reference.run.metrics.items()} | reference.finals
     metrics = {}
-    for key, value in lasts.items():
+    for key, value in last_values.items():
         logged = [run.metrics[key][0] for run in others if key in run.metrics]
-        steps = np.unique(np.concatenate(logged)) if logged else np.array([longest])
+        steps = np.unique(np.concatenate(logged)) if logged else np.array([max_step])
         metrics[key] = steps.astype(np.int64), np.full(len(steps), value)
     reference.run = replace(reference.run, metrics=metrics)
     scores = {key: by_step for key, by_step in reference.scores.items() if by_step}
@@ -182,25 +182,25 @@ def _with_seeds(
 
 
 def _seeds_of(
-    seed: int | None, of_variant: set[int | None], study_seeds: list[int], is_reference: bool, notes: list[Note]
+    seed: int | None, variant_seeds: set[int | None], study_seeds: list[int], is_reference: bool, notes: list[Note]
 ) -> list[int]:
     """The seeds for which a run counts. study_seeds: those of all runs except the reference."""
-    if is_reference and len(of_variant) == 1:
+    if is_reference and len(variant_seeds) == 1:
         return study_seeds or [seed or 0]
-    if of_variant == {None}:
+    if variant_seeds == {None}:
         return study_seeds[:1] or [0]
     if seed is None:
-        seed = next(number for number in count() if number not in of_variant)
+        seed = next(number for number in count() if number not in variant_seeds)
         notes.append(Note(f"a run without a seed next to others with one gets the number {seed}"))
     return [seed]
 
 
-def _ended_badly(ended: Sequence[StudyCell]) -> list[str]:
+def _ended_badly(cells: Sequence[StudyCell]) -> list[str]:
     groups = {
-        "diverged": [cell for cell in ended if cell.state == "diverged"],
-        "without any value, counted as failed": [cell for cell in ended if not cell.run.metrics],
+        "diverged": [cell for cell in cells if cell.state == "diverged"],
+        "without any value, counted as failed": [cell for cell in cells if not cell.run.metrics],
     }
-    return [f"{what}: {run_list(group)}" for what, group in groups.items() if group]
+    return [f"{outcome}: {run_list(group)}" for outcome, group in groups.items() if group]
 
 
 def _with_summaries(
@@ -219,9 +219,9 @@ def _with_summaries(
         fitting = [(name, unit) for name, unit in candidates if _is_mean_of(logged, scores, name, unit)]
         if not fitting:
             continue
-        for at, run in enumerate(scores):
-            if added := _scores_of_summary(run, key, logged[at], fitting):
-                extended[at][key] = {**run.get(key, {}), **added}
+        for index, run in enumerate(scores):
+            if added := _scores_of_summary(run, key, logged[index], fitting):
+                extended[index][key] = {**run.get(key, {}), **added}
     return extended
 
 
@@ -246,11 +246,11 @@ def _is_mean_of(
     Means of 0 or 1 are no evidence, because many columns have them. A column whose name is not that of a result must
     match at least twice.
     """
-    both = [
+    pairs = [
         (result, values[step])
         for values, run in zip(logged, scores, strict=True)
         for step, result in run.get(name, {}).items()
         if step in values
     ]
-    is_shown = sum(result.mean not in (0, 1) for result, _ in both) >= (1 if is_result(name) else 2)
-    return is_shown and all(result.with_mean(value, unit) for result, value in both)
+    has_evidence = sum(result.mean not in (0, 1) for result, _ in pairs) >= (1 if is_result(name) else 2)
+    return has_evidence and all(result.with_mean(value, unit) for result, value in pairs)

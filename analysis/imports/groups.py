@@ -19,7 +19,7 @@ Mask = npt.NDArray[np.bool_]
 
 
 def lists_by_key(pairs: Iterable[tuple[Key, Value]]) -> defaultdict[Key, list[Value]]:
-    """The keys keep the order in which they appear. A missing key gives an empty list."""
+    """Groups the values by key, in the order in which keys appear. A missing key gives an empty list."""
     groups = defaultdict(list)
     for key, value in pairs:
         groups[key].append(value)
@@ -36,7 +36,7 @@ def shared_length(sequences: Iterable[Sequence[object]]) -> int:
 
 
 class TextColumn(NamedTuple):
-    """A column as text. codes: the position of each cell among `texts`; -1 for an empty one."""
+    """A column as text. `codes` [num_rows] has the index of each cell in `texts`, and -1 for an empty one."""
 
     codes: Ints
     texts: list[str]
@@ -44,8 +44,8 @@ class TextColumn(NamedTuple):
     @staticmethod
     def of(codes: Ints, texts: Sequence[str | None]) -> TextColumn:
         """From codes into `texts`, which may have duplicates, and None for empty cells."""
-        merged, different = pd.factorize(np.array(texts, object))
-        return TextColumn(np.append(merged, -1)[codes], list(map(str, different)))
+        merged, unique_texts = pd.factorize(np.array(texts, object))
+        return TextColumn(np.append(merged, -1)[codes], list(map(str, unique_texts)))
 
     def at(self, row: int) -> str | None:
         return self.texts[self.codes[row]] if self.codes[row] >= 0 else None
@@ -54,13 +54,13 @@ class TextColumn(NamedTuple):
         return TextColumn(self.codes[rows], self.texts)
 
     def renamed(self, values: Mapping[str, str]) -> TextColumn:
-        """The key ``null`` stands for empty cells."""
+        """Replaces texts by this mapping. Its key ``null`` stands for empty cells."""
         texts = [*(values.get(text, text) for text in self.texts), values.get("null")]
         return TextColumn.of(np.where(self.codes < 0, len(self.texts), self.codes), texts) if values else self
 
 
 def group_numbers(columns: Iterable[TextColumn], start: Ints) -> Ints:
-    """A number from 0 for each row. It is equal for rows that agree in these columns, and in their number `start`."""
+    """A group id from 0 for each row, [num_rows]. It is equal for rows that agree in `columns` and `start`."""
     groups = start
     for codes, texts in columns:
         groups = pd.factorize(groups * (len(texts) + 1) + codes + 1)[0]
@@ -68,7 +68,7 @@ def group_numbers(columns: Iterable[TextColumn], start: Ints) -> Ints:
 
 
 def positions_in_group(groups: Ints) -> Ints:
-    """``[0, 1, 0, 2]`` for the groups ``[7, 7, 3, 7]``."""
+    """The index of each row within its group: ``[0, 1, 0, 2]`` for the groups ``[7, 7, 3, 7]``."""
     return np.asarray(pd.Series(groups).groupby(groups).cumcount(), np.int64)
 
 

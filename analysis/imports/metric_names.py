@@ -104,8 +104,8 @@ def our_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
     """minrl's name for each metric that has one. No two metrics of one run get the same name."""
     meanings = {key: next(iter(names)) for key, names in _names_by_metric(runs).items() if len(names) == 1}
     translated = {key: name for key, name in meanings.items() if name != key}
-    owners = sets_by_key((key, place) for place, layout in enumerate(_runs_by_layout(runs)) for key in layout)
-    taken = defaultdict(set, {key: set(places) for key, places in owners.items() if key not in translated})
+    owners = sets_by_key((key, index) for index, layout in enumerate(_runs_by_layout(runs)) for key in layout)
+    taken = defaultdict(set, {key: set(indices) for key, indices in owners.items() if key not in translated})
     names: dict[str, str] = {}
     for key, name in translated.items():
         if not taken[name] & owners[key]:
@@ -116,7 +116,7 @@ def our_names(runs: Sequence[LoggedRun]) -> dict[str, str]:
 
 def find_held_out_set(metric: str) -> str:
     """The held-out set in another tool's name of a metric, such as ``gsm8k``; "" if it names none."""
-    match = next(filter(None, (form.fullmatch(metric) for form in _HELD_OUT)), None)
+    match = next(filter(None, (pattern.fullmatch(metric) for pattern in _HELD_OUT)), None)
     return (match.groupdict().get("set") or "") if match else ""
 
 
@@ -149,12 +149,12 @@ def name_notes(runs: Sequence[LoggedRun]) -> list[str]:
     notes = [
         f"{key} has different meanings in these runs, so it keeps its name: do not compare it between their trainers"
         for key, meanings in _names_by_metric(runs).items()
-        if len(meanings) > 1 and not any(form.fullmatch(key) for form in _HELD_OUT)
+        if len(meanings) > 1 and not any(pattern.fullmatch(key) for pattern in _HELD_OUT)
     ]
     notes += [*_entropy_notes(runs), *_reward_notes(runs, names)]
     k3 = [key for key, name in names.items() if name == keys.ROLLOUT_KL_K3]
-    if doubted := [run.name for run in runs for key in k3 if key in run.metrics and _may_be_k1(run, key)]:
-        notes.append(f"kl is read as the estimator k3, but {few(doubted, 3)} may log k1, as TRL's RLOO trainer does")
+    if maybe_k1 := [run.name for run in runs for key in k3 if key in run.metrics and _may_be_k1(run, key)]:
+        notes.append(f"kl is read as the estimator k3, but {few(maybe_k1, 3)} may log k1, as TRL's RLOO trainer does")
     return notes
 
 
@@ -220,14 +220,14 @@ def _names_by_metric(runs: Sequence[LoggedRun]) -> dict[str, set[str]]:
             elif plain in _CONDITIONS and not all(map(_CONDITIONS[plain], members)):
                 name = key
             translated = {_kl_of(run, key) for run in members} if plain == "kl" else {name}
-            for ours in translated:
-                meanings[key].add(key if key in filtered and ours.startswith(_OF_ALL_SAMPLES) else ours)
+            for minrl_name in translated:
+                meanings[key].add(key if key in filtered and minrl_name.startswith(_OF_ALL_SAMPLES) else minrl_name)
     return meanings
 
 
 def _shares_and_rewards(runs: Sequence[LoggedRun], logged: Collection[str]) -> tuple[set[str], set[str]]:
     """Of the metrics with the name of an accuracy, the shares of correct responses and the mean rewards."""
-    results = {key for key in logged if any(form.fullmatch(key) for form in (*_HELD_OUT, _TRAINING))}
+    results = {key for key in logged if any(pattern.fullmatch(key) for pattern in (*_HELD_OUT, _TRAINING))}
     shares = {key for key in results if _is_share(runs, key)}
     rewards = {key for key in results if _is_mean_reward(runs, key)}
     if rewards and any(map(_has_partial_rewards, runs)):
@@ -239,12 +239,14 @@ def _translations(
     runs: Sequence[LoggedRun], layouts: Mapping[tuple[str, ...], list[LoggedRun]], filtered: Collection[str]
 ) -> Iterator[tuple[tuple[str, ...], list[LoggedRun], dict[str, str]]]:
     """Each layout with its runs, and with the names of its tool. filtered: from `_after_filter`."""
-    tools = [next((table for mark, table in _TOOLS if any(map(mark.fullmatch, layout))), None) for layout in layouts]
-    usual = next((table for _, table in _TOOLS if table in tools), _TRL)
+    tools = [
+        next((table for marker, table in _TOOLS if any(map(marker.fullmatch, layout))), None) for layout in layouts
+    ]
+    default_table = next((table for _, table in _TOOLS if table in tools), _TRL)
     is_by_token = not _other_aggregations(runs) and "actor/entropy" not in filtered
     verl_reward = _VERL_SCORE if any(map(_has_kl_penalty, runs)) else _VERL_REWARD
     for (layout, members), tool in zip(layouts.items(), tools, strict=True):
-        table = {**(tool or {**_TRL, **usual}), **_agent_names(members), verl_reward: keys.REWARD_MEAN}
+        table = {**(tool or {**_TRL, **default_table}), **_agent_names(members), verl_reward: keys.REWARD_MEAN}
         if "actor/entropy" in table and not is_by_token:
             table["actor/entropy"] = keys.TRAINED_ENTROPY
         yield layout, members, table
@@ -267,7 +269,7 @@ def _held_out(
     """The names of held-out results. A single set counts as all problems; several sets keep their names."""
     parts = {layout: _best_matches(layout, shares | rewards) for layout in layouts}
     sets = [{groups.get("set") for groups in matches.values()} for matches in parts.values()]
-    is_single = all(len(of_layout) <= 1 for of_layout in sets) and len(set().union(*sets) - {None}) <= 1
+    is_single = all(len(layout_sets) <= 1 for layout_sets in sets) and len(set().union(*sets) - {None}) <= 1
     return {
         layout: {
             key: keys.val(
@@ -283,8 +285,8 @@ def _held_out(
 def _best_matches(layout: Sequence[str], results: Collection[str]) -> dict[str, dict[str, str | None]]:
     """The metrics that match the first form of `_HELD_OUT` that the run has, with the parts of their names."""
     candidates = [key for key in layout if key in results]
-    for form in _HELD_OUT:
-        if matches := {key: match.groupdict() for key in candidates if (match := form.fullmatch(key))}:
+    for pattern in _HELD_OUT:
+        if matches := {key: match.groupdict() for key in candidates if (match := pattern.fullmatch(key))}:
             return matches
     return {}
 
@@ -302,7 +304,7 @@ def _other_aggregations(runs: Sequence[LoggedRun]) -> list[str]:
 
 
 def _first_entropies_differ(runs: Sequence[LoggedRun]) -> bool:
-    """For logs without settings, such as those of verl's file logger."""
+    """Whether the first entropies suggest different loss aggregations, in runs that do not log that setting."""
     unknown = [run for run in runs if not any(key.endswith("loss_agg_mode") for key in run.settings)]
     series = [run.metrics["actor/entropy"] for run in unknown if "actor/entropy" in run.metrics]
     first = [float(values[0]) for steps, values in series if steps[0] <= 1]
@@ -310,7 +312,7 @@ def _first_entropies_differ(runs: Sequence[LoggedRun]) -> bool:
 
 
 def _kl_of(run: LoggedRun, key: str) -> str:
-    """TRL's RLOO trainer logs k1. With `kl_in_reward`, ms-swift logs the sum of k1 over a response."""
+    """minrl's name for a run's KL. TRL's RLOO logs k1; with `kl_in_reward`, ms-swift sums k1 over a response."""
     if run.settings.get("kl_in_reward", "").lower() == "true":
         return key
     is_rloo = "normalize_advantages" in run.settings and "loss_type" not in run.settings
@@ -318,7 +320,7 @@ def _kl_of(run: LoggedRun, key: str) -> str:
 
 
 def _may_be_k1(run: LoggedRun, key: str) -> bool:
-    """k3 is never negative, apart from rounding."""
+    """Whether the run is named after RLOO, or has a negative KL. k3 is never negative, apart from rounding."""
     is_named = "rloo" in run.name.lower() and "loss_type" not in run.settings
     return is_named or bool((run.metrics[key][1] < -1e-3).any())
 
@@ -326,7 +328,7 @@ def _may_be_k1(run: LoggedRun, key: str) -> bool:
 def _is_mean_reward(runs: Sequence[LoggedRun], key: str) -> bool:
     """Whether a held-out result is the mean reward. verl copies it to `acc` if the reward function returns a number."""
     if not _VERL_ACC.fullmatch(key):
-        return any(form.fullmatch(key) for form in (_TEST_SCORE, _CORE_REWARD, _PASS1))
+        return any(pattern.fullmatch(key) for pattern in (_TEST_SCORE, _CORE_REWARD, _PASS1))
     reward = key.replace("val-core/", "val-aux/", 1).replace("/acc/mean", "/reward/mean")
     return all(_are_equal(run, key, reward) for run in runs if key in run.metrics)
 
@@ -347,8 +349,8 @@ def _has_kl_penalty(run: LoggedRun) -> bool:
 
 
 def _has_partial_rewards(run: LoggedRun, reward: str = "critic/score") -> bool:
-    ends = [run.metrics[key][1] for key in (f"{reward}/min", f"{reward}/max") if key in run.metrics]
-    return not all(np.isin(values, (0, 1)).all() for values in ends)
+    extremes = [run.metrics[key][1] for key in (f"{reward}/min", f"{reward}/max") if key in run.metrics]
+    return not all(np.isin(values, (0, 1)).all() for values in extremes)
 
 
 def _has_single_turns(run: LoggedRun) -> bool:

@@ -37,11 +37,13 @@ def numbers(column: pd.Series[Any]) -> Floats | None:
     cells = [None if is_missing(value) else value for value in column]
     texts = [value.strip() for value in cells if isinstance(value, str)]
     commas = [text for text in texts if "," in text]
-    decimal = bool(commas) and all(map(_COMMA.fullmatch, commas)) and not all(map(_THOUSANDS.fullmatch, commas))
+    has_decimal_comma = (
+        bool(commas) and all(map(_COMMA.fullmatch, commas)) and not all(map(_THOUSANDS.fullmatch, commas))
+    )
     values = np.empty(len(cells))
-    for place, cell in enumerate(cells):
+    for index, cell in enumerate(cells):
         try:
-            values[place] = np.nan if cell is None else _number(cell, decimal)
+            values[index] = np.nan if cell is None else _number(cell, has_decimal_comma)
         except (TypeError, ValueError):
             return None
     return values
@@ -68,18 +70,18 @@ def is_missing(value: object) -> bool:
     return value is None or value is pd.NA or value is pd.NaT or (isinstance(value, float) and np.isnan(value))
 
 
-def _number(cell: Any, decimal: bool) -> float:
+def _number(cell: Any, has_decimal_comma: bool) -> float:
     if not isinstance(cell, str):
         return float(cell)
     text = unicodedata.normalize("NFKC", cell).strip().replace("\N{MINUS SIGN}", "-")
     if text.lower() in ("true", "false"):
         return float(text.lower() == "true")
-    share = text.endswith("%")
+    is_percent = text.endswith("%")
     text = text.removesuffix("%").strip()
     if "_" in text:
         raise ValueError("Python's own way to write a number")
-    if decimal:
+    if has_decimal_comma:
         text = text.replace(",", ".")
     elif _THOUSANDS.fullmatch(text) and ("." in text or text.count(",") > 1):
         text = text.replace(",", "")
-    return float(text) / 100 if share else float(text)
+    return float(text) / 100 if is_percent else float(text)

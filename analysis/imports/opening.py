@@ -101,20 +101,20 @@ def find_sources(
     """
     options = options or ReadOptions()
     baseline_files = list(filter(is_baseline_file, sources))
-    sorter = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
-    names = [(source, sorter.own_name(source)) for source in sources if source not in baseline_files]
+    classifier = _Sorter(runs_dir, tracking_uri, command, is_read_anyway=bool(options.kind or options.experiment))
+    names = [(source, classifier.find_minrl_source(source)) for source in sources if source not in baseline_files]
     sweeps = tuple(name for _, name in names if name is not None)
-    foreign = [source for source, name in names if name is None]
+    external = [source for source, name in names if name is None]
     flags = options.arguments()
-    arguments = (*sweeps, *map(public, foreign), *flags, *baseline_files)
-    opened = Sources(sweeps, runs_dir, tracking_uri, warnings=tuple(sorter.warnings), arguments=arguments)
-    if foreign:
-        name = study_name(foreign, options)
+    arguments = (*sweeps, *map(public, external), *flags, *baseline_files)
+    opened = Sources(sweeps, runs_dir, tracking_uri, warnings=tuple(classifier.warnings), arguments=arguments)
+    if external:
+        name = study_name(external, options)
         if _is_stored(name, runs_dir) or name in sweeps:  # or their results would overwrite each other
             name += "@files"
-        reading = read_files(foreign, options, name, command, progress)
-        warnings = (*opened.warnings, *reading.warnings)
-        opened = replace(opened, study=reading.study.runs(), lines=tuple(reading.lines), warnings=warnings)
+        result = read_files(external, options, name, command, progress)
+        warnings = (*opened.warnings, *result.warnings)
+        opened = replace(opened, study=result.study.runs(), lines=tuple(result.lines), warnings=warnings)
     elif flags:
         raise _unused_option_error(flags, sweeps, runs_dir, command)
     if not baseline_files:
@@ -138,9 +138,9 @@ def read_files(
 
     # Archives need not exist as files, because they may be built in.
     paths = [source for source in sources if not _is_address(source) and not source.endswith(ENDING)]
-    places = [os.path.realpath(_existing(source)) if source in paths else source for source in sources]
-    for source, place in zip(sources, places, strict=True):
-        if places.count(place) > 1:
+    real_paths = [os.path.realpath(_existing(source)) if source in paths else source for source in sources]
+    for source, real_path in zip(sources, real_paths, strict=True):
+        if real_paths.count(real_path) > 1:
             raise ConfigError(f"{public(source)} is named twice: name it once")
     return read(sources, options, name, "compare" if command == PYTHON else command, progress)
 
@@ -148,11 +148,8 @@ def read_files(
 def stated_baseline(sources: Sequence[str]) -> str | None:
     """The baseline of the study files among these sources. Raises `ConfigError` if one is not valid."""
     paths = (local_path(source, "SOURCE") for source in sources if source and not _is_address(source))
-    return (
-        load_description(files, ReadOptions()).baseline
-        if (files := list(filter(None, map(study_file_of, paths))))
-        else None
-    )
+    files = list(filter(None, map(study_file_of, paths)))
+    return load_description(files, ReadOptions()).baseline if files else None
 
 
 def as_argument(source: str | os.PathLike[str]) -> str:
@@ -180,7 +177,9 @@ def _short_name(source: str, experiment: str | None) -> str:
     if _is_address(source):
         return experiment or re.split("[/?#]", public(source).partition("?")[0].rstrip("/"))[-1]
     path = Path(os.path.abspath(local_path(source, "SOURCE")))
-    path = next(above for above in (path, *path.parents) if "*" not in str(above) or above.exists())  # above a pattern
+    path = next(
+        parent for parent in (path, *path.parents) if "*" not in str(parent) or parent.exists()
+    )  # above a pattern
     path = path.parent if path.name == NAME else path
     return path.name if path.is_dir() else Path(path.name.removesuffix(".gz")).stem
 
@@ -194,7 +193,7 @@ class _Sorter:
         self._command, self._is_read_anyway = command, is_read_anyway
         self.warnings: list[str] = []
 
-    def own_name(self, source: str) -> str | None:
+    def find_minrl_source(self, source: str) -> str | None:
         """The name for `open_sources`, or None for a source of another tool."""
         if not source:
             raise ConfigError("a name is empty: give a sweep, a file or a folder")
@@ -208,23 +207,23 @@ class _Sorter:
         is_name = source == path.name and is_folder_name(source) and not _is_pattern(source)
         if is_name and (_is_stored(source, self._runs_dir) or (not path.is_file() and self._is_in_store(source))):
             if path.exists() and not _is_sweep(path):
-                kinds = "imported study" if imported_study(self._runs_dir, source) else "sweep"
+                kind = "imported study" if imported_study(self._runs_dir, source) else "sweep"
                 other = "folder" if path.is_dir() else "file"
-                self.warnings.append(f"{source} is the {kinds} of this name: write ./{source} for the {other}")
+                self.warnings.append(f"{source} is the {kind} of this name: write ./{source} for the {other}")
             return source
-        return self._of_folder(source, path) if _existing(source).is_dir() else None
+        return self._resolve_folder(source, path) if _existing(source).is_dir() else None
 
     def _is_in_store(self, name: str) -> bool:
         """Whether the store has a sweep that the runs folder lacks. Raises `ConfigError` if it is no folder either."""
         is_folder, file = Path(name).exists(), sqlite_file(self._uri)
-        sweeps, where = [], str(self._runs_dir.absolute())
+        sweeps, searched = [], str(self._runs_dir.absolute())
         if file is None or file.is_file():
             try:
                 with readable(self._uri):
                     store = open_store(self._uri)
                     if store.runs(name, "trial") or store.runs(name, "sweep"):
                         return True
-                    sweeps, where = [] if is_folder else store.sweeps(), public(self._uri)
+                    sweeps, searched = [] if is_folder else store.sweeps(), public(self._uri)
             except ConfigError as error:
                 if not is_folder:
                     raise ConfigError(f"{name} not found as a file or folder, and {error}") from error
@@ -232,29 +231,31 @@ class _Sorter:
         if is_folder:
             return False
         sweeps = sorted({*sweeps, *_stored_names(self._runs_dir)})
-        near = nearest(name, sorted({*sweeps, *_names_in(Path())}), most=3)
+        suggestion = nearest(name, sorted({*sweeps, *_names_in(Path())}), most=3)
         hint = (
             f"It has {few(sweeps, 12)}"
             if sweeps
             else "Check the path, or give --runs-dir or --tracking-uri (in Python: runs_dir or tracking_uri)"
         )
-        raise ConfigError(f"{name} not found{near}: no such file or folder, and no sweep {name!r} in {where}. {hint}")
+        raise ConfigError(
+            f"{name} not found{suggestion}: no such file or folder, and no sweep {name!r} in {searched}. {hint}"
+        )
 
-    def _of_folder(self, source: str, path: Path) -> str | None:
+    def _resolve_folder(self, source: str, path: Path) -> str | None:
         folder = Path(os.path.abspath(path))
         if study_file_of(folder) is not None:
             return None
         if _is_sweep(folder):
             if folder.parent.resolve() == self._runs_dir.resolve():
                 return folder.name
-            how = self._call(folder.name, Path(os.path.normpath(path / "..")))
-            raise ConfigError(f"{source} is a sweep in another runs folder: use {how}")
+            command = self._format_open_command(folder.name, Path(os.path.normpath(path / "..")))
+            raise ConfigError(f"{source} is a sweep in another runs folder: use {command}")
         if not self._is_read_anyway and (names := _studies_in(folder)):
-            how = self._call(names[0], path)
-            raise ConfigError(f"{source} is a runs folder with {few(names, 12)}: name one of them, as in {how}")
+            command = self._format_open_command(names[0], path)
+            raise ConfigError(f"{source} is a runs folder with {few(names, 12)}: name one of them, as in {command}")
         return None
 
-    def _call(self, name: str, runs_dir: Path) -> str:
+    def _format_open_command(self, name: str, runs_dir: Path) -> str:
         if self._command == PYTHON:
             return f"`{PYTHON}({name!r}, runs_dir={str(runs_dir)!r})`"
         target = [f"{name}{ENDING}"] if self._command == "export" else []
@@ -291,8 +292,8 @@ def _existing(source: str) -> Path:
     if path.exists() or _is_pattern(source):
         return path
     missing = next((part for part in (path, *path.parents) if part.parent.exists()), path)
-    near = nearest(missing.name, _names_in(missing.parent))
-    raise ConfigError(f"{source} not found{near}: give a file or a folder that exists")
+    suggestion = nearest(missing.name, _names_in(missing.parent))
+    raise ConfigError(f"{source} not found{suggestion}: give a file or a folder that exists")
 
 
 def _names_in(folder: Path) -> list[str]:

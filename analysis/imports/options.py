@@ -36,8 +36,8 @@ class ReadOptions:
 
     def arguments(self) -> list[str]:
         """The same options for the command line, without the metrics."""
-        named = ("variant", "seed", "pattern", "step", "until", "experiment", "kind")
-        values = [(name, value) for name in named if (value := getattr(self, name)) is not None]
+        option_names = ("variant", "seed", "pattern", "step", "until", "experiment", "kind")
+        values = [(name, value) for name in option_names if (value := getattr(self, name)) is not None]
         pairs = [*values, *(("axis", axis) for axis in self.axes)]
         arguments = [text for name, value in pairs for text in (f"--{name}", str(value))]
         if self.newest:

@@ -1,7 +1,7 @@
 """The data model of detection.
 
 A file has parts, such as tables. A part has pieces: the values of one run on one benchmark. Parts of the same form are
-a family. A piece is placed when it has its variant and seed, and the pieces of each run are then joined.
+a family. A piece is labelled when it has its variant and seed, and the pieces of each run are then joined.
 """
 
 from __future__ import annotations
@@ -125,7 +125,7 @@ class Part:
 
 @dataclass(frozen=True)
 class Placed:
-    """A piece whose place in the study is known.
+    """A piece with its variant, seed and axes.
 
     step: from its name, for values without one. label: its original name, for messages and to separate runs.
     is_numbered: `seed` only numbers repeated runs.

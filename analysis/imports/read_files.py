@@ -39,12 +39,12 @@ from minrl.core.values import plural
 def read(sources: Sequence[str], options: ReadOptions, name: str, command: str, progress: Progress | None) -> Reading:
     """These sources as one study. Advice names `command`. Raises `ConfigError` if they form none."""
     files = {source: None if "://" in source else study_file_of(local_path(source, "SOURCE")) for source in sources}
-    if described := [file for file in files.values() if file is not None]:
+    if study_files := [file for file in files.values() if file is not None]:
         if other := next((source for source, file in files.items() if file is None), None):
             raise ConfigError(
-                f"{public(other)} is not part of {described[0]}: add it there under sources, or leave it out"
+                f"{public(other)} is not part of {study_files[0]}: add it there under sources, or leave it out"
             )
-        return read_described(load_description(described, options), name, progress)
+        return read_described(load_description(study_files, options), name, progress)
     unused = list(dict.fromkeys(filter(None, map(_unused_study_file, sources))))
     detected = read_study(sources, options, name, command, progress)
     detected = replace(detected, warnings=[*unused, *detected.warnings])
@@ -67,10 +67,10 @@ def _unused_study_file(source: str) -> str | None:
     if "://" in source:
         return None
     path = local_path(source, "SOURCE")
-    if path.is_dir() and (below := study_files_below(path)):
-        raise ConfigError(f"{below[0]} describes a part of {source}: name that file, or write {path / NAME} for all")
-    if path.is_file() and (beside := study_file_of(path.parent)):
-        return f"{beside} is not applied, because you have named another file: name it or its folder instead"
+    if path.is_dir() and (nested := study_files_below(path)):
+        raise ConfigError(f"{nested[0]} describes a part of {source}: name that file, or write {path / NAME} for all")
+    if path.is_file() and (sibling := study_file_of(path.parent)):
+        return f"{sibling} is not applied, because you have named another file: name it or its folder instead"
     return None
 
 
@@ -96,14 +96,14 @@ def describe(
         raise ConfigError("a study file names only files: use `minrl import` for a server")
     content, described = _choose_loadable(content, detected, target)
     comments = [escape_all(doubt.question) for doubt in detected.doubts]
-    then = f"`minrl compare {shlex.quote(str(target))}`"
+    command = f"`minrl compare {shlex.quote(str(target))}`"
     if _has_same_results(detected, described):
         left_out = _left_out(detected, described)
-        message = f"It gives the same results as minrl's own reading. {left_out}Check it, then run {then}."
+        message = f"It gives the same results as minrl's own reading. {left_out}Check it, then run {command}."
     else:
         comments.append("Check this file: its results differ from those of minrl's own reading.")
         message = (
-            f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {then}."
+            f"Its results differ from those of minrl's own reading. {described.lines[0]} Edit it, then run {command}."
         )
     text = "".join(f"# {comment}\n" for comment in comments) + as_yaml(content)
     write_atomically(target, text)
@@ -147,8 +147,10 @@ def _has_same_results(detected: Reading, described: Reading) -> bool:
 
 def _left_out(detected: Reading, described: Reading) -> str:
     """A sentence on the metrics that detection reads and the study file does not; "" if there are none."""
-    found, kept = ({key for cell in each.study.cells for key in cell.run.metrics} for each in (detected, described))
-    missing = found - kept - set(main_keys(detected))
+    detected_keys, described_keys = (
+        {key for cell in result.study.cells for key in cell.run.metrics} for result in (detected, described)
+    )
+    missing = detected_keys - described_keys - set(main_keys(detected))
     if not missing:
         return ""
     return f"It leaves out {plural(len(missing), 'other metric')}: add those that you need under `metrics`. "

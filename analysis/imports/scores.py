@@ -22,7 +22,7 @@ _LONGEST_ID = 100  # characters
 
 @dataclass(frozen=True)
 class Scores:
-    """The result on each problem, for one run, metric and step.
+    """The result on each problem, for one run, metric and step. All arrays have the shape [num_problems].
 
     responses: their number for each problem. other_ids: from a column such as ``idx``, if `ids` are from texts.
     """
@@ -49,8 +49,8 @@ class Scores:
 
     def with_mean(self, logged: float, unit: int = 1) -> Scores | None:
         """The scores times `unit`, if `logged` is their mean over problems or over responses. Otherwise None."""
-        fitting = next((scores for scores in (self, self.weighted) if reproduces(unit * scores.mean, logged)), None)
-        return fitting if fitting is None or unit == 1 else replace(fitting, values=unit * fitting.values)
+        matched = next((scores for scores in (self, self.weighted) if reproduces(unit * scores.mean, logged)), None)
+        return matched if matched is None or unit == 1 else replace(matched, values=unit * matched.values)
 
 
 ByStep = Mapping[int | None, Scores]  # None: a final result that has no step yet
@@ -67,8 +67,8 @@ def of_shards(shards: Sequence[Scores]) -> Scores:
     values = np.concatenate([shard.values for shard in shards])
     if matched_by(ids) == "position" or (len(set(ids)) < len(ids) and all(map(str.isdigit, ids))):
         return Scores(np.array(position_ids(len(ids)), object), values)
-    places, problems = pd.factorize(ids)
-    return Scores(problems, np.bincount(places, values) / np.bincount(places))
+    indices, problems = pd.factorize(ids)
+    return Scores(problems, np.bincount(indices, values) / np.bincount(indices))
 
 
 def matching_scores(metrics: Mapping[str, Series], scores: Mapping[str, ByStep]) -> dict[str, dict[int, Scores]]:
@@ -81,9 +81,9 @@ def matching_scores(metrics: Mapping[str, Series], scores: Mapping[str, ByStep])
         if key in metrics:
             logged = values_by_step(metrics[key])
             for step, result in sorted(scores[key].items(), key=lambda pair: pair[0] is not None):
-                at = max(logged, default=0) if step is None else step
-                if at in logged and (fitting := result.with_mean(logged[at])):
-                    matching[key][at] = fitting
+                target_step = max(logged, default=0) if step is None else step
+                if target_step in logged and (matched := result.with_mean(logged[target_step])):
+                    matching[key][target_step] = matched
     return dict(matching)
 
 
@@ -98,18 +98,18 @@ def with_shared_ids(scores: Sequence[Mapping[str, Mapping[int, Scores]]]) -> lis
     return runs
 
 
-def _need_other_ids(lasts: Sequence[Scores]) -> bool:
+def _need_other_ids(last_scores: Sequence[Scores]) -> bool:
     """Whether the runs share no problem by `ids`, but do by `other_ids`.
 
     Row numbers are no evidence that two different prompts are the same problem, so they count only if a run has no
     texts.
     """
-    lacking = [last.other_ids is None for last in lasts]
-    others = [last.fallback_ids for last in lasts]
-    if all(lacking) or _overlap([last.ids for last in lasts]) or not _overlap(others):
+    lacking = [last.other_ids is None for last in last_scores]
+    others = [last.fallback_ids for last in last_scores]
+    if all(lacking) or _overlap([last.ids for last in last_scores]) or not _overlap(others):
         return False
-    are_counted = all(map(str.isdigit, others[0])) and max(map(int, others[0])) <= len(others[0])
-    return not are_counted or any(lacking)
+    are_row_numbers = all(map(str.isdigit, others[0])) and max(map(int, others[0])) <= len(others[0])
+    return not are_row_numbers or any(lacking)
 
 
 def _overlap(ids: Sequence[Ids]) -> bool:
@@ -126,13 +126,13 @@ def table_of(scores: Iterable[tuple[str, str, int, Scores]]) -> pa.Table | None:
     if not rows:
         return None
     run_ids, keys, steps, results = zip(*rows, strict=True)
-    places = np.repeat(np.arange(len(results)), [len(result.ids) for result in results])
+    indices = np.repeat(np.arange(len(results)), [len(result.ids) for result in results])
     columns = {
-        "key": pa.array(keys).take(places),
+        "key": pa.array(keys).take(indices),
         "problem_id": np.concatenate([result.ids for result in results]),
         "value": np.concatenate([result.values for result in results]),
-        "step": pa.array(steps).take(places),
-        "run_id": pa.array(run_ids).take(places),
+        "step": pa.array(steps).take(indices),
+        "run_id": pa.array(run_ids).take(indices),
     }
     return pa.table(columns, schema=SCHEMA)
 

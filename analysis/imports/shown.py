@@ -20,26 +20,28 @@ def cells_table(cells: Sequence[StudyCell]) -> TextTable:
     seeds = sorted({cell.seed for cell in cells})
     if all(cell.is_alone for cell in cells):
         return TextTable(["variant", "last step"], [(cell.point, cell.run.last_step) for cell in cells], "lr")
-    shown = seeds[:MOST_SEEDS]
-    further = set(seeds[MOST_SEEDS:])
+    shown_seeds = seeds[:MOST_SEEDS]
+    extra_seeds = set(seeds[MOST_SEEDS:])
     rows = []
-    for point, runs in lists_by_key((cell.point, cell) for cell in sorted(cells, key=lambda cell: cell.label)).items():
+    for grid_cell, runs in lists_by_key(
+        (cell.point, cell) for cell in sorted(cells, key=lambda cell: cell.label)
+    ).items():
         last_steps = {cell.seed: cell.run.last_step for cell in runs}
-        row = [point, *(str(last_steps.get(seed, "-")) for seed in shown)]
-        if further:
-            row.append(str(len(last_steps.keys() & further)))
+        row = [grid_cell, *(str(last_steps.get(seed, "-")) for seed in shown_seeds)]
+        if extra_seeds:
+            row.append(str(len(last_steps.keys() & extra_seeds)))
         rows.append(row)
-    head = ["last step", *(f"seed {seed}" for seed in shown)]
-    if further:
-        head.append("further seeds")
-    return TextTable(head, rows, "lr")
+    header = ["last step", *(f"seed {seed}" for seed in shown_seeds)]
+    if extra_seeds:
+        header.append("further seeds")
+    return TextTable(header, rows, "lr")
 
 
 def metric_lines(study: Imported) -> Iterator[str]:
     """The metrics that got minrl's names, and those that kept their own."""
-    for theirs, ours in study.names.items():
-        if theirs != ours:
-            yield f"{theirs} is {ours}"
+    for logged_name, minrl_name in study.names.items():
+        if logged_name != minrl_name:
+            yield f"{logged_name} is {minrl_name}"
     others = sorted({key for cell in study.cells for key in cell.run.metrics} - study.names.keys())
     if others:
         yield f"other metrics keep their names: {few(others, MOST_NAMES)}"
@@ -67,8 +69,8 @@ def _seeds(cells: Sequence[StudyCell]) -> list[str]:
     if seeds:
         noun = "seeds" if len(seeds) > 1 else "seed"
         parts.append(f"{noun} {seed_range(seeds)}")
-    if numbered := sum(not cell.has_seed for cell in cells):
-        parts.append(f"{plural(numbered, 'run')} without a seed" if seeds else "no seeds")
+    if num_seedless := sum(not cell.has_seed for cell in cells):
+        parts.append(f"{plural(num_seedless, 'run')} without a seed" if seeds else "no seeds")
     return parts
 
 

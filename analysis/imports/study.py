@@ -50,7 +50,7 @@ class StudyCell:
 
     @property
     def point(self) -> str:
-        """``grpo, lr=1e-6``"""
+        """The name of the grid cell: ``grpo, lr=1e-6``."""
         return ", ".join([self.variant, *(f"{name}={value}" for name, value in self.axes.items())])
 
     @property
@@ -67,7 +67,7 @@ class StudyCell:
 
 @dataclass(frozen=True)
 class Imported:
-    """A study before it is written: its run table, and the points of its runs one by one.
+    """A study before it is written: its run table, and the logged values of each run.
 
     names: minrl's name for each metric that has one, by the tool's name.
     """
@@ -80,7 +80,7 @@ class Imported:
     plan: Mapping[str, Any]
 
     def points(self) -> Iterator[Points]:
-        """The points of each run, in the order of the table."""
+        """The logged values of each run, in the order of the table."""
         by_id = {cell.run_id: cell for cell in self.cells}
         for run_id in self.table["run_id"]:
             yield _points(run_id, by_id[run_id].run, self.names)
@@ -91,9 +91,9 @@ class Imported:
 
     def runs(self) -> Runs:
         """The study as `Runs`, in memory."""
-        points = join(list(self.points()))
+        history = join(list(self.points()))
         names = tuple(dict.fromkeys(self.table["point"]))
-        metrics = metric_table(points, self.table, self.axes)
+        metrics = metric_table(history, self.table, self.axes)
         # Without their metrics, so that these are not kept in memory twice.
         cells = [replace(cell, run=replace(cell.run, metrics={})) for cell in self.cells if cell.scores]
         problems, source = partial(_problems, cells, self.names), self.cells[0].run.source
@@ -132,16 +132,16 @@ def _stored_run(name: str, cell: StudyCell, settings: Sequence[str]) -> StoredRu
 
 
 def _points(run_id: str, run: LoggedRun, names: Mapping[str, str]) -> Points:
-    named = sorted((names.get(key, key), series) for key, series in run.metrics.items())
-    counts = [len(steps) for _, (steps, _) in named]
+    metrics = sorted((names.get(key, key), series) for key, series in run.metrics.items())
+    counts = [len(steps) for _, (steps, _) in metrics]
     total = sum(counts)
     return Points(
         (run_id,),
-        tuple(key for key, _ in named),
+        tuple(key for key, _ in metrics),
         np.zeros(total, np.int32),
-        np.repeat(np.arange(len(named), dtype=np.int32), counts),
-        np.concatenate([np.empty(0, np.int64), *(steps for _, (steps, _) in named)]),
-        np.concatenate([np.empty(0), *(values for _, (_, values) in named)]),
+        np.repeat(np.arange(len(metrics), dtype=np.int32), counts),
+        np.concatenate([np.empty(0, np.int64), *(steps for _, (steps, _) in metrics)]),
+        np.concatenate([np.empty(0), *(values for _, (_, values) in metrics)]),
         np.full(total, run.started_ms, np.int64),
     )
 

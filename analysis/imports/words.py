@@ -114,8 +114,10 @@ def rank(name: str) -> Meaning:
 
 def are_splits(values: Iterable[str]) -> bool:
     """Whether these values of a column name training and evaluation."""
-    kinds = [set(words_of(value)) for value in values]
-    return any(words & HELD_OUT for words in kinds) and any(not words & HELD_OUT or len(words) == 1 for words in kinds)
+    word_sets = [set(words_of(value)) for value in values]
+    return any(words & HELD_OUT for words in word_sets) and any(
+        not words & HELD_OUT or len(words) == 1 for words in word_sets
+    )
 
 
 def are_benchmarks(values: Iterable[str]) -> bool:

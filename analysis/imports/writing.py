@@ -35,11 +35,18 @@ def write(study: Imported, target: Path, replace: bool = True) -> None:
 
     Without `replace`, raises `ConfigError` if the file exists, also if another import has just written it.
     """
-    codes, whole = np.empty(0, np.int32), np.empty(0, np.int64)
-    nothing = metric_table(Points((), (), codes, codes, whole, np.empty(0), whole), study.table, study.axes)
-    points = tuple(dict.fromkeys(study.table["point"]))
+    codes, integers = np.empty(0, np.int32), np.empty(0, np.int64)
+    empty_metrics = metric_table(Points((), (), codes, codes, integers, np.empty(0), integers), study.table, study.axes)
+    grid_cells = tuple(dict.fromkeys(study.table["point"]))
     runs = Runs(
-        study.name, study.table, nothing, study.axes, points, study.plan, source=str(target), problems=study.problems
+        study.name,
+        study.table,
+        empty_metrics,
+        study.axes,
+        grid_cells,
+        study.plan,
+        source=str(target),
+        problems=study.problems,
     )
     target.parent.mkdir(parents=True, exist_ok=True)
     write_study(target, runs, followed(study.points(), f"writing {study.name}", len(study.table)), replace)

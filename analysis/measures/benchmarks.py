@@ -21,14 +21,14 @@ def benchmarks(runs: Runs) -> dict[str, str]:
 
     An import may name them. Otherwise they are the held-out sets, without "all" and the levels of difficulty.
     """
-    named = {
+    metric_by_name = {
         str(name): str(key) for name, key in imported_plan(runs).get("benchmarks", {}).items() if key in runs.logged
     }
-    sets = {key.split("/")[1] for key in runs.logged if key.startswith("val/")}
-    if not named and sum(map(_is_benchmark, sets)) > 1:
-        named = {name: key for name, (key, _) in held_out_keys(runs).items() if _is_benchmark(name)}
-        named = {name: key for name, key in named.items() if key not in minor_metrics(runs)}
-    return named if len(named) > 1 else {}
+    set_names = {key.split("/")[1] for key in runs.logged if key.startswith("val/")}
+    if not metric_by_name and sum(map(_is_benchmark, set_names)) > 1:
+        metric_by_name = {name: key for name, (key, _) in held_out_keys(runs).items() if _is_benchmark(name)}
+        metric_by_name = {name: key for name, key in metric_by_name.items() if key not in minor_metrics(runs)}
+    return metric_by_name if len(metric_by_name) > 1 else {}
 
 
 def is_mean_of_sets(runs: Runs, run_id: str | None = None) -> bool:
@@ -42,9 +42,9 @@ def final_benchmarks(runs: Runs) -> dict[str, str]:
     by_name = benchmarks(runs)
     if not by_name or not any(key.startswith("final/") for key in runs.logged):
         return by_name
-    during = held_out_keys(runs)
-    final = {during[name][0]: key for name, (key, _) in end_keys(runs).items()}
-    return {name: final.get(key, key) for name, key in by_name.items()}
+    periodic_keys = held_out_keys(runs)
+    final_keys = {periodic_keys[name][0]: key for name, (key, _) in end_keys(runs).items()}
+    return {name: final_keys.get(key, key) for name, key in by_name.items()}
 
 
 def mean_name(names: Collection[str]) -> str:
@@ -70,22 +70,24 @@ def filtered_metrics(runs: Runs) -> frozenset[str]:
 
 def with_mean(runs: Runs) -> Runs:
     """Adds the metric `MEAN` at each step at which a run has all benchmarks. Each benchmark has the same weight."""
-    if MEAN in runs.logged or not (parts := set(benchmarks(runs).values())):
+    if MEAN in runs.logged or not (benchmark_keys := set(benchmarks(runs).values())):
         return runs
-    return runs.cached(with_mean, lambda: _add_mean(runs, parts))
+    return runs.cached(with_mean, lambda: _add_mean(runs, benchmark_keys))
 
 
-def _add_mean(runs: Runs, parts: Collection[str]) -> Runs:
+def _add_mean(runs: Runs, benchmark_keys: Collection[str]) -> Runs:
     metrics = runs.metrics
-    chosen = metrics[metrics["key"].isin(parts)]
-    by_step = chosen.groupby(["run_id", "step"], observed=True, sort=False)["value"]
-    values = np.where(by_step.count().to_numpy() == len(parts), by_step.mean(), np.nan)
+    benchmark_rows = metrics[metrics["key"].isin(benchmark_keys)]
+    by_step = benchmark_rows.groupby(["run_id", "step"], observed=True, sort=False)["value"]
+    values = np.where(by_step.count().to_numpy() == len(benchmark_keys), by_step.mean(), np.nan)
     _, first_rows, sizes = np.unique(by_step.ngroup(), return_index=True, return_counts=True)
-    is_complete = sizes == len(parts)
-    kind = pd.CategoricalDtype(sorted([*runs.logged, MEAN]))
-    means = chosen.iloc[first_rows[is_complete]].assign(value=values[is_complete], key=MEAN)
-    both = pd.concat([rows.assign(key=rows["key"].astype(kind)) for rows in (metrics, means)], ignore_index=True)
-    return runs.replace_metrics(both)
+    is_complete = sizes == len(benchmark_keys)
+    key_dtype = pd.CategoricalDtype(sorted([*runs.logged, MEAN]))
+    means = benchmark_rows.iloc[first_rows[is_complete]].assign(value=values[is_complete], key=MEAN)
+    all_rows = pd.concat(
+        [rows.assign(key=rows["key"].astype(key_dtype)) for rows in (metrics, means)], ignore_index=True
+    )
+    return runs.replace_metrics(all_rows)
 
 
 def _is_benchmark(name: str) -> bool:

@@ -48,14 +48,14 @@ class Budget:
     """
 
     def __init__(self, histories: Histories, x: XAxis) -> None:
-        """x: any but the step. Raises `ConfigError` if no run has logged it."""
+        """Raises `ConfigError` if no run has logged `x`, which must not be the step."""
         self._histories = histories
-        self._spent = histories.runs.cached((Budget, x), lambda: _read_spending(histories.runs, x))
+        self._cumulative_costs = histories.runs.cached((Budget, x), lambda: _read_spending(histories.runs, x))
         self._x = x
         shared = histories.after_stop, x  # all budgets of these runs share their intermediate results
         self._curves: dict[str, dict[str, Curve]] = histories.cached(("budget curves", *shared), dict)
-        self._amounts: dict[tuple[object, ...], float] = histories.cached(("budget amounts", *shared), dict)
-        if self._spent.empty or not histories.run_ids:
+        self._common_budgets: dict[tuple[object, ...], float] = histories.cached(("budget amounts", *shared), dict)
+        if self._cumulative_costs.empty or not histories.run_ids:
             raise ConfigError(f"these runs have no {x.label}: compare them at equal steps")
         self._stopped, self._ended_early = (
             set(compress(histories.run_ids, flags)) for flags in (histories.stopped, histories.ended_early)
@@ -63,9 +63,11 @@ class Budget:
 
     def levels(self, endpoint: Endpoint, runs: Sequence[str]) -> dict[str, float]:
         """The endpoint of each run that has it, at the largest amount that all of these have spent."""
-        curves = {run: self._curve(endpoint, run) for run in runs}
-        measured = [run for run, (cost, _) in curves.items() if len(cost) and self._limit(endpoint, run, cost) > 0]
-        span = self._span(endpoint, measured, None) if measured else None
+        curves = {run: self._get_cost_curve(endpoint, run) for run in runs}
+        measured = [
+            run for run, (cost, _) in curves.items() if len(cost) and self._max_measured_cost(endpoint, run, cost) > 0
+        ]
+        span = self._find_window_bounds(endpoint, measured, None) if measured else None
         return {} if span is None else {run: _measure(curves[run], *span) for run in measured}
 
     def artefact(self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None) -> float:
@@ -77,14 +79,18 @@ class Budget:
         errors = np.zeros(len(of))
         for unit, (first, second) in enumerate(zip(of, against, strict=True)):
             runs = [*first, *second]
-            span = self._span(endpoint, runs, window)
-            curves = [self._curve(endpoint, run) for run in runs]
+            span = self._find_window_bounds(endpoint, runs, window)
+            curves = [self._get_cost_curve(endpoint, run) for run in runs]
             if span is None or any(run.endswith(MARK) or run in self._stopped for run in runs):
                 continue  # a constant value needs no interpolation
-            longest, (cost, _) = max(zip(runs, curves, strict=True), key=lambda each: each[1][0][-1])
+            total_costs = [costs[-1] for costs, _ in curves]
+            costliest = total_costs.index(max(total_costs))
+            cost, _ = curves[costliest]
             if len(cost) > 2 and (np.diff(cost) > 0).all() and ((cost > span[0]) & (cost < span[1])).sum() < _DENSE:
-                smooth = self._spline(endpoint, longest)
-                errors[unit] = _gap([(at, smooth(np.maximum(at, cost[0]))) for at, _ in curves], len(first), *span)
+                spline = self._fit_spline(endpoint, runs[costliest])
+                errors[unit] = _gap(
+                    [(costs, spline(np.maximum(costs, cost[0]))) for costs, _ in curves], len(first), *span
+                )
         return float(errors.mean())
 
     def too_sparse(
@@ -94,35 +100,39 @@ class Budget:
         end_steps = {}
         for first, second in zip(of, against, strict=True):
             runs = [*first, *second]
-            start, end = self._span(endpoint, runs, window) or (0.0, 0.0)
-            for run in (each for each in runs if not each.endswith(MARK)):
-                after = self._curve(endpoint, run)[0]
-                before = np.concatenate([[0.0], after])[:-1]
-                if ((after - before > WIDEST * end) & (before < end) & (after > start)).any():
-                    spent = self._spent[run].dropna()
+            start, end = self._find_window_bounds(endpoint, runs, window) or (0.0, 0.0)
+            for run in (run_id for run_id in runs if not run_id.endswith(MARK)):
+                costs = self._get_cost_curve(endpoint, run)[0]
+                previous_costs = np.concatenate([[0.0], costs])[:-1]
+                if ((costs - previous_costs > WIDEST * end) & (previous_costs < end) & (costs > start)).any():
+                    spent = self._cumulative_costs[run].dropna()
                     end_steps[run] = float(np.interp(end, np.append(0.0, spent), np.append(0.0, spent.index)))
         return end_steps
 
-    def _span(self, endpoint: Endpoint, runs: Sequence[str], window: Window | None) -> tuple[float, float] | None:
+    def _find_window_bounds(
+        self, endpoint: Endpoint, runs: Sequence[str], window: Window | None
+    ) -> tuple[float, float] | None:
         """The amounts at which the window of these runs starts and ends; None if one of them has no value there."""
         cache_key = endpoint.key, endpoint.is_share, *runs
-        if cache_key not in self._amounts:
-            self._amounts[cache_key] = self._amount(endpoint, runs)
-        amount = self._amounts[cache_key]
+        if cache_key not in self._common_budgets:
+            self._common_budgets[cache_key] = self._find_common_budget(endpoint, runs)
+        amount = self._common_budgets[cache_key]
         if not amount > 0:
             return None
         start, end = window or WINDOWS[endpoint.measure]
         return start * amount, end * amount
 
-    def _amount(self, endpoint: Endpoint, runs: Sequence[str]) -> float:
+    def _find_common_budget(self, endpoint: Endpoint, runs: Sequence[str]) -> float:
         """The largest amount at which all of these runs have a value; NaN if there is none."""
-        costs = [self._curve(endpoint, run)[0] for run in runs]
+        costs = [self._get_cost_curve(endpoint, run)[0] for run in runs]
         if not all(map(len, costs)):
             return float("nan")
-        amount = float(np.min([self._limit(endpoint, run, cost) for run, cost in zip(runs, costs, strict=True)]))
+        amount = float(
+            np.min([self._max_measured_cost(endpoint, run, cost) for run, cost in zip(runs, costs, strict=True)])
+        )
         return max(cost[-1] for cost in costs) if np.isinf(amount) else amount  # infinite if all have stopped
 
-    def _curve(self, endpoint: Endpoint, run: str) -> Curve:
+    def _get_cost_curve(self, endpoint: Endpoint, run: str) -> Curve:
         if endpoint.key not in self._curves:
             self._curves[endpoint.key] = self._read_curves(self._histories.resolve_key(endpoint.key))
         cost, values = self._curves[endpoint.key].get(run, (np.empty(0), np.empty(0)))
@@ -134,15 +144,15 @@ class Budget:
         """The curves of all runs of the study, so that its comparisons can share them."""
         runs = self._histories.runs
         return runs.cached(
-            (by_cost, key, self._x), lambda: by_cost(Histories(runs).curve(key, whole=True).T, self._spent)
+            (by_cost, key, self._x), lambda: by_cost(Histories(runs).curve(key, whole=True).T, self._cumulative_costs)
         )
 
-    def _spline(self, endpoint: Endpoint, run: str) -> Spline:
-        """For a run that has not stopped early."""
+    def _fit_spline(self, endpoint: Endpoint, run: str) -> Spline:
+        """A cubic spline through the curve of a run that has not stopped early."""
         cache_key = Spline, self._histories.resolve_key(endpoint.key), self._x, run
-        return self._histories.runs.cached(cache_key, lambda: Spline(*self._curve(endpoint, run)))
+        return self._histories.runs.cached(cache_key, lambda: Spline(*self._get_cost_curve(endpoint, run)))
 
-    def _limit(self, endpoint: Endpoint, run: str, cost: Array) -> float:
+    def _max_measured_cost(self, endpoint: Endpoint, run: str, cost: Array) -> float:
         """The largest amount at which the run has a value."""
         if run.endswith(MARK):
             return float("inf")
@@ -161,10 +171,10 @@ def has_logged(runs: Runs, x: XAxis) -> bool:
     return x is XAxis.step or not spending(runs, x).empty
 
 
-def _gap(curves: Sequence[Curve], first: int, start: float, end: float) -> float:
-    """The mean of the `first` curves minus that of the others."""
+def _gap(curves: Sequence[Curve], num_first: int, start: float, end: float) -> float:
+    """The mean of the `num_first` curves minus that of the others."""
     values = [_measure(curve, start, end) for curve in curves]
-    return sum(values[:first]) / first - sum(values[first:]) / (len(values) - first)
+    return sum(values[:num_first]) / num_first - sum(values[num_first:]) / (len(values) - num_first)
 
 
 def _measure(curve: Curve, start: float, end: float) -> float:
@@ -182,7 +192,7 @@ def has_budget(name: str) -> bool:
 
 
 def is_measurable(endpoint: Endpoint) -> bool:
-    """The same for an endpoint, which a claims file may have defined."""
+    """Whether this built-in or custom endpoint can be measured at another budget than steps."""
     return endpoint.measure in WINDOWS and not endpoint.key.startswith(keys.AFTER_TRAINING)
 
 
@@ -201,5 +211,5 @@ def check_budget(name: str, x: XAxis) -> None:
         return
     if endpoint_of(name).key.startswith(keys.AFTER_TRAINING):
         raise ConfigError(f"{name} is measured only at the end of a run: with --budget, use score or pass_at_k")
-    possible = ", ".join(each for each in ENDPOINTS if has_budget(each))
-    raise ConfigError(f"{name} is not supported with --budget; these endpoints are: {possible}")
+    supported = ", ".join(endpoint for endpoint in ENDPOINTS if has_budget(endpoint))
+    raise ConfigError(f"{name} is not supported with --budget; these endpoints are: {supported}")

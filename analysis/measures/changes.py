@@ -33,44 +33,49 @@ class Changes:
 
 
 def in_training(solved: pd.DataFrame) -> Changes:
-    """The last evaluation compared with the first, for the rows of `read_solved` of one point."""
+    """Compares the last evaluation with the first. `solved` has the recorded results of one grid cell."""
     first, last = (solved[solved["step"] == step] for step in (solved["step"].min(), solved["step"].max()))
     return _changes(last, first.merge(last[_RUN].drop_duplicates()))  # only runs that have reached the last step
 
 
 def between_variants(solved: pd.DataFrame, other: pd.DataFrame) -> Changes:
-    """The last evaluation of one point compared with that of another."""
-    first, second = (each[each["step"] == each["step"].max()] for each in (solved, other))
+    """Compares the last evaluations of two grid cells."""
+    first, second = (table[table["step"] == table["step"].max()] for table in (solved, other))
     return _changes(first, second)
 
 
 def _changes(first: pd.DataFrame, second: pd.DataFrame) -> Changes:
-    sums = [each.groupby("problem_id", sort=False)[["correct", "responses"]].sum() for each in (first, second)]
-    both = sums[0].join(sums[1], how="inner", rsuffix="_other")
-    if both.empty:
+    sums = [table.groupby("problem_id", sort=False)[["correct", "responses"]].sum() for table in (first, second)]
+    counts = sums[0].join(sums[1], how="inner", rsuffix="_other")
+    if counts.empty:
         return Changes((), (), "The two evaluations have no problem in common.")
-    correct, size, other_correct, other_size = both.to_numpy(dtype=float).T
-    if len(both) * _fisher(size, size, np.zeros_like(size), other_size).min() > ALPHA:
-        few = f"{size.max():.0f} responses to each problem are too few to tell a change from sampling"
-        return Changes((), (), f"{few}: add seeds, or raise evaluation.k.")
+    correct, size, other_correct, other_size = counts.to_numpy(dtype=float).T
+    if len(counts) * _fisher(size, size, np.zeros_like(size), other_size).min() > ALPHA:
+        reason = f"{size.max():.0f} responses to each problem are too few to tell a change from sampling"
+        return Changes((), (), f"{reason}: add seeds, or raise evaluation.k.")
     change = correct / size - other_correct / other_size
-    is_real = (holm(_fisher(correct, size, other_correct, other_size)) <= ALPHA) & (np.abs(change) >= LARGE - 1e-9)
-    better, worse = (tuple(map(str, both.index[is_real & (sign * change > 0)])) for sign in (1, -1))
+    is_significant = (holm(_fisher(correct, size, other_correct, other_size)) <= ALPHA) & (
+        np.abs(change) >= LARGE - 1e-9
+    )
+    better, worse = (tuple(map(str, counts.index[is_significant & (sign * change > 0)])) for sign in (1, -1))
     return Changes(better, worse, RULE)
 
 
 def _fisher(correct: Array, size: Array, other_correct: Array, other_size: Array) -> Array:
-    """Twice the smaller one-sided p-value of each problem."""
-    tables, places = np.unique([correct, size, other_correct, other_size], axis=1, return_inverse=True)
-    return np.array([_p_value(*table) for table in tables.T])[places.ravel()]
+    """The two-sided p-value of Fisher's exact test for each problem. All arrays are [problems]."""
+    tables, table_index = np.unique([correct, size, other_correct, other_size], axis=1, return_inverse=True)
+    return np.array([_p_value(*table) for table in tables.T])[table_index.ravel()]
 
 
 def _p_value(correct: float, size: float, other_correct: float, other_size: float) -> float:
-    """From the hypergeometric distribution. Importing that of `scipy.stats` would take a tenth of a report."""
-    both = correct + other_correct
-    possible = np.arange(max(0.0, both - other_size), min(size, both) + 1)
-    cells = np.array([possible, size - possible, both - possible, other_size - both + possible])
-    logs = -gammaln(cells + 1).sum(axis=0)
-    weights = np.exp(logs - logs.max())
-    tail = min(weights[possible <= correct].sum(), weights[possible >= correct].sum())
+    """Twice the smaller tail of the hypergeometric distribution.
+
+    It avoids `scipy.stats`, whose import would take a tenth of a report's time.
+    """
+    total_correct = correct + other_correct
+    support = np.arange(max(0.0, total_correct - other_size), min(size, total_correct) + 1)
+    cells = np.array([support, size - support, total_correct - support, other_size - total_correct + support])
+    log_weights = -gammaln(cells + 1).sum(axis=0)
+    weights = np.exp(log_weights - log_weights.max())
+    tail = min(weights[support <= correct].sum(), weights[support >= correct].sum())
     return float(min(1.0, 2 * tail / weights.sum()))

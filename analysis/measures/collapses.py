@@ -65,35 +65,39 @@ class Collapses:
     def __init__(self, histories: Histories) -> None:
         self._histories, self._runs = histories, histories.runs
 
-    def _once(self, name: object, compute: Callable[[], T]) -> T:
+    def _cached(self, name: object, compute: Callable[[], T]) -> T:
         return self._histories.cached((Collapses, self._histories.after_stop, name), compute)
 
     @property
     def by_run(self) -> dict[str, Collapse]:
         """The collapsed runs by run_id. Failed runs are left out, because they are reported as failed."""
-        return self._once("by_run", lambda: self._collapsed(self._scores, self.falls))
+        return self._cached("by_run", lambda: self._collect_collapses(self._headline_scores, self.falls))
 
     def including(self, endpoint: Endpoint) -> dict[str, Collapse]:
         """`by_run`, and the runs that have collapsed in this endpoint if it is a score at the end of training."""
         if endpoint.measure is late and direction(endpoint) < 0:
-            return self._once(endpoint, lambda: dict(self._risen(endpoint)) | self.by_run)
+            return self._cached(endpoint, lambda: dict(self._find_loss_blowups(endpoint)) | self.by_run)
         if (
             endpoint.measure is not late
             or not more_is_better(endpoint)
-            or endpoint.key in {it.key for it in self._scores}
+            or endpoint.key in {score.key for score in self._headline_scores}
         ):
             return self.by_run
-        return self._once(endpoint, lambda: self._collapsed([endpoint], dict(self._falls(endpoint))) | self.by_run)
+        return self._cached(
+            endpoint, lambda: self._collect_collapses([endpoint], dict(self._measure_drops(endpoint))) | self.by_run
+        )
 
     def ends_ahead(self, collapse: Collapse, others: Sequence[str], endpoint: Endpoint) -> bool:
-        """Whether a collapse of `including(endpoint)` ends at a better score than all of these other runs have."""
-        scores = [score for score in (*self._scores, ENDPOINTS["score"], endpoint) if _name(score) == collapse.metric]
+        """Whether a collapsed run still ends at a better score than all of the runs `others`."""
+        scores = [
+            score for score in (*self._headline_scores, ENDPOINTS["score"], endpoint) if _name(score) == collapse.metric
+        ]
         is_other = np.isin(self._histories.run_ids, others)
         ends = np.array([self._histories.values(score)[is_other] for score in scores])
         leads = (collapse.end - ends[~np.isnan(ends)]) * np.sign(collapse.high - collapse.end)
         return bool(len(leads) and (leads > 0).all())
 
-    def _risen(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
+    def _find_loss_blowups(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
         """For a positive metric such as a loss: the complete runs that end at twice their lowest level, or above."""
         logged = self._histories.logged(endpoint.key, whole=True)
         status = run_statuses(self._histories)
@@ -102,60 +106,70 @@ class Collapses:
             for run, row in zip(self._histories.run_ids, logged.values, strict=True)
             if np.isfinite(row).sum() >= LEAST_VALUES and np.nanmin(row) > 0 and status[run] is Status.complete
         }
-        best = [values.min() for _, values in rows.values()]
-        inverses = [low / values for low, (_, values) in zip(best, rows.values(), strict=True)]
-        for (run, (steps, _)), low, each in zip(rows.items(), best, shapes(inverses, Scale(0.0, 1.0)), strict=True):
-            start = float(low / each.peak)
-            end = float(low / each.end)
-            if each.is_far and end >= max(2 * start, start + OF_SCALE):
-                yield run, Collapse(_name(endpoint), start, end, int(steps[each.at]), 1.0)
+        minima = [values.min() for _, values in rows.values()]
+        inverses = [minimum / values for minimum, (_, values) in zip(minima, rows.values(), strict=True)]
+        for (run, (steps, _)), minimum, shape in zip(
+            rows.items(), minima, shapes(inverses, Scale(0.0, 1.0)), strict=True
+        ):
+            start = float(minimum / shape.peak)
+            end = float(minimum / shape.end)
+            if shape.is_far and end >= max(2 * start, start + OF_SCALE):
+                yield run, Collapse(_name(endpoint), start, end, int(steps[shape.at]), 1.0)
 
-    def _collapsed(self, scores: Sequence[Endpoint], falls: Mapping[str, Fall]) -> dict[str, Collapse]:
-        collapses = {run: collapse for endpoint in reversed(scores) for run, collapse in self._below(endpoint)}
+    def _collect_collapses(self, scores: Sequence[Endpoint], falls: Mapping[str, Fall]) -> dict[str, Collapse]:
+        collapses = {
+            run: collapse for endpoint in reversed(scores) for run, collapse in self._find_runs_below_peers(endpoint)
+        }
         collapses |= {
             run: Collapse(fall.metric, fall.peak, fall.end, fall.step, fall.scale)
             for run, fall in falls.items()
             if fall.is_far
         }
         status = run_statuses(self._histories) if collapses else {}
-        return {run: each for run, each in collapses.items() if status[run] is Status.complete}
+        return {run: collapse for run, collapse in collapses.items() if status[run] is Status.complete}
 
     @property
     def falls(self) -> dict[str, Fall]:
         """The peak and end of each run, by run_id. They come from a headline, or else another accuracy or reward."""
-        return self._once("falls", self._find_falls)
+        return self._cached("falls", self._find_all_drops)
 
-    def _find_falls(self) -> dict[str, Fall]:
-        during = [ENDPOINTS["score"] if each.key.startswith(keys.AFTER_TRAINING) else each for each in self._scores]
+    def _find_all_drops(self) -> dict[str, Fall]:
+        periodic_scores = [
+            ENDPOINTS["score"] if score.key.startswith(keys.AFTER_TRAINING) else score
+            for score in self._headline_scores
+        ]
         falls: dict[str, Fall] = {}
-        for endpoint in during:
-            falls |= {run: each for run, each in self._falls(endpoint) if run not in falls or each.is_far}
+        for endpoint in periodic_scores:
+            falls |= {run: drop for run, drop in self._measure_drops(endpoint) if run not in falls or drop.is_far}
         histories = self._histories
         ends = np.max(
-            [histories.logged(it.each_part[0].key, whole=True).ends for it in during] or [-np.ones(1)], axis=0
+            [histories.logged(score.each_part[0].key, whole=True).ends for score in periodic_scores] or [-np.ones(1)],
+            axis=0,
         )
         # These runs continue training after their last score, which therefore cannot show a late collapse.
-        unseen = set(compress(histories.run_ids, ends < histories.last.to_numpy()))
-        if self._runs.has_one_step or not (unseen or len(falls) < len(histories.run_ids)):
+        trained_past_score = set(compress(histories.run_ids, ends < histories.last.to_numpy()))
+        if self._runs.has_one_step or not (trained_past_score or len(falls) < len(histories.run_ids)):
             return falls
         names = self._runs.cached(columns, lambda: columns(self._runs))
-        for endpoint in filter(more_is_better, map(self._endpoint, names)):
-            for run, each in self._falls(endpoint):
-                if run not in falls or (run in unseen and each.is_far and not falls[run].is_far):
-                    falls[run] = each
+        for endpoint in filter(more_is_better, map(self._resolve_endpoint, names)):
+            for run, drop in self._measure_drops(endpoint):
+                if run not in falls or (run in trained_past_score and drop.is_far and not falls[run].is_far):
+                    falls[run] = drop
         return falls
 
     @property
     def is_checked(self) -> bool:
         """Whether the runs have a score to which the rule applies."""
-        return bool(self._scores or self.falls)
+        return bool(self._headline_scores or self.falls)
 
     @property
-    def _scores(self) -> list[Endpoint]:
+    def _headline_scores(self) -> list[Endpoint]:
         names = self._runs.cached(headlines, lambda: headlines(self._runs))
-        return self._once("scores", lambda: [it for it in map(self._endpoint, names) if _is_score(it)])
+        return self._cached(
+            "scores", lambda: [score for score in map(self._resolve_endpoint, names) if _is_score(score)]
+        )
 
-    def _endpoint(self, name: str) -> Endpoint:
+    def _resolve_endpoint(self, name: str) -> Endpoint:
         if name != MEAN:
             ended = np.array(self._histories.run_ids)[np.isin(self._histories.states, keys.ENDED)]
             return as_stated(endpoint_of(Ends(self._histories).endpoint(name, ended.tolist())), self._runs)
@@ -163,52 +177,55 @@ class Collapses:
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
         return as_stated(Endpoint("the mean of the benchmarks", unit, MEAN, late, parts), self._runs)
 
-    def _falls(self, endpoint: Endpoint) -> Iterator[tuple[str, Fall]]:
+    def _measure_drops(self, endpoint: Endpoint) -> Iterator[tuple[str, Fall]]:
         parts = [self._histories.logged(part.key, whole=True) for part in endpoint.each_part]
         steps = reduce(np.intersect1d, (part.steps for part in parts))
-        wide = np.mean([part.values[:, np.isin(part.steps, steps)] for part in parts], axis=0)
+        scores = np.mean([part.values[:, np.isin(part.steps, steps)] for part in parts], axis=0)
         rows = {
             run: (steps[is_finite], row[is_finite])
-            for run, row, is_finite in zip(self._histories.run_ids, wide, np.isfinite(wide), strict=True)
+            for run, row, is_finite in zip(self._histories.run_ids, scores, np.isfinite(scores), strict=True)
             if np.count_nonzero(is_finite) >= LEAST_VALUES
         }
         curves = [values for _, values in rows.values()]
         smoothed = list(map(running_means, curves))
         ends = [float(value) for means in smoothed for value in (means.max(), means[-1])]
-        scale, size = _scales(endpoint, ends)
+        scale, display_scale = _scales(endpoint, ends)
         name = _name(endpoint)
-        for (run, (run_steps, curve)), each in zip(rows.items(), shapes(curves, scale, smoothed), strict=True):
-            is_far = each.is_far
-            if is_far and (responses := self._responses(endpoint, scale)):
-                is_far = falls_beyond_noise(curve / scale.top, each.at, responses)
-            yield run, Fall(name, each.peak, int(run_steps[each.at]), each.end, size, is_far)
+        for (run, (run_steps, curve)), shape in zip(rows.items(), shapes(curves, scale, smoothed), strict=True):
+            is_far = shape.is_far
+            if is_far and (responses := self._infer_num_responses(endpoint, scale)):
+                is_far = falls_beyond_noise(curve / scale.top, shape.at, responses)
+            yield run, Fall(name, shape.peak, int(run_steps[shape.at]), shape.end, display_scale, is_far)
 
-    def _responses(self, endpoint: Endpoint, scale: Scale) -> float | None:
+    def _infer_num_responses(self, endpoint: Endpoint, scale: Scale) -> float | None:
         """The number of responses behind each value of a score, if its values show that."""
         parts = [self._histories.logged(part.key, whole=True).values / scale.top for part in endpoint.each_part]
-        return self._once(("responses", endpoint.key, scale), lambda: responses_of_mean(parts))
+        return self._cached(("responses", endpoint.key, scale), lambda: responses_of_mean(parts))
 
-    def _late_evaluations(self, endpoint: Endpoint, row: int) -> int:
+    def _count_late_evaluations(self, endpoint: Endpoint, row: int) -> int:
         """The number of values in a run's late mean."""
         logged = self._histories.logged(endpoint.each_part[0].key)
         is_late = logged.steps > (1 - WINDOW_SHARE) * logged.ends[row]
         return max(1, int(np.isfinite(logged.values[row, is_late]).sum()))
 
-    def _below(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
+    def _find_runs_below_peers(self, endpoint: Endpoint) -> Iterator[tuple[str, Collapse]]:
         histories = self._histories
         values, run_ids = histories.values(endpoint), np.array(histories.run_ids)
         is_counted = np.isin(histories.states, keys.ENDED) & ~np.char.endswith(run_ids, MARK) & ~np.isnan(values)
-        scale, size = _scales(endpoint, values[is_counted].tolist())
-        for point in dict.fromkeys(histories.points[is_counted]):
-            rows = np.flatnonzero(is_counted & (histories.points == point))
-            low = far_below(values[rows], scale) if len(rows) > 1 else {}
-            for at, usual in low.items():
-                if responses := self._responses(endpoint, scale):
+        scale, display_scale = _scales(endpoint, values[is_counted].tolist())
+        for cell in dict.fromkeys(histories.points[is_counted]):
+            rows = np.flatnonzero(is_counted & (histories.points == cell))
+            outliers = far_below(values[rows], scale) if len(rows) > 1 else {}
+            for index, peer_median in outliers.items():
+                if responses := self._infer_num_responses(endpoint, scale):
                     shares = values[rows] / scale.top
-                    responses *= self._late_evaluations(endpoint, rows[at])
-                    if not is_above_noise(np.delete(shares, list(low)), shares[[at]], responses):
+                    responses *= self._count_late_evaluations(endpoint, rows[index])
+                    if not is_above_noise(np.delete(shares, list(outliers)), shares[[index]], responses):
                         continue
-                yield str(run_ids[rows[at]]), Collapse(_name(endpoint), usual, float(values[rows[at]]), None, size)
+                yield (
+                    str(run_ids[rows[index]]),
+                    Collapse(_name(endpoint), peer_median, float(values[rows[index]]), None, display_scale),
+                )
 
 
 def _is_score(endpoint: Endpoint) -> bool:
@@ -226,4 +243,4 @@ def _scales(endpoint: Endpoint, values: list[float]) -> tuple[Scale, float]:
 def _name(endpoint: Endpoint) -> str:
     if endpoint.words:
         return endpoint.curve_words
-    return next((it.curve_words for it in ENDPOINTS.values() if it.key == endpoint.key), endpoint.key)
+    return next((built_in.curve_words for built_in in ENDPOINTS.values() if built_in.key == endpoint.key), endpoint.key)

@@ -37,32 +37,32 @@ def cost_of(source: Runs, variants: Collection[str] | None = None, among: Collec
     """
     runs = _chosen(source, variants, among)
     training = training_seconds(source, variants, among)
-    spans, busy = source.cached(_training_times, lambda: _training_times(source))
-    sequential = float(spans.sum())
-    if not sequential:
+    durations, busy_seconds = source.cached(_training_times, lambda: _training_times(source))
+    sequential_seconds = float(durations.sum())
+    if not sequential_seconds:
         return Cost(training)
     problems, seconds = source.cached(response_seconds, lambda: (heldout_problems(source), response_seconds(source)))
-    response = seconds * problems * len(runs) / len({run.seed for run in runs}) * busy / sequential
+    response = seconds * problems * len(runs) / len({run.seed for run in runs}) * busy_seconds / sequential_seconds
     return Cost(training, response if response > 0 else 0.0, problems if problems > 0 else 0.0)
 
 
 def training_seconds(source: Runs, variants: Collection[str] | None = None, among: Collection[str] = ()) -> float:
     """`Cost.training` alone, which is much faster to compute."""
     runs = _chosen(source, variants, among)
-    spans, busy = source.cached(_training_times, lambda: _training_times(source))
-    sequential = float(spans.sum())
-    if not sequential:  # imported runs have no timestamps, but may have logged their time
+    durations, busy_seconds = source.cached(_training_times, lambda: _training_times(source))
+    sequential_seconds = float(durations.sum())
+    if not sequential_seconds:  # imported runs have no timestamps, but may have logged their time
         ends = source.cached(cost_of, lambda: by_step(source, keys.PERF_WALL_TIME).max())
         logged = ends.reindex([run.run_id for run in runs]).astype(float)
         points = np.array([run.point for run in runs])
         return float(logged.groupby(points).mean().sum()) if logged.notna().all() else 0.0
-    seconds_by_run = source.cached(training_seconds, lambda: spans.fillna(0.0).to_dict())
+    seconds_by_run = source.cached(training_seconds, lambda: durations.fillna(0.0).to_dict())
     seconds: defaultdict[str, float] = defaultdict(float)
     seeds: defaultdict[str, set[int]] = defaultdict(set)
-    for run, point, seed in runs:
-        seconds[point] += seconds_by_run.get(run, 0.0)
-        seeds[point].add(seed)
-    return sum(seconds[point] / len(seeds[point]) for point in seconds) * busy / sequential
+    for run, cell, seed in runs:
+        seconds[cell] += seconds_by_run.get(run, 0.0)
+        seeds[cell].add(seed)
+    return sum(seconds[cell] / len(seeds[cell]) for cell in seconds) * busy_seconds / sequential_seconds
 
 
 class _ChosenRun(NamedTuple):
@@ -73,11 +73,9 @@ class _ChosenRun(NamedTuple):
 
 def _chosen(source: Runs, variants: Collection[str] | None, among: Collection[str]) -> list[_ChosenRun]:
     rows = zip(*map(source.read_column, ("variant", "run_id", "point", "seed")), strict=True)
-    runs = [
-        _ChosenRun(run, point, seed) for variant, run, point, seed in rows if variants is None or variant in variants
-    ]
-    named = set(among)
-    return [run for run in runs if run.run_id in named] or runs
+    runs = [_ChosenRun(run, cell, seed) for variant, run, cell, seed in rows if variants is None or variant in variants]
+    requested_ids = set(among)
+    return [run for run in runs if run.run_id in requested_ids] or runs
 
 
 def _training_times(source: Runs) -> tuple[pd.Series[float], float]:
@@ -86,11 +84,11 @@ def _training_times(source: Runs) -> tuple[pd.Series[float], float]:
     by_run = source.metrics["timestamp"][is_training].groupby(source.metrics["run_id"][is_training], observed=True)
     begins = by_run.min().sort_values()
     ends = by_run.max().reindex(begins.index)
-    busy, until = 0.0, begins.min()
+    busy_seconds, busy_until = 0.0, begins.min()
     for begin, end in zip(begins, ends, strict=True):
-        busy += max(0.0, (end - max(begin, until)).total_seconds())
-        until = max(until, end)
-    return (ends - begins).dt.total_seconds(), busy
+        busy_seconds += max(0.0, (end - max(begin, busy_until)).total_seconds())
+        busy_until = max(busy_until, end)
+    return (ends - begins).dt.total_seconds(), busy_seconds
 
 
 def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
@@ -98,14 +96,18 @@ def later_evaluation(source: Runs) -> tuple[int, int | None] | None:
 
     None if the runs have their own final evaluation, or none. The second value is None for all problems.
     """
-    sizes = [int(name.removeprefix(FINAL)) for name in source.logged if name.startswith(FINAL)]
-    if not sizes or is_custom(source):
+    k_values = [int(name.removeprefix(FINAL)) for name in source.logged if name.startswith(FINAL)]
+    if not k_values or is_custom(source):
         return None
-    used = source.metrics.loc[source.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS), "value"].max()
+    num_problems = source.metrics.loc[source.metrics["key"] == keys.final(keys.VAL_ALL, keys.PROBLEMS), "value"].max()
     planned_k, planned_problems = (source.runs.iloc[0].get(f"evaluation.final_{name}") for name in ("k", "problems"))
-    if pd.notna(planned_k) and planned_k == max(sizes) and not (pd.notna(planned_problems) and used > planned_problems):
+    if (
+        pd.notna(planned_k)
+        and planned_k == max(k_values)
+        and not (pd.notna(planned_problems) and num_problems > planned_problems)
+    ):
         return None
-    return max(sizes), int(used) if used < heldout_problems(source) else problems_to_ask(source)
+    return max(k_values), int(num_problems) if num_problems < heldout_problems(source) else problems_to_ask(source)
 
 
 def about(seconds: float) -> str:
@@ -115,5 +117,5 @@ def about(seconds: float) -> str:
 
 
 def rough_time(seconds: float) -> str:
-    """``about 50 min``; "" as in `about`."""
+    """Formats a duration as ``about 50 min``; "" for less than a minute, or if unknown."""
     return f"about {rough_duration(seconds)}" if round(seconds / 60) else ""

@@ -1,4 +1,4 @@
-"""Combines single runs into one curve per point: the mean over seeds, with their range.
+"""Combines single runs into one curve per grid cell: the mean over seeds, with their range.
 
 If the runs start from several base models, a "seed" below is a pair of base model and seed, which is one run.
 
@@ -28,7 +28,10 @@ COLUMNS = ["point", "key", "x", "mean", "low", "high", "seeds"]
 
 
 class _Table(NamedTuple):
-    """values: [x, runs], NaN where a run has none. Plain arrays for speed, because a page needs hundreds of curves."""
+    """The curves of several runs, as plain arrays for speed: a page needs hundreds of curves.
+
+    values: [x, runs], NaN where a run has none.
+    """
 
     x: npt.NDArray[Any]
     run_ids: npt.NDArray[Any]
@@ -39,7 +42,7 @@ class _Table(NamedTuple):
 
 
 def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
-    """One curve per point for the metric `key`. Empty if no run has logged it.
+    """One mean curve per grid cell for the metric `key`. Empty if no run has logged it.
 
     Columns: point (str), key (str), x, mean, low, high (float), seeds (int). `seeds` is the number of runs in a row. If
     a seed has ended early or is still running, the mean is over the others.
@@ -50,25 +53,32 @@ def curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.D
     If x is not the step, each seed's curve is interpolated linearly on a common grid (`_on_grid`), because seeds reach
     different numbers of tokens or seconds.
     """
-    of_points = {point: _summary(table) for point, table in _seed_tables(runs, key, x, window)}
-    if not of_points:
+    summaries = {cell: _summary(table) for cell, table in _seed_tables(runs, key, x, window)}
+    if not summaries:
         return pd.DataFrame(columns=COLUMNS)
-    columns = {name: np.concatenate([each[name] for each in of_points.values()]) for name in COLUMNS[2:]}
-    points = pd.array(list(of_points), dtype="str").repeat([len(each["x"]) for each in of_points.values()])
-    names = pd.array([key], dtype="str").repeat(len(points))
-    return pd.DataFrame({"point": points, "key": names, **columns}, copy=False)
+    columns = {name: np.concatenate([summary[name] for summary in summaries.values()]) for name in COLUMNS[2:]}
+    cells = pd.array(list(summaries), dtype="str").repeat([len(summary["x"]) for summary in summaries.values()])
+    names = pd.array([key], dtype="str").repeat(len(cells))
+    return pd.DataFrame({"point": cells, "key": names, **columns}, copy=False)
 
 
 def run_curves(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> pd.DataFrame:
     """The single runs of `curves`, with the same x: columns point, run_id, key (str), x, value (float)."""
     parts = []
-    for point, table in _seed_tables(runs, key, x, window):
-        run, at = np.nonzero(~np.isnan(table.values.T))
-        parts.append((np.full(len(run), point, object), table.run_ids[run], table.x[at], table.values[at, run]))
+    for cell, table in _seed_tables(runs, key, x, window):
+        run_index, x_index = np.nonzero(~np.isnan(table.values.T))
+        parts.append(
+            (
+                np.full(len(run_index), cell, object),
+                table.run_ids[run_index],
+                table.x[x_index],
+                table.values[x_index, run_index],
+            )
+        )
     if not parts:
         return pd.DataFrame(columns=["point", "run_id", "key", "x", "value"])
-    points, run_ids, at, values = map(np.concatenate, zip(*parts, strict=True))
-    return pd.DataFrame({"point": points, "run_id": run_ids, "key": key, "x": at.astype(float), "value": values})
+    cells, run_ids, x_values, values = map(np.concatenate, zip(*parts, strict=True))
+    return pd.DataFrame({"point": cells, "run_id": run_ids, "key": key, "x": x_values.astype(float), "value": values})
 
 
 def run_tables(
@@ -79,31 +89,31 @@ def run_tables(
 
 
 def seed_tables(runs: Runs, key: str, x: XAxis = XAxis.step, window: int = 1) -> Iterator[tuple[str, pd.DataFrame]]:
-    """Each point that has logged the metric `key`, with its table as in `run_tables`."""
-    return ((point, table.frame()) for point, table in _seed_tables(runs, key, x, window))
+    """Yields each grid cell that has logged the metric `key`, with its table [x, runs]."""
+    return ((cell, table.frame()) for cell, table in _seed_tables(runs, key, x, window))
 
 
 def _seed_tables(runs: Runs, key: str, x: XAxis, window: int) -> Iterator[tuple[str, _Table]]:
-    points = runs.cached(_runs_by_point, lambda: _runs_by_point(runs))
-    tables = zip(points, _tables(runs, key, points.values(), x, window), strict=True)
-    return ((point, table) for point, table in tables if len(table.run_ids))
+    cells = runs.cached(_runs_by_point, lambda: _runs_by_point(runs))
+    tables = zip(cells, _tables(runs, key, cells.values(), x, window), strict=True)
+    return ((cell, table) for cell, table in tables if len(table.run_ids))
 
 
 def _runs_by_point(runs: Runs) -> dict[str, list[str]]:
-    return {str(point): ids.tolist() for point, ids in runs.runs["run_id"].groupby(runs.runs["point"], sort=False)}
+    return {str(cell): ids.tolist() for cell, ids in runs.runs["run_id"].groupby(runs.runs["point"], sort=False)}
 
 
 def _tables(runs: Runs, key: str, groups: Iterable[Collection[str]], x: XAxis, window: int) -> Iterator[_Table]:
-    """The work that does not depend on the group is done once for all runs."""
-    wide = _smoothed(runs, key, window)
-    spent = _spent(runs, x, wide)
-    steps = wide.index.to_numpy()
-    run_ids = wide.columns.to_numpy()
-    values = wide.to_numpy()
-    places = {run_id: place for place, run_id in enumerate(run_ids)}
-    costs = None if spent is None else by_cost(wide, spent)
+    """Yields the curves of each group of runs. Smoothing and costs are computed once for all groups."""
+    metric_table = _smoothed(runs, key, window)
+    spent = _spent(runs, x, metric_table)
+    steps = metric_table.index.to_numpy()
+    run_ids = metric_table.columns.to_numpy()
+    values = metric_table.to_numpy()
+    column_by_run = {run_id: column for column, run_id in enumerate(run_ids)}
+    costs = None if spent is None else by_cost(metric_table, spent)
     for group in groups:
-        columns = sorted(places[run_id] for run_id in group if run_id in places)
+        columns = sorted(column_by_run[run_id] for run_id in group if run_id in column_by_run)
         if costs is None:
             group_values = values[:, columns]
             logged = ~np.isnan(group_values).all(axis=1)
@@ -116,24 +126,28 @@ def _smoothed(runs: Runs, key: str, window: int) -> pd.DataFrame:
     """`by_step` with running means. The latest result is kept, because a report needs it for each x in turn."""
     latest: dict[tuple[str, int], pd.DataFrame] = runs.cached(_smoothed, dict)
     if (means := latest.get((key, window))) is None:
-        wide = by_step(runs, key)
-        means = pd.DataFrame(_running_means(wide.to_numpy(), window), wide.index, wide.columns, copy=False)
+        metric_table = by_step(runs, key)
+        means = pd.DataFrame(
+            _running_means(metric_table.to_numpy(), window), metric_table.index, metric_table.columns, copy=False
+        )
         latest.clear()
         latest[key, window] = means
     return means
 
 
-def _spent(runs: Runs, x: XAxis, wide: pd.DataFrame) -> pd.DataFrame | None:
-    """What each run of `wide` had spent by each step, in units of `x`; None for steps.
+def _spent(runs: Runs, x: XAxis, metric_table: pd.DataFrame) -> pd.DataFrame | None:
+    """What each run of `metric_table` had spent by each step, in units of `x`; None for steps.
 
     Raises `ConfigError` if no run has logged it, but there are runs to show.
     """
     if x.key is None:
         return None
     spent = spending(runs, x)
-    if spent.empty and len(wide.columns):
-        raise ConfigError(f"run {wide.columns[0]} of sweep {runs.sweep!r} has no {x.key}: draw it against --x step")
-    return spent.reindex(columns=wide.columns)
+    if spent.empty and len(metric_table.columns):
+        raise ConfigError(
+            f"run {metric_table.columns[0]} of sweep {runs.sweep!r} has no {x.key}: draw it against --x step"
+        )
+    return spent.reindex(columns=metric_table.columns)
 
 
 def _running_means(values: Array, window: int) -> Array:
@@ -141,28 +155,30 @@ def _running_means(values: Array, window: int) -> Array:
     if window <= 1:
         return values
     logged = ~np.isnan(values.T)
-    first = np.arange(len(values)) < logged.sum(axis=1, keepdims=True)
+    packed_mask = np.arange(len(values)) < logged.sum(axis=1, keepdims=True)
     packed, means = np.full(logged.shape, np.nan), np.full(logged.shape, np.nan)
-    packed[first] = values.T[logged]  # each run's values without gaps, so that one call smooths all runs
-    means[logged] = pd.DataFrame(packed.T).rolling(window, center=True, min_periods=1).mean().to_numpy().T[first]
+    packed[packed_mask] = values.T[logged]  # each run's values without gaps, so that one call smooths all runs
+    means[logged] = pd.DataFrame(packed.T).rolling(window, center=True, min_periods=1).mean().to_numpy().T[packed_mask]
     return means.T
 
 
-def by_cost(wide: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, Array]]:
+def by_cost(metric_table: pd.DataFrame, spent: pd.DataFrame) -> dict[str, tuple[Array, Array]]:
     """For each run, what it had spent when it logged its values, and these values.
 
     The cost is 0 at step 0, and linear between logged steps.
     """
     by_run = {}
-    at = wide.index.to_numpy(float)
+    metric_steps = metric_table.index.to_numpy(float)
     cost_steps = spent.index.to_numpy(float)
-    for run_id, logged, costs in zip(wide.columns, wide.to_numpy(float).T, spent.to_numpy(float).T, strict=True):
+    for run_id, logged, costs in zip(
+        metric_table.columns, metric_table.to_numpy(float).T, spent.to_numpy(float).T, strict=True
+    ):
         has_cost = ~np.isnan(costs) & (cost_steps > 0)
         steps = np.concatenate([[0.0], cost_steps[has_cost]])
         # A resumed run counts the time of repeated steps again, so seconds, unlike tokens, can decrease slightly.
         cost = np.maximum.accumulate(np.concatenate([[0.0], costs[has_cost]]))
-        is_used = ~np.isnan(logged) & (at <= steps[-1])
-        by_run[str(run_id)] = np.interp(at[is_used], steps, cost), logged[is_used]
+        is_used = ~np.isnan(logged) & (metric_steps <= steps[-1])
+        by_run[str(run_id)] = np.interp(metric_steps[is_used], steps, cost), logged[is_used]
     return by_run
 
 
@@ -175,10 +191,10 @@ def _on_grid(by_run: dict[str, tuple[Array, Array]]) -> _Table:
     by_run = {run_id: curve for run_id, curve in by_run.items() if len(curve[0])}
     if not by_run:
         return _Table(np.empty(0), np.empty(0, object), np.empty((0, 0)))
-    longest = max(len(x) for x, _ in by_run.values())
+    max_length = max(len(x) for x, _ in by_run.values())
     start = max(x[0] for x, _ in by_run.values())
-    end = min(x[-1] for x, _ in by_run.values() if len(x) == longest)
-    grid = np.linspace(start, end, longest)
+    end = min(x[-1] for x, _ in by_run.values() if len(x) == max_length)
+    grid = np.linspace(start, end, max_length)
     columns = [np.interp(grid, *curve, left=np.nan, right=np.nan) for curve in by_run.values()]
     return _Table(grid, np.array(list(by_run), dtype=object), np.array(columns).T)
 

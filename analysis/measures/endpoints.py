@@ -102,12 +102,12 @@ def thin(measure: Callable[[Curves], Array], curves: Curves) -> npt.NDArray[np.b
 
 
 def _last_quarter(curves: Curves) -> npt.NDArray[np.bool_]:
-    """A mask [steps]."""
+    """Which steps are in the last quarter of training [steps]."""
     return np.asarray(curves.steps > (1 - WINDOW_SHARE) * curves.horizon)
 
 
 def _first_quarter(curves: Curves) -> npt.NDArray[np.bool_]:
-    """A mask [steps] without the untrained step 0."""
+    """Which steps are in the first quarter of training, without the untrained step 0 [steps]."""
     return np.asarray((curves.steps > 0) & (curves.steps <= WINDOW_SHARE * curves.horizon))
 
 
@@ -137,14 +137,14 @@ def half_step(curves: Curves) -> Array:
     """
     values = curves.values
     below = values <= values[:, :1] / 2
-    at = below.argmax(axis=1)
+    crossing_index = below.argmax(axis=1)
     rows = np.arange(len(values))
-    before = np.maximum(at - 1, 0)
-    drop = values[rows, before] - values[rows, at]
-    share = np.divide(values[rows, before] - values[:, 0] / 2, drop, out=np.ones(len(values)), where=drop > 0)
-    reached = curves.steps[before] + share * (curves.steps[at] - curves.steps[before])
-    never = np.where(curves.last >= curves.horizon, float(curves.horizon), np.nan)
-    return np.where(np.isnan(values[:, 0]), np.nan, np.where(below.any(axis=1), reached, never))
+    previous_index = np.maximum(crossing_index - 1, 0)
+    drop = values[rows, previous_index] - values[rows, crossing_index]
+    share = np.divide(values[rows, previous_index] - values[:, 0] / 2, drop, out=np.ones(len(values)), where=drop > 0)
+    crossing_step = curves.steps[previous_index] + share * (curves.steps[crossing_index] - curves.steps[previous_index])
+    censored_step = np.where(curves.last >= curves.horizon, float(curves.horizon), np.nan)
+    return np.where(np.isnan(values[:, 0]), np.nan, np.where(below.any(axis=1), crossing_step, censored_step))
 
 
 def ceiling(curves: Curves) -> Array:
@@ -278,17 +278,17 @@ def endpoint_of(name: str) -> Endpoint:
     if name in ENDPOINTS:
         return ENDPOINTS[name]
     name = name.removeprefix(METRIC)
-    plain = (each for each in ENDPOINTS.values() if each.unit != LOG_RATIO)
-    units = (each.unit for each in plain if each.uses(name))
+    non_ratios = (endpoint for endpoint in ENDPOINTS.values() if endpoint.unit != LOG_RATIO)
+    units = (endpoint.unit for endpoint in non_ratios if endpoint.uses(name))
     return _timed(LATE, name, next(units, SHARE if SET_ACCURACY.fullmatch(name) else ""), name)
 
 
 def as_stated(endpoint: Endpoint, runs: Runs) -> Endpoint:
-    """With the unit and direction that a study file gives its metric."""
-    stated = imported_plan(runs).get("stated", {}).get(endpoint.key)
-    if stated is None or endpoint.unit in (STEPS, LOG_RATIO):
+    """The endpoint with the unit and the direction that a study file declares for its metric."""
+    declared = imported_plan(runs).get("stated", {}).get(endpoint.key)
+    if declared is None or endpoint.unit in (STEPS, LOG_RATIO):
         return endpoint
-    return replace(endpoint, unit=endpoint.unit or stated["unit"], better=stated["better"])
+    return replace(endpoint, unit=endpoint.unit or declared["unit"], better=declared["better"])
 
 
 # --- saturation -------------------------------------------------------------------------------------------------------

@@ -57,5 +57,5 @@ class Ends:
 
 def _is_common(values: Mapping[Any, float], run_ids: Collection[str]) -> bool:
     """Whether all of these runs have the same value."""
-    chosen = {values.get(run) for run in run_ids}
-    return len(chosen) == 1 and None not in chosen
+    distinct = {values.get(run) for run in run_ids}
+    return len(distinct) == 1 and None not in distinct

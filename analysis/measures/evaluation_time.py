@@ -26,14 +26,14 @@ def heldout_problems(runs: Runs) -> float:
 def problems_to_ask(runs: Runs) -> int | None:
     """The `--problems` with which `minrl reevaluate` uses as many as `heldout_problems`; None if these are all.
 
-    A data set may have more problems than any evaluation has used. How long they would take is not known.
+    A dataset may have more problems than any evaluation has used. How long they would take is not known.
     """
-    heldout, first = heldout_problems(runs), runs.runs.iloc[0]
-    if pd.notna(first.get("task.params.heldout_problems")):
+    heldout, first_run = heldout_problems(runs), runs.runs.iloc[0]
+    if pd.notna(first_run.get("task.params.heldout_problems")):
         return None
-    final = _by_run(runs, _PROBLEMS)["value"].max()
-    most = first.get("evaluation.final_problems" if final >= heldout else "evaluation.problems")
-    return int(heldout) if pd.notna(most) and heldout >= most else None
+    final_problems = _by_run(runs, _PROBLEMS)["value"].max()
+    max_problems = first_run.get("evaluation.final_problems" if final_problems >= heldout else "evaluation.problems")
+    return int(heldout) if pd.notna(max_problems) and heldout >= max_problems else None
 
 
 def final_seconds(runs: Runs) -> float:
@@ -51,12 +51,12 @@ def response_seconds(runs: Runs) -> float:
     logged = _by_run(runs, keys.timing("final"))["value"] / responses
     if logged.notna().any():
         return float(logged.median())
-    ended = _by_run(runs, keys.PERF_WALL_TIME)["timestamp"]
-    after = ((_by_run(runs, _PROBLEMS)["timestamp"] - ended).dt.total_seconds() / responses).median()
+    training_end = _by_run(runs, keys.PERF_WALL_TIME)["timestamp"]
+    final_time = ((_by_run(runs, _PROBLEMS)["timestamp"] - training_end).dt.total_seconds() / responses).median()
     policies = 2 if keys.AVERAGE_POWER in runs.logged else 1
-    during = policies * evaluation_seconds(runs) / _responses_during(runs)
-    # `minrl reevaluate` may follow days after training: then `after` includes the pause.
-    return float(after if after <= during else SAMPLING * during)
+    periodic_time = policies * evaluation_seconds(runs) / _responses_during(runs)
+    # `minrl reevaluate` may follow days after training: then `final_time` includes the pause.
+    return float(final_time if final_time <= periodic_time else SAMPLING * periodic_time)
 
 
 def evaluation_seconds(runs: Runs) -> float:
@@ -65,8 +65,8 @@ def evaluation_seconds(runs: Runs) -> float:
     if len(logged):
         return float(logged.median())
     steps = runs.metrics.loc[runs.metrics["key"] == keys.PERF_WALL_TIME, ["run_id", "step", "value", "timestamp"]]
-    before = steps.groupby("run_id", observed=True)[["value", "timestamp"]].shift()
-    untimed = (steps["timestamp"] - before["timestamp"]).dt.total_seconds() - (steps["value"] - before["value"])
+    previous = steps.groupby("run_id", observed=True)[["value", "timestamp"]].shift()
+    untimed = (steps["timestamp"] - previous["timestamp"]).dt.total_seconds() - (steps["value"] - previous["value"])
     evaluated = pd.MultiIndex.from_frame(_evaluations(runs)[["run_id", "step"]])
     return float(untimed[pd.MultiIndex.from_frame(steps[["run_id", "step"]]).isin(evaluated)].median())
 
@@ -89,9 +89,9 @@ def _responses_during(runs: Runs) -> float:
 
 def _final_responses(runs: Runs) -> pd.Series[float]:
     """Responses in the final evaluation, by run_id."""
-    sizes = {name: int(name.removeprefix(FINAL)) for name in runs.logged if name.startswith(FINAL)}
-    chosen = runs.metrics[runs.metrics["key"].isin(sizes)]
-    k = chosen["key"].astype(object).map(sizes).groupby(chosen["run_id"].astype(str)).max()
+    k_by_metric = {name: int(name.removeprefix(FINAL)) for name in runs.logged if name.startswith(FINAL)}
+    rows = runs.metrics[runs.metrics["key"].isin(k_by_metric)]
+    k = rows["key"].astype(object).map(k_by_metric).groupby(rows["run_id"].astype(str)).max()
     return k * _by_run(runs, _PROBLEMS)["value"]
 
 

@@ -55,7 +55,7 @@ class Evaluations:
     """Reads the evaluations of each run once, when they are first needed."""
 
     def __init__(self, sources: Sequence[Runs], endpoint: str) -> None:
-        """endpoint: one of `RECORDED`."""
+        """`endpoint` must be a key of `EVALUATION_FOLDERS`."""
         self._endpoint = endpoint
         self._sources = [source for source in sources if source.source and not is_imported(source)]
         self._by_run: dict[str, RecordedEvaluations] = {}
@@ -77,8 +77,10 @@ class Evaluations:
         """
         self.read(run_ids)
         by_run = {run: self._by_run[run] for run in run_ids if run in self._by_run}
-        alike = {(each.problems, each.k, each.logged, len(each.counts)) for each in by_run.values()}
-        return by_run if len(by_run) == len(run_ids) and len(alike) == 1 else {}
+        layouts = {
+            (recorded.problems, recorded.k, recorded.logged, len(recorded.counts)) for recorded in by_run.values()
+        }
+        return by_run if len(by_run) == len(run_ids) and len(layouts) == 1 else {}
 
 
 def by_problem(recorded: Sequence[RecordedEvaluations], weights: Sequence[float]) -> ProblemDifferences:
@@ -88,10 +90,10 @@ def by_problem(recorded: Sequence[RecordedEvaluations], weights: Sequence[float]
     cancels. With recorded outcomes, this part is measured response by response. Without them, runs are treated as
     independent, which overestimates the noise.
     """
-    counts = np.array([each.counts for each in recorded])  # [runs, evaluations, problems]
+    counts = np.array([run.counts for run in recorded])  # [runs, evaluations, problems]
     k, weight = recorded[0].k, np.asarray(weights)
     evaluations, problems = counts.shape[1:]
-    outcomes = [each.outcomes for each in recorded if each.outcomes is not None]
+    outcomes = [run.outcomes for run in recorded if run.outcomes is not None]
     if len(outcomes) == len(recorded):
         variances = np.tensordot(weight, np.array(outcomes), axes=1).var(axis=-1, ddof=1) / k
     else:
@@ -115,17 +117,17 @@ def _read(source: Runs, run_ids: Collection[str], folder: str, metric: str) -> d
 
 def _late_steps(source: Runs, run_ids: Collection[str], metric: str) -> Mapping[str, set[int]]:
     """For each run, the late steps at which a metric with this prefix was logged. Leaves out runs that ended early."""
-    chosen = source.metrics["run_id"].isin(run_ids)
+    is_selected = source.metrics["run_id"].isin(run_ids)
     rows = source.metrics.loc[
-        chosen & source.metrics["key"].isin(each for each in source.logged if each.startswith(metric))
+        is_selected & source.metrics["key"].isin(key for key in source.logged if key.startswith(metric))
     ]
     planned = source.runs.set_index("run_id").get("trainer.steps", pd.Series(dtype=float))
     steps = {str(run): set(map(int, part)) for run, part in rows.groupby("run_id", observed=True)["step"]}
     late_steps = {}
-    for run, taken in steps.items():
-        last = int(planned.get(run, max(taken)))  # the planned last step, or the last one logged
-        if last in taken:
-            late_steps[run] = {step for step in taken if step > (1 - keys.LATE_SHARE) * last}
+    for run, run_steps in steps.items():
+        last_step = int(planned.get(run, max(run_steps)))  # the planned last step, or the last one logged
+        if last_step in run_steps:
+            late_steps[run] = {step for step in run_steps if step > (1 - keys.LATE_SHARE) * last_step}
     return late_steps
 
 
@@ -138,10 +140,10 @@ def _from_rows(rows: pd.DataFrame, logged: int) -> RecordedEvaluations | None:
     sizes = set(rows["responses"].tolist())
     if len(problems) != 1 or len(sizes) != 1 or (k := int(sizes.pop())) < 2:
         return None
-    places = np.array(evaluations)
-    counts = rows["correct"].to_numpy(dtype=np.float64)[places]
+    row_indices = np.array(evaluations)
+    counts = rows["correct"].to_numpy(dtype=np.float64)[row_indices]
     outcomes = None
     if "outcomes" in rows and rows["outcomes"].notna().all():
-        text = "".join(rows["outcomes"].to_numpy(dtype=object)[places.ravel()])
+        text = "".join(rows["outcomes"].to_numpy(dtype=object)[row_indices.ravel()])
         outcomes = (np.frombuffer(text.encode(), np.uint8) == ord("1")).astype(np.float64).reshape(*counts.shape, k)
     return RecordedEvaluations(problems.pop(), counts, outcomes, k, logged)

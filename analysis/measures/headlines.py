@@ -253,12 +253,12 @@ def direction(endpoint: Endpoint) -> int:
 
 
 def headlines(runs: Runs) -> list[str]:
-    """The endpoints that sum up a comparison, with a sentence each: the mean of the benchmarks, or the first `leading`.
+    """The endpoints that get a summary sentence: the mean of the benchmarks, or the first primary endpoints.
 
     Empty if there are several metrics, and none of them is known to be an accuracy or a reward.
     """
-    first = leading(runs)
-    return [MEAN] if MEAN in first else first[:MOST_HEADLINES]
+    primary = leading(runs)
+    return [MEAN] if MEAN in primary else primary[:MOST_HEADLINES]
 
 
 def leading(runs: Runs) -> list[str]:
@@ -273,15 +273,17 @@ def leading(runs: Runs) -> list[str]:
         if is_logged(END, [main]):
             return [main_end(runs.logged)]
         return [METRIC + main if main in ENDPOINTS else main]
-    if (is_imported(runs) or not set(ENDS) & set(_built_in_columns(runs))) and (sets := benchmarks(runs)):
-        return [MEAN, *sets.values()]
+    if (is_imported(runs) or not set(ENDS) & set(_built_in_columns(runs))) and (benchmark_metrics := benchmarks(runs)):
+        return [MEAN, *benchmark_metrics.values()]
     minor = minor_metrics(runs)
-    possible = [name for name in _possible(runs) if not any(is_logged(name, [key]) for key in minor)] or _possible(runs)
-    if (end := main_end(runs.logged)) in possible:
+    result_metrics = [
+        name for name in _possible(runs) if not any(is_logged(name, [key]) for key in minor)
+    ] or _possible(runs)
+    if (end := main_end(runs.logged)) in result_metrics:
         return [end]
-    overall = [name for name in possible if words_of(name) & _OVERALL and not _part(name)]  # such as ``Average``
-    single = [each for each in (possible, overall) if len(each) == 1 and not filtered_metrics(runs)]
-    return _best(_meanings(runs, possible)) or next(iter(single), [])
+    overall = [name for name in result_metrics if words_of(name) & _OVERALL and not _part(name)]  # such as ``Average``
+    single = [names for names in (result_metrics, overall) if len(names) == 1 and not filtered_metrics(runs)]
+    return _best(_meanings(runs, result_metrics)) or next(iter(single), [])
 
 
 def candidates(word: str, runs: Runs) -> list[str]:
@@ -289,18 +291,26 @@ def candidates(word: str, runs: Runs) -> list[str]:
     if word == "accuracy":
         if headlines(runs) == [MEAN]:
             return [MEAN]
-        return _best({name: it for name, it in _meanings(runs, _possible(runs)).items() if is_accuracy(it)})
+        return _best(
+            {name: category for name, category in _meanings(runs, _possible(runs)).items() if is_accuracy(category)}
+        )
     if (endpoint := endpoint_named(word, runs.logged, {})) != word:
         return [endpoint]
     if word == "reward":
-        meanings = _meanings(runs, _possible(runs))
-        rewards = {name: it for name, it in meanings.items() if words_of(name) & _REWARD and not is_accuracy(it)}
-        return _best({name: it for name, it in rewards.items() if words_of(name) & {"reward", "rewards"}} or rewards)
+        categories = _meanings(runs, _possible(runs))
+        rewards = {
+            name: category
+            for name, category in categories.items()
+            if words_of(name) & _REWARD and not is_accuracy(category)
+        }
+        return _best(
+            {name: category for name, category in rewards.items() if words_of(name) & {"reward", "rewards"}} or rewards
+        )
     return named_like(word, runs.logged)
 
 
-def is_accuracy(kind: Meaning) -> bool:
-    return kind not in (Meaning.held_out_reward, Meaning.mean_reward, Meaning.other_reward, Meaning.unknown)
+def is_accuracy(category: Meaning) -> bool:
+    return category not in (Meaning.held_out_reward, Meaning.mean_reward, Meaning.other_reward, Meaning.unknown)
 
 
 def columns(runs: Runs) -> list[str]:
@@ -310,41 +320,47 @@ def columns(runs: Runs) -> list[str]:
     built_in = _built_in_columns(runs)
     if built_in and not (is_imported(runs) or is_custom(runs)):
         return built_in
-    possible, first = _possible(runs), leading(runs)
-    meanings = _meanings(runs, possible)
-    common = [fitting[0] for word in WORDS if len(fitting := candidates(word, runs)) == 1 and fitting[0] in possible]
-    of_training = [name for name in possible if Meaning.training_accuracy <= meanings[name] < Meaning.unknown]
-    others = sorted([*built_in, *common, *sorted(of_training, key=meanings.__getitem__)[:1]], key=meanings.__getitem__)
-    chosen = dict.fromkeys([*first, *others])
-    if len(possible) <= MOST or not chosen:
-        chosen |= dict.fromkeys(sorted(possible, key=meanings.__getitem__)[:MOST])
-    if chosen and not first:  # a draft shows only the first column
-        chosen = {prefer_held_out(next(iter(chosen)), possible): None} | chosen
-    return [name for name in chosen if name in first or not _is_copy(runs, name, first)]
+    result_metrics, primary = _possible(runs), leading(runs)
+    categories = _meanings(runs, result_metrics)
+    common = [
+        matches[0] for word in WORDS if len(matches := candidates(word, runs)) == 1 and matches[0] in result_metrics
+    ]
+    training_scores = [
+        name for name in result_metrics if Meaning.training_accuracy <= categories[name] < Meaning.unknown
+    ]
+    others = sorted(
+        [*built_in, *common, *sorted(training_scores, key=categories.__getitem__)[:1]], key=categories.__getitem__
+    )
+    selected = dict.fromkeys([*primary, *others])
+    if len(result_metrics) <= MOST or not selected:
+        selected |= dict.fromkeys(sorted(result_metrics, key=categories.__getitem__)[:MOST])
+    if selected and not primary:  # a draft shows only the first column
+        selected = {prefer_held_out(next(iter(selected)), result_metrics): None} | selected
+    return [name for name in selected if name in primary or not _is_copy(runs, name, primary)]
 
 
-def _is_copy(runs: Runs, name: str, first: Sequence[str]) -> bool:
-    """Whether a metric repeats one of `first`. The import of an evaluation copies its main one to ``accuracy``."""
+def _is_copy(runs: Runs, name: str, primary: Sequence[str]) -> bool:
+    """Whether a metric repeats one of `primary`. The import of an evaluation copies its main one to ``accuracy``."""
     if not any(str(setting).startswith("accuracy.") for setting in runs.runs.columns):
         return False
 
-    def points(endpoint: str) -> set[tuple[object, ...]]:
+    def read_values(endpoint: str) -> set[tuple[object, ...]]:
         rows = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_logged(endpoint, [key])])]
         return set(zip(rows["run_id"], rows["step"], rows["value"], strict=True))
 
-    metric_points = points(name)
-    return bool(metric_points) and any(metric_points <= points(each) for each in first)
+    metric_values = read_values(name)
+    return bool(metric_values) and any(metric_values <= read_values(endpoint) for endpoint in primary)
 
 
 def _meanings(runs: Runs, names: Sequence[str]) -> dict[str, Meaning]:
-    """`meaning`, except that a metric such as ``correct`` is a count next to an accuracy, or with values above 100."""
-    meanings = {name: meaning(name) for name in names}
-    doubtful = [name for name in names if is_accuracy(meanings[name]) and _may_be_count(name)]
-    has_other = any(is_accuracy(meanings[name]) for name in names if name not in doubtful)
+    """Classifies each metric. One such as ``correct`` is a count if there is an accuracy, or if it exceeds 100."""
+    categories = {name: meaning(name) for name in names}
+    doubtful = [name for name in names if is_accuracy(categories[name]) and _may_be_count(name)]
+    has_other = any(is_accuracy(categories[name]) for name in names if name not in doubtful)
     for name in doubtful:
         if has_other or runs.metrics["value"][runs.metrics["key"] == name].max() > 100:
-            meanings[name] = Meaning.unknown
-    return meanings
+            categories[name] = Meaning.unknown
+    return categories
 
 
 def _may_be_count(name: str) -> bool:
@@ -353,19 +369,19 @@ def _may_be_count(name: str) -> bool:
     return bool(words & _COUNTABLE) and words & _ACCURACY <= _COUNTABLE and not is_share
 
 
-def _best(meanings: Mapping[str, Meaning]) -> list[str]:
+def _best(categories: Mapping[str, Meaning]) -> list[str]:
     """The metrics that say most about the result. Several remain only if they are about different problems."""
-    names = [name for name, kind in meanings.items() if kind is not Meaning.unknown]
+    names = [name for name, category in categories.items() if category is not Meaning.unknown]
     names = _least(names, lambda name: bool(words_of(name) & _DERIVED))
-    if any(is_accuracy(meanings[name]) and not words_of(name) & _SELECTED for name in names):
+    if any(is_accuracy(categories[name]) and not words_of(name) & _SELECTED for name in names):
         names = [name for name in names if not words_of(name) & _SELECTED]
-    names = _least(names, lambda name: (meanings[name], bool(words_of(name) & _SELECTED), _tries(name)))
-    parts = {name: _part(name) for name in names}
-    names = [name for name in names if not any(other < parts[name] for other in parts.values())]
-    if len({parts[name] for name in names}) > 1:
-        return _least(names, lambda name: [not words_of(name) & each for each in (_OF_ALL, _HELD_OUT)])
+    names = _least(names, lambda name: (categories[name], bool(words_of(name) & _SELECTED), _tries(name)))
+    subsets = {name: _part(name) for name in names}
+    names = [name for name in names if not any(other < subsets[name] for other in subsets.values())]
+    if len({subsets[name] for name in names}) > 1:
+        return _least(names, lambda name: [not words_of(name) & words for words in (_OF_ALL, _HELD_OUT)])
     preferred = ({"test"}, _HELD_OUT, {"final"}, _OVERALL, {"acc", "accuracy"}, {"reward", "rewards"})
-    return _least(names, lambda name: [not words_of(name) & each for each in preferred])
+    return _least(names, lambda name: [not words_of(name) & words for words in preferred])
 
 
 def prefer_held_out(name: str, others: Iterable[str]) -> str:
@@ -385,8 +401,8 @@ def are_rivals(first: str, second: str) -> bool:
 
 
 def _least(names: Sequence[str], key: Callable[[str], Any]) -> list[str]:
-    least = min(map(key, names), default=None)
-    return [name for name in names if key(name) == least]
+    minimum = min(map(key, names), default=None)
+    return [name for name in names if key(name) == minimum]
 
 
 def _tries(name: str) -> int:
@@ -402,7 +418,7 @@ def _part(name: str) -> frozenset[str]:
 
 
 def _built_in_columns(runs: Runs) -> list[str]:
-    """Those of `LATE` that any run has logged, with `main_end` in the place of `END`."""
+    """The `DEFAULT_COLUMNS` that any run has logged, with the runs' main endpoint instead of end_score."""
     logged = [name for name in LATE if is_logged(name, runs.logged)]
     names = dict.fromkeys([END, *logged]) if "final_score" in logged else logged
     return [main_end(runs.logged) if name == END else name for name in names]
@@ -413,13 +429,15 @@ def _possible(runs: Runs) -> list[str]:
     built_in = _built_in_columns(runs)
     logged = [key for key in runs.logged if key != MEAN and not is_shown_by(key, built_in)]
     others = [METRIC + key if key in ENDPOINTS else key for key in logged]
-    timeless = [key for key in others if not keys.is_machine_metric(key) and not is_time(key)]
-    meanings = _meanings(runs, [*built_in, *timeless])
+    without_timings = [key for key in others if not keys.is_machine_metric(key) and not is_time(key)]
+    categories = _meanings(runs, [*built_in, *without_timings])
     filtered = filtered_metrics(runs)
-    has_accuracy = any(map(is_accuracy, meanings.values()))
-    no_results = {key for key in timeless if meanings[key] is Meaning.unknown and _is_no_result(key, has_accuracy)}
-    results = [key for key in timeless if key not in no_results and key not in filtered]
-    return [*built_in, *results] or timeless or others
+    has_accuracy = any(map(is_accuracy, categories.values()))
+    bookkeeping = {
+        key for key in without_timings if categories[key] is Meaning.unknown and _is_no_result(key, has_accuracy)
+    }
+    results = [key for key in without_timings if key not in bookkeeping and key not in filtered]
+    return [*built_in, *results] or without_timings or others
 
 
 def _is_no_result(name: str, has_accuracy: bool) -> bool:

@@ -57,50 +57,56 @@ class Histories:
     """
 
     def __init__(self, runs: Runs, after_stop: AfterStop = "carry", only: frozenset[str] | None = None) -> None:
-        """only: the ids of the runs to read; by default all."""
+        """Reads the runs whose ids are in `only`; by default all."""
         self.after_stop, self.runs, self._only = after_stop, runs, only
         # Everything else depends only on the runs, so all their histories share it.
-        vars(self).update(runs.cached((Histories, only), self._shared))
+        vars(self).update(runs.cached((Histories, only), self._init_shared_attributes))
 
     def among(self, run_ids: Collection[str]) -> Histories:
         """The histories of these runs, as if there were no others."""
         only = frozenset(run_ids)
         return Histories(self.runs, self.after_stop, only if len(only) < len(self.runs.runs) else None)
 
-    def _shared(self) -> dict[str, Any]:
+    def _init_shared_attributes(self) -> dict[str, Any]:
         """Sets and returns the attributes that depend only on the runs."""
-        index, all_facts = self.runs.cached(_facts, lambda: _facts(self.runs))
+        index, all_properties = self.runs.cached(_facts, lambda: _facts(self.runs))
         self._rows = np.arange(len(index)) if self._only is None else np.sort(list(map(index.get_loc, self._only)))
         self._rows = self._rows.astype(np.intp)
-        facts = {name: column[self._rows] for name, column in all_facts.items()}
+        properties = {name: column[self._rows] for name, column in all_properties.items()}
         self._index = index[self._rows]
-        self.states = facts["state"]
-        self.points = facts["point"]
+        self.states = properties["state"]
+        self.points = properties["point"]
         self.run_ids: list[str] = self._index.tolist()
         self._cache: dict[Hashable, Any] = {}
-        last = facts["last"]
+        last = properties["last"]
         is_done = self.states == "done"
-        length = np.nan_to_num(np.where(facts["planned"] > 0, facts["planned"], np.nanmax(facts["max"], initial=0)))
-        self._is_base = facts["is_imported"] & facts["is_untrained"]  # it has no length: its values apply to every step
-        is_complete = is_done & ~np.isnan(facts["max"]) & ~self._is_base
-        self._length: Ints = np.where(is_complete & facts["is_imported"], facts["max"], length).astype(np.int64)
-        self._is_score = is_complete & facts["is_imported"] & (facts["min"] == facts["max"])
-        self._has_curves = is_complete & ~self._is_score & facts["is_imported"].any()
-        self._horizon = self._shortest(self._has_curves)
+        length = np.nan_to_num(
+            np.where(properties["planned"] > 0, properties["planned"], np.nanmax(properties["max"], initial=0))
+        )
+        self._is_base = (
+            properties["is_imported"] & properties["is_untrained"]
+        )  # it has no length: its values apply to every step
+        is_complete = is_done & ~np.isnan(properties["max"]) & ~self._is_base
+        self._length: Ints = np.where(is_complete & properties["is_imported"], properties["max"], length).astype(
+            np.int64
+        )
+        self._has_single_step = is_complete & properties["is_imported"] & (properties["min"] == properties["max"])
+        self._has_curves = is_complete & ~self._has_single_step & properties["is_imported"].any()
+        self._horizon = self._compute_common_horizon(self._has_curves)
         self._last = np.where(self._is_base, self._length, last)
         self._ended_early = np.isin(self.states, keys.ENDED_EARLY)
         # Of the `done` runs that lack steps, only those that reached a target have a finish reason of their own.
-        short = (self._last < self._horizon) & is_done
-        on_target = short & facts["has_reason"]
-        self._stopped = self._ended_early | on_target | (short & facts["is_custom"])
-        self.last, self.length, self.horizon = map(self._series, (self._last, self._length, self._horizon))
+        is_short = (self._last < self._horizon) & is_done
+        on_target = is_short & properties["has_reason"]
+        self._stopped = self._ended_early | on_target | (is_short & properties["is_custom"])
+        self.last, self.length, self.horizon = map(self._to_series, (self._last, self._length, self._horizon))
         self.ended_early, self.on_target, self.stopped = map(
-            self._series, (self._ended_early, on_target, self._stopped)
+            self._to_series, (self._ended_early, on_target, self._stopped)
         )
-        self.is_custom = self._series(facts["is_custom"])
-        self.is_imported = self._series(facts["is_imported"])
-        self._are_imported = facts["is_imported"]
-        self._is_untrained = facts["is_untrained"]
+        self.is_custom = self._to_series(properties["is_custom"])
+        self.is_imported = self._to_series(properties["is_imported"])
+        self._are_imported = properties["is_imported"]
+        self._is_untrained = properties["is_untrained"]
         return {name: value for name, value in vars(self).items() if name not in ("after_stop", "runs")}
 
     def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
@@ -110,20 +116,22 @@ class Histories:
         value: T = self._cache[key]
         return value
 
-    def _series(self, values: npt.NDArray[Any]) -> pd.Series[Any]:
+    def _to_series(self, values: npt.NDArray[Any]) -> pd.Series[Any]:
         return pd.Series(values, self._index)
 
-    def _shortest(self, chosen: Mask) -> Ints:
-        shortest = self._length[chosen].min() if chosen.any() else self._length
-        is_close = chosen & (self._length <= (1 + CLOSE) * shortest)
-        return np.where(self._is_score | is_close, self._length, shortest)
+    def _compute_common_horizon(self, is_selected: Mask) -> Ints:
+        shortest = self._length[is_selected].min() if is_selected.any() else self._length
+        is_close = is_selected & (self._length <= (1 + CLOSE) * shortest)
+        return np.where(self._has_single_step | is_close, self._length, shortest)
 
     def logged(self, key: str, whole: bool = False) -> Logged:
         """The values of a metric up to each run's horizon. A final result from a later step is moved to the horizon.
 
         whole: returns all values at the steps at which they were logged.
         """
-        return self.cached((Logged, key, whole), lambda: self._whole(key) if whole else self._until_horizon(key))
+        return self.cached(
+            (Logged, key, whole), lambda: self._read_all_steps(key) if whole else self._truncate_at_horizon(key)
+        )
 
     def resolve_key(self, key: str) -> str:
         """For a prefix such as ``val/all/pass_at_``, the metric with the largest k that these runs have."""
@@ -137,49 +145,53 @@ class Histories:
 
         return self.cached((Histories.resolve_key, key), find_largest) if key.endswith("_at_") else key
 
-    def _whole(self, key: str) -> Logged:
+    def _read_all_steps(self, key: str) -> Logged:
         return self._read_all_runs(self.resolve_key(key)).of(self._rows)
 
     def _read_all_runs(self, key: str) -> Logged:
         return self.runs.cached((Logged, key), partial(_read, self.runs, key))
 
-    def _cut_at(self, key: str) -> Ints:
+    def _compute_metric_horizon(self, key: str) -> Ints:
         """The horizon among the runs that have this metric."""
         if not self._has_curves.any():
             return self._horizon
-        having = self._has_curves & (self.logged(key, whole=True).ends >= 0)
-        return self._shortest(having) if having.any() else self._horizon
+        has_metric = self._has_curves & (self.logged(key, whole=True).ends >= 0)
+        return self._compute_common_horizon(has_metric) if has_metric.any() else self._horizon
 
-    def _until_horizon(self, key: str) -> Logged:
-        whole, horizon = self.logged(key, whole=True), self._cut_at(key)
-        if not self._are_imported.any() or (whole.ends <= horizon).all():
-            return whole
-        is_final = self._are_finals(key)
-        steps = np.union1d(whole.steps, horizon[is_final])
+    def _truncate_at_horizon(self, key: str) -> Logged:
+        full_curves, horizon = self.logged(key, whole=True), self._compute_metric_horizon(key)
+        if not self._are_imported.any() or (full_curves.ends <= horizon).all():
+            return full_curves
+        is_final = self._late_final_result_mask(key)
+        steps = np.union1d(full_curves.steps, horizon[is_final])
         values = np.full((len(horizon), len(steps)), np.nan)
-        values[:, np.searchsorted(steps, whole.steps)] = np.where(whole.steps > horizon[:, None], np.nan, whole.values)
+        values[:, np.searchsorted(steps, full_curves.steps)] = np.where(
+            full_curves.steps > horizon[:, None], np.nan, full_curves.values
+        )
         for row in np.flatnonzero(is_final):
-            values[row, np.searchsorted(steps, horizon[row])] = np.nanmax(whole.values[row])
-        not_finite = np.where(whole.not_finite > horizon, np.nan, whole.not_finite)
+            values[row, np.searchsorted(steps, horizon[row])] = np.nanmax(full_curves.values[row])
+        not_finite = np.where(full_curves.not_finite > horizon, np.nan, full_curves.not_finite)
         return Logged(steps, values, not_finite).of(np.arange(len(horizon)))
 
-    def _are_finals(self, key: str) -> Mask:
+    def _late_final_result_mask(self, key: str) -> Mask:
         """Which runs have only one value of this metric, late in the run and after their horizon."""
-        whole = self.logged(key, whole=True)
-        is_single = (~np.isnan(whole.values)).sum(axis=1) == 1
-        is_late = (whole.ends > self._cut_at(key)) & (whole.ends > (1 - WINDOW_SHARE) * self._length)
+        full_curves = self.logged(key, whole=True)
+        is_single = (~np.isnan(full_curves.values)).sum(axis=1) == 1
+        is_late = (full_curves.ends > self._compute_metric_horizon(key)) & (
+            full_curves.ends > (1 - WINDOW_SHARE) * self._length
+        )
         return np.asarray(is_single & is_late & self._are_imported.any())
 
     def has_finals(self, key: str) -> bool:
         """Whether any run has a final result of this metric from after its horizon."""
-        return bool(self._are_finals(key).any())
+        return bool(self._late_final_result_mask(key).any())
 
     def horizon_of(self, key: str) -> Ints:
         """The last step at which this metric is compared [runs].
 
         If imported runs have all stopped logging it long before their end, this is the last step that all of them have.
         """
-        horizon = self._cut_at(key)
+        horizon = self._compute_metric_horizon(key)
         if not self._are_imported.all():
             return horizon
         ends = self.logged(key).ends
@@ -197,14 +209,14 @@ class Histories:
 
     def measure(self, endpoint: Endpoint) -> pd.Series[float]:
         """The endpoint of each run, by run_id; NaN if missing."""
-        return self._series(self.values(endpoint))
+        return self._to_series(self.values(endpoint))
 
     def values(self, endpoint: Endpoint) -> Array:
-        """The same as an array [runs]. An endpoint with parts is their mean."""
+        """The endpoint of each run [runs]; NaN if missing. An endpoint with parts is their mean."""
         cache_key = "values", self.after_stop, endpoint.key, endpoint.measure, endpoint.is_share, endpoint.parts
-        return np.array(self.cached(cache_key, lambda: self._values(endpoint)))
+        return np.array(self.cached(cache_key, lambda: self._compute_values(endpoint)))
 
-    def _values(self, endpoint: Endpoint) -> Array:
+    def _compute_values(self, endpoint: Endpoint) -> Array:
         if endpoint.parts:
             return np.asarray(np.mean([self.values(part) for part in endpoint.each_part], axis=0))
         values = np.full(len(self.run_ids), np.nan)
@@ -213,28 +225,28 @@ class Histories:
         return values
 
     def thin(self, endpoint: Endpoint) -> frozenset[str]:
-        """The ids of runs with far fewer values in the endpoint's window than the other runs of their point."""
+        """The ids of runs with far fewer values in the endpoint's window than the other runs of their grid cell."""
         thin_runs: set[str] = set()
         for rows, curves in self.curves(endpoint):
             if not np.isnan(curves.values).any():
                 continue
-            for point in set(self.points[rows]):
-                in_point = self.points[rows] == point
-                thin_rows = rows[in_point][thin(endpoint.measure, curves.of(in_point))]
+            for cell in set(self.points[rows]):
+                in_cell = self.points[rows] == cell
+                thin_rows = rows[in_cell][thin(endpoint.measure, curves.of(in_cell))]
                 thin_runs.update(self.run_ids[row] for row in thin_rows)
         return frozenset(thin_runs)
 
     def curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
         """For each horizon, the rows of its runs and their curves. A stopped run keeps its last accuracy."""
         cache_key = Curves, self.after_stop, endpoint.key, endpoint.is_share
-        return list(self.cached(cache_key, lambda: self._curves(endpoint)))
+        return list(self.cached(cache_key, lambda: self._build_curves(endpoint)))
 
-    def _curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
+    def _build_curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
         horizons = self.horizon_of(endpoint.key) if len(self.logged(endpoint.key).steps) else np.empty(0)
         groups = {int(horizon): np.flatnonzero(horizons == horizon) for horizon in np.unique(horizons)}
-        return [(rows, self._continued(endpoint, rows, horizon)) for horizon, rows in groups.items()]
+        return [(rows, self._extend_stopped_runs(endpoint, rows, horizon)) for horizon, rows in groups.items()]
 
-    def _continued(self, endpoint: Endpoint, rows: npt.NDArray[np.intp], horizon: int) -> Curves:
+    def _extend_stopped_runs(self, endpoint: Endpoint, rows: npt.NDArray[np.intp], horizon: int) -> Curves:
         logged = self.logged(endpoint.key).of(rows)
         steps, values = logged.steps, logged.values
         last = self._last[rows]
@@ -257,12 +269,12 @@ def _read(runs: Runs, key: str) -> Logged:
     finite = np.isfinite(value)
     run_ids = runs.logged_runs
     steps, column = np.unique(step[finite], return_inverse=True)
-    # The last row is for the runs that have logged nothing, whose place is -1.
-    wide = np.full((len(run_ids) + 1, len(steps)), np.nan)
-    broken = np.full(len(run_ids) + 1, np.nan)
-    wide[run[finite], column] = value[finite]
-    np.fmax.at(broken, run[~finite], step[~finite])
-    return Logged(steps, wide[runs.logged_positions], broken[runs.logged_positions])
+    # The last row is for the runs that have logged nothing, whose index is -1.
+    values = np.full((len(run_ids) + 1, len(steps)), np.nan)
+    last_non_finite = np.full(len(run_ids) + 1, np.nan)
+    values[run[finite], column] = value[finite]
+    np.fmax.at(last_non_finite, run[~finite], step[~finite])
+    return Logged(steps, values[runs.logged_positions], last_non_finite[runs.logged_positions])
 
 
 def _facts(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
@@ -273,11 +285,11 @@ def _facts(runs: Runs) -> tuple[pd.Index[Any], Mapping[str, npt.NDArray[Any]]]:
     states = np.array([state or "" for state in runs.read_column("state")], dtype=object)
     points = _read_objects(runs, "point")
     planned = np.array(runs.read_column("trainer.steps"), dtype=float)
-    for point in set(points[is_custom]):  # a custom trainer's variants may differ in length, so finished runs define it
-        in_point = points == point
-        longest = np.fmax.reduce(runs.last_steps[in_point])
-        if "done" in states[in_point] and not np.isnan(longest):
-            planned[in_point & is_custom] = longest
+    for cell in set(points[is_custom]):  # a custom trainer's variants may differ in length, so finished runs define it
+        in_cell = points == cell
+        max_step = np.fmax.reduce(runs.last_steps[in_cell])
+        if "done" in states[in_cell] and not np.isnan(max_step):
+            planned[in_cell & is_custom] = max_step
     return index, {
         "state": states,
         "point": points,

@@ -27,18 +27,23 @@ def look_up(name: str, runs: Runs, names: Mapping[str, str]) -> str:
     is_common_word = word in WORDS and name not in {*runs.logged, *names} and (is_imported(runs) or is_custom(runs))
     if not is_common_word and (exact in ENDPOINTS or is_logged(exact, runs.logged)):
         return exact
-    sets = benchmarks(runs)
-    by_name = {**({MEAN_NAME: MEAN} if sets else {}), **sets, **{key: key for key in runs.logged}, **names}
-    alike = {key for each, key in by_name.items() if each.lower() == word and key in runs.logged}
-    if len(alike) == 1:
-        return endpoint_named(alike.pop(), runs.logged, {})
+    benchmark_metrics = benchmarks(runs)
+    by_name = {
+        **({MEAN_NAME: MEAN} if benchmark_metrics else {}),
+        **benchmark_metrics,
+        **{key: key for key in runs.logged},
+        **names,
+    }
+    case_matches = {key for alias, key in by_name.items() if alias.lower() == word and key in runs.logged}
+    if len(case_matches) == 1:
+        return endpoint_named(case_matches.pop(), runs.logged, {})
     if word not in WORDS:
         return exact
-    fitting = candidates(word, runs)
-    if len(fitting) == 1:
-        return fitting[0]
-    original_names = {ours: each for each, ours in names.items()}
-    listed = few([original_names.get(key, key).removeprefix(METRIC) for key in fitting or runs.logged], _LISTED)
+    matches = candidates(word, runs)
+    if len(matches) == 1:
+        return matches[0]
+    original_names = {key: original for original, key in names.items()}
+    listing = few([original_names.get(key, key).removeprefix(METRIC) for key in matches or runs.logged], _LISTED)
     raise ConfigError(
-        f"{name!r} fits {'several metrics' if fitting else 'no metric'} of these runs: name one of {listed}"
+        f"{name!r} fits {'several metrics' if matches else 'no metric'} of these runs: name one of {listing}"
     )

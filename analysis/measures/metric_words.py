@@ -80,7 +80,7 @@ _HEADLINES = ("score", "accuracy_late", "entropy_late")
 def imported_names(sources: Sequence[Runs]) -> dict[str, str]:
     """minrl's name for each metric of imported runs, by the name that their trainer used."""
     plans = map(imported_plan, sources)
-    return {str(name): str(ours) for plan in plans for name, ours in plan.get("names", {}).items()}
+    return {str(name): str(minrl_name) for plan in plans for name, minrl_name in plan.get("names", {}).items()}
 
 
 def endpoint_named(name: str, logged: Collection[str], names: Mapping[str, str]) -> str:
@@ -89,9 +89,11 @@ def endpoint_named(name: str, logged: Collection[str], names: Mapping[str, str])
         return METRIC + name
     if name in ENDPOINTS or name in logged:
         return name
-    if (ours := names.get(name)) in logged:
-        return next((each for each in _HEADLINES if ENDPOINTS[each].uses(str(ours))), str(ours))
-    endpoint = next((each for each in WORDS.get(name, ()) if is_logged(each, logged)), name)
+    if (minrl_name := names.get(name)) in logged:
+        return next(
+            (candidate for candidate in _HEADLINES if ENDPOINTS[candidate].uses(str(minrl_name))), str(minrl_name)
+        )
+    endpoint = next((candidate for candidate in WORDS.get(name, ()) if is_logged(candidate, logged)), name)
     return main_end(logged) if endpoint == END else endpoint
 
 

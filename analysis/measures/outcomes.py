@@ -43,8 +43,8 @@ def end_key(runs: Runs, key: str, end: str = STEADY) -> str:
 
 def end_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     """Like `end_key`, for every held-out set: the metric with its k."""
-    after = _evaluated_after(runs)
-    return {name: after.get(name, during) for name, during in held_out_keys(runs).items()}
+    final_keys = _evaluated_after(runs)
+    return {name: final_keys.get(name, periodic_key) for name, periodic_key in held_out_keys(runs).items()}
 
 
 def _evaluated_after(runs: Runs, end: str = STEADY) -> dict[str, tuple[str, int]]:
@@ -67,15 +67,15 @@ def evaluation_of(key: str) -> str:
     return "the final evaluation of averaged weights" if is_averaged(key) else "the final evaluation"
 
 
-def at_end(key: str, what: str) -> tuple[str, str]:
-    """The arguments of `Endpoint.named` for this metric of `end_keys`: ``final`` or ``late``, and ``math500``."""
+def at_end(key: str, subject: str) -> tuple[str, str]:
+    """The time and the subject that describe an accuracy at the end: ``final`` or ``late``, and ``math500``."""
     if is_averaged(key):
-        return "", f"{what} of averaged weights"
-    return AFTER if key.startswith(keys.AFTER_TRAINING) else LATE, what
+        return "", f"{subject} of averaged weights"
+    return AFTER if key.startswith(keys.AFTER_TRAINING) else LATE, subject
 
 
 def has_single_runs(runs: Runs) -> bool:
-    """Whether each point has only one run."""
+    """Whether each grid cell has only one run."""
     return bool(runs.runs["point"].is_unique)
 
 
@@ -90,8 +90,8 @@ def base_values(runs: Runs, key: str) -> pd.Series[Any]:
     Runs with the same base model and seed evaluate the same model with the same random numbers, so they count as one
     measurement.
     """
-    chosen = runs.metrics[(runs.metrics["key"] == key) & (runs.metrics["step"] == 0)]
-    by_run = chosen.groupby("run_id", observed=True)["value"].mean().reindex(runs.runs["run_id"])
+    rows = runs.metrics[(runs.metrics["key"] == key) & (runs.metrics["step"] == 0)]
+    by_run = rows.groupby("run_id", observed=True)["value"].mean().reindex(runs.runs["run_id"])
     table = runs.runs[["seed"]].assign(base=runs.runs.get(BASE_SEED, 0), value=by_run.to_numpy(dtype="float64"))
     values: pd.Series[Any] = table.groupby(["base", "seed"])["value"].mean()
     return values
@@ -107,7 +107,7 @@ def held_out_keys(runs: Runs) -> dict[str, tuple[str, int]]:
     for key in runs.logged:
         if (match := _AVERAGE.fullmatch(key)) and int(match["k"]) > by_set.get(match["set"], ("", 0))[1]:
             by_set[match["set"]] = (key, int(match["k"]))
-    distinct = {name: each for name, each in by_set.items() if not is_all(runs, name, set(by_set))}
+    distinct = {name: key_and_k for name, key_and_k in by_set.items() if not is_all(runs, name, set(by_set))}
     return dict(sorted(distinct.items(), key=lambda item: (item[0] != keys.VAL_ALL, _is_level(item[0]), item[0])))
 
 
@@ -117,7 +117,7 @@ def is_all(runs: Runs, name: str, names: Collection[str]) -> bool:
     This is the case if it is the only set, or the only level of difficulty, and had the same accuracy in every run at
     every step. Comparing the accuracy is necessary because problems without a difficulty belong to no level.
     """
-    others = [each for each in names if each != name and _is_level(each) == _is_level(name)]
+    others = [other for other in names if other != name and _is_level(other) == _is_level(name)]
     if name == keys.VAL_ALL or set(others) - {keys.VAL_ALL}:
         return False
     return runs.cached((is_all, name), lambda: _equals_all(runs, name))
@@ -125,8 +125,8 @@ def is_all(runs: Runs, name: str, names: Collection[str]) -> bool:
 
 def _equals_all(runs: Runs, name: str) -> bool:
     tables = []
-    for each in (name, keys.VAL_ALL):
-        set_keys = [key for key in runs.logged if (m := _AVERAGE.fullmatch(key)) and m["set"] == each]
+    for set_name in (name, keys.VAL_ALL):
+        set_keys = [key for key in runs.logged if (match := _AVERAGE.fullmatch(key)) and match["set"] == set_name]
         rows = runs.metrics.loc[runs.metrics["key"].isin(set_keys), ["run_id", "step", "value"]]
         tables.append(rows.sort_values(["run_id", "step", "value"], ignore_index=True))
     return tables[0].equals(tables[1])

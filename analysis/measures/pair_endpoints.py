@@ -51,10 +51,10 @@ def score_at_common_tokens(histories: Histories, first: list[str], second: list[
 
 
 def _gaps(cost: pd.DataFrame, accuracy: pd.DataFrame, first: list[str], second: list[str]) -> Array:
-    """`_gap_at_common_level` of each pair. Both tables have the same rows."""
+    """The accuracy difference of each pair at its largest common cost [pairs]. Both tables are [runs, steps]."""
     steps = cost.columns.intersection(accuracy.columns)
-    both = np.stack([each.reindex(columns=steps).to_numpy(dtype=float) for each in (cost, accuracy)], axis=1)
-    pairs = zip(*(both[cost.index.get_indexer(pd.Index(ids))] for ids in (first, second)), strict=True)
+    stacked = np.stack([table.reindex(columns=steps).to_numpy(dtype=float) for table in (cost, accuracy)], axis=1)
+    pairs = zip(*(stacked[cost.index.get_indexer(pd.Index(ids))] for ids in (first, second)), strict=True)
     return np.array([_gap_at_common_level(_path(*a), _path(*b)) for a, b in pairs])
 
 
@@ -67,15 +67,15 @@ def _path(cost: Array, accuracy: Array) -> tuple[Array, Array]:
 def _gap_at_common_level(a: tuple[Array, Array], b: tuple[Array, Array]) -> float:
     if not len(a[0]) or not len(b[0]):
         return float("nan")
-    level = min(a[0][-1], b[0][-1])
-    return _value_at(level, *a) - _value_at(level, *b)
+    common_cost = min(a[0][-1], b[0][-1])
+    return _value_at(common_cost, *a) - _value_at(common_cost, *b)
 
 
-def _value_at(level: float, reached: Array, values: Array) -> float:
-    at = int((reached >= level).argmax())
-    if at == 0:
+def _value_at(cost: float, costs: Array, values: Array) -> float:
+    index = int((costs >= cost).argmax())
+    if index == 0:
         return float(values[0])
-    return float(np.interp(level, reached[at - 1 : at + 1], values[at - 1 : at + 1]))
+    return float(np.interp(cost, costs[index - 1 : index + 1], values[index - 1 : index + 1]))
 
 
 def crossover_step(histories: Histories, first: list[str], second: list[str]) -> Array:

@@ -28,9 +28,11 @@ class ProblemResults:
 
     def __init__(self, sources: Sequence[Runs]) -> None:
         self._sources = list(sources)
-        self._source_of: Callable[[str], int | None] = cache(self._find_source)
-        self._logged: Callable[[int, str], pd.DataFrame] = cache(self._find_logged)
-        self._tables: Callable[[int, str, str], dict[int, Callable[[], pd.DataFrame]]] = cache(self._find_tables)
+        self._get_source_index: Callable[[str], int | None] = cache(self._find_source)
+        self._get_logged_rows: Callable[[int, str], pd.DataFrame] = cache(self._find_logged)
+        self._get_table_readers: Callable[[int, str, str], dict[int, Callable[[], pd.DataFrame]]] = cache(
+            self._find_tables
+        )
 
     def of(self, run_id: str, key: str) -> dict[int, pd.Series[float]]:
         """By step, the run's mean result on each problem behind the metric `key`. Empty if it is not recorded.
@@ -46,15 +48,17 @@ class ProblemResults:
         """
         key = full_key(key, [name for source in self._sources for name in source.logged])
         original = run_id.removesuffix(MARK)
-        if (source := self._source_of(run_id)) is None and (source := self._source_of(original)) is None:
+        if (source := self._get_source_index(run_id)) is None and (source := self._get_source_index(original)) is None:
             return {}
         if key == MEAN and (parts := benchmarks(self._sources[source])):
-            return _weighted({name: self.of(run_id, each) for name, each in parts.items()})
+            return _weighted({name: self.of(run_id, part_key) for name, part_key in parts.items()})
         if run_id == original:
-            return self._checked(source, run_id, key)
+            return self._read_verified_results(source, run_id, key)
         # The untrained model has one result. An import has stored it; otherwise it is step 0 of another run.
-        by_step = self._checked(source, run_id, key) or self._checked(source, original, key, only=0)
-        logged = self._logged(source, key)
+        by_step = self._read_verified_results(source, run_id, key) or self._read_verified_results(
+            source, original, key, only=0
+        )
+        logged = self._get_logged_rows(source, key)
         steps = logged.loc[logged["run_id"] == run_id, "step"].tolist() or logged["step"].tolist()
         return dict.fromkeys(sorted(set(steps)), by_step[min(by_step)]) if by_step else {}
 
@@ -64,33 +68,37 @@ class ProblemResults:
         Positions match only between files with equally many rows. Nothing shows that these have the same order.
         """
         by_step = self.of(run_id, key)
-        return matched_by(name for each in by_step.values() for name in each.index) if by_step else None
+        return matched_by(name for results in by_step.values() for name in results.index) if by_step else None
 
-    def _checked(self, source: int, run_id: str, key: str, only: int | None = None) -> dict[int, pd.Series[float]]:
-        logged = self._logged(source, key)
+    def _read_verified_results(
+        self, source: int, run_id: str, key: str, only: int | None = None
+    ) -> dict[int, pd.Series[float]]:
+        logged = self._get_logged_rows(source, key)
         logged = logged[(logged["run_id"] == run_id) & (only is None or logged["step"] == only)]
         by_step = {}
         for step, value in zip(logged["step"].tolist(), logged["value"].tolist(), strict=True):
-            results = self._at(source, run_id, key, step)
+            results = self._read_step_results(source, run_id, key, step)
             if results is not None and len(results) and reproduces(float(results.mean()), value):
                 by_step[step] = results
         return dict(sorted(by_step.items()))
 
-    def _at(self, source: int, run_id: str, key: str, step: int) -> pd.Series[float] | None:
-        if read := self._tables(source, run_id, PROBLEMS).get(step):
-            rows = read()[read()["key"] == key]
+    def _read_step_results(self, source: int, run_id: str, key: str, step: int) -> pd.Series[float] | None:
+        if read_table := self._get_table_readers(source, run_id, PROBLEMS).get(step):
+            rows = read_table()[read_table()["key"] == key]
             return _series(rows, rows["value"])
-        named = SET_ACCURACY.fullmatch(key)
-        if named and (read := self._tables(source, run_id, _FOLDERS[named["when"]]).get(step)):
-            k = int(named["k"]) if named["kind"] == "pass" else 1
-            if named["set"] == keys.VAL_ALL and is_mean_of_sets(self._sources[source], run_id):
-                sets = read().groupby("split_set", observed=True)
+        match = SET_ACCURACY.fullmatch(key)
+        if match and (read_table := self._get_table_readers(source, run_id, _FOLDERS[match["when"]]).get(step)):
+            k = int(match["k"]) if match["kind"] == "pass" else 1
+            if match["set"] == keys.VAL_ALL and is_mean_of_sets(self._sources[source], run_id):
+                sets = read_table().groupby("split_set", observed=True)
                 return _weighted({str(name): {step: _accuracies(rows, k)} for name, rows in sets})[step]
-            return _accuracies(_in_set(read(), named["set"]), k)
+            return _accuracies(_in_set(read_table(), match["set"]), k)
         return None
 
     def _find_source(self, run_id: str) -> int | None:
-        return next((at for at, each in enumerate(self._sources) if each.runs["run_id"].eq(run_id).any()), None)
+        return next(
+            (index for index, source in enumerate(self._sources) if source.runs["run_id"].eq(run_id).any()), None
+        )
 
     def _find_logged(self, source: int, key: str) -> pd.DataFrame:
         metrics = self._sources[source].metrics
@@ -104,8 +112,10 @@ def _in_set(rows: pd.DataFrame, name: str) -> pd.DataFrame:
     """The rows of a held-out set or a level of difficulty, by its name in a key."""
     if name == keys.VAL_ALL:
         return rows
-    column, named = ("difficulty", keys.level) if name.startswith(keys.LEVEL) else ("split_set", keys.own_set)
-    return rows[rows[column].isin([it for it in rows[column].dropna().unique() if keys.accepted(named(it)) == name])]
+    column, make_key = ("difficulty", keys.level) if name.startswith(keys.LEVEL) else ("split_set", keys.own_set)
+    return rows[
+        rows[column].isin([value for value in rows[column].dropna().unique() if keys.accepted(make_key(value)) == name])
+    ]
 
 
 def _accuracies(rows: pd.DataFrame, k: int) -> pd.Series[float]:
@@ -125,7 +135,9 @@ def _weighted(parts: dict[str, dict[int, pd.Series[float]]]) -> dict[int, pd.Ser
     """The problems of all benchmarks, weighted so that each benchmark has the same share of their mean."""
     by_step = {}
     for step in sorted(set.intersection(*map(set, parts.values()))):
-        size = sum(len(each[step]) for each in parts.values()) / len(parts)
-        weighted = [(each[step] * size / len(each[step])).add_prefix(f"{name}/") for name, each in parts.items()]
+        size = sum(len(results[step]) for results in parts.values()) / len(parts)
+        weighted = [
+            (results[step] * size / len(results[step])).add_prefix(f"{name}/") for name, results in parts.items()
+        ]
         by_step[step] = pd.concat(weighted)
     return by_step

@@ -68,7 +68,7 @@ def _of_metric(histories: Histories, endpoint: Endpoint, groups: Sequence[Sequen
                 if omitted := len(separate[run].steps) - len(shared):
                     value, last = _measured_at(endpoint, *curves[run], shared)
                     measured[run] = Measurement(value, shared, omitted, last)
-    return {run: each for run, each in measured.items() if not isnan(each.value)}
+    return {run: measurement for run, measurement in measured.items() if not isnan(measurement.value)}
 
 
 def _measured_separately(
@@ -76,21 +76,21 @@ def _measured_separately(
 ) -> tuple[dict[str, Measurement], dict[str, tuple[Curves, int]]]:
     """The measurement of each run at all of its steps, and its curves with its row in them."""
     values = histories.values(endpoint).tolist()
-    whole = histories.logged(endpoint.key, whole=True)
-    is_single = ((~np.isnan(whole.values)).sum(axis=1) == 1) & ~histories.stopped.to_numpy()
-    ends = whole.ends
+    full_curves = histories.logged(endpoint.key, whole=True)
+    is_single = ((~np.isnan(full_curves.values)).sum(axis=1) == 1) & ~histories.stopped.to_numpy()
+    ends = full_curves.ends
     measured = {}
-    places = {}
+    curve_rows = {}
     for rows, curves in histories.curves(endpoint):
         used = ~np.isnan(curves.values) & (WINDOWS[endpoint.measure](curves) if endpoint.measure in WINDOWS else True)
         last_values = _find_last_values(curves.values, used).tolist()
-        for at, row in enumerate(rows.tolist()):
+        for index, row in enumerate(rows.tolist()):
             if not isnan(values[row]):
-                steps = ends[[row]] if is_single[row] else curves.steps[used[at]]  # `Histories` moves final results
+                steps = ends[[row]] if is_single[row] else curves.steps[used[index]]  # `Histories` moves final results
                 run = histories.run_ids[row]
-                measured[run] = Measurement(values[row], steps, 0, last_values[at])
-                places[run] = (curves, at)
-    return measured, places
+                measured[run] = Measurement(values[row], steps, 0, last_values[index])
+                curve_rows[run] = (curves, index)
+    return measured, curve_rows
 
 
 def _find_last_values(values: Array, used: Mask) -> Array:

@@ -30,7 +30,7 @@ def spending(runs: Runs, x: XAxis) -> pd.DataFrame:
 
 
 def by_step(runs: Runs, key: str) -> pd.DataFrame:
-    """One row per step, one column per run. Plain arrays take half the time of a pivot."""
+    """The metric `key` as a table [steps, runs]. Plain arrays take half the time of a pandas pivot."""
     run, step, value = runs.values_of(key)
     row, steps = pd.factorize(step, sort=True)
     column, run_codes = pd.factorize(run, sort=True)

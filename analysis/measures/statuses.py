@@ -78,7 +78,7 @@ def _find_statuses(histories: Histories) -> dict[str, Status]:
 
 def statuses(histories: Histories, endpoint: Endpoint) -> dict[str, Status]:
     """The status of each run for this endpoint, by run_id. A run can be complete, and still lack one metric."""
-    return {run: each.status for run, each in endings(histories, endpoint).items()}
+    return {run: ending.status for run, ending in endings(histories, endpoint).items()}
 
 
 def endings(histories: Histories, endpoint: Endpoint, everywhere: bool = False) -> dict[str, Ending]:
@@ -93,13 +93,13 @@ def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict
     horizon = histories.horizon_of(endpoint.key)
     steps = metric.steps.astype(float)
     last = metric.ends
-    lacking = _lacking(histories, horizon, steps, ~np.isnan(metric.values))
+    is_missing = _lacking(histories, horizon, steps, ~np.isnan(metric.values))
     window = _windows(endpoint, steps, horizon, everywhere)
     is_imported = histories.is_imported.to_numpy()
     complete = status == Status.complete
     is_minrl = ~(histories.is_custom.to_numpy() | is_imported)
     # minrl's trainer reports its own failures, and leaves out metrics that a step cannot measure.
-    is_cut = (lacking & (steps > last[:, None])).any(axis=1) & (endpoint.is_share | ~is_minrl)
+    is_cut = (is_missing & (steps > last[:, None])).any(axis=1) & (endpoint.is_share | ~is_minrl)
     if is_imported.any() and len(set(histories.length)) > 1:
         # The horizon is the end of one run. Others may evaluate at other steps, or count from another one.
         is_cut &= histories.logged(endpoint.key, whole=True).ends < NEARLY * horizon
@@ -110,13 +110,13 @@ def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict
         Status.no_value: last < 0,
         Status.not_evaluated: (last < 0) & is_optional,
     }
-    for new, where in changes.items():
-        status[complete & where] = new
+    for new_status, applies in changes.items():
+        status[complete & applies] = new_status
     step = np.where(complete & (last >= 0), last, histories.last.to_numpy())
-    is_through = (step >= np.where(window, steps, 0.0).max(axis=1, initial=0.0)) & (last >= 0)
+    covers_window = (step >= np.where(window, steps, 0.0).max(axis=1, initial=0.0)) & (last >= 0)
     failed = np.array([run_status in FAILED for run_status in status], dtype=bool)
-    failed &= ~(is_through & (endpoint.measure is early and not everywhere))
-    gaps = complete & (lacking & window).any(axis=1)
+    failed &= ~(covers_window & (endpoint.measure is early and not everywhere))
+    gaps = complete & (is_missing & window).any(axis=1)
     last_steps = [None if isnan(number) else int(number) for number in step.tolist()]
     by_row = map(Ending, map(Status, status), last_steps, failed.tolist(), gaps.tolist())
     return dict(zip(histories.run_ids, by_row, strict=True))
@@ -134,23 +134,23 @@ def _windows(endpoint: Endpoint, steps: Array, horizon: Ints, everywhere: bool) 
 def _lacking(histories: Histories, horizon: Ints, steps: Array, logged: Mask) -> Mask:
     """Where a run should have logged a value, and has not [runs, steps].
 
-    Variants may be evaluated at different intervals. So a value is due only if half of the point's runs have it, if one
+    Variants may be evaluated at different intervals. So a value is due only if half of the cell's runs have it, if one
     of them has it at the last step, or if any run has it at a step that continues this run's own interval.
     """
-    lacking = np.zeros_like(logged)
+    is_missing = np.zeros_like(logged)
     if logged.all():
-        return lacking
-    points = histories.points
-    anywhere = {length: logged[horizon == length].any(axis=0) for length in np.unique(horizon)}
+        return is_missing
+    cells = histories.points
+    logged_by_any = {length: logged[horizon == length].any(axis=0) for length in np.unique(horizon)}
     shares: dict[object, Array] = {}
     for run in np.flatnonzero(~logged.all(axis=1)):
-        if points[run] not in shares:
-            shares[points[run]] = logged[points == points[run]].mean(axis=0)
-        share = shares[points[run]]
-        usual = (share >= 0.5) | ((share > 0) & (steps == horizon[run]))
-        due = usual | (anywhere[horizon[run]] & _continuing(steps, steps[logged[run]]))
-        lacking[run] = due & ~logged[run] & (steps <= horizon[run])
-    return lacking
+        if cells[run] not in shares:
+            shares[cells[run]] = logged[cells == cells[run]].mean(axis=0)
+        share = shares[cells[run]]
+        logged_by_peers = (share >= 0.5) | ((share > 0) & (steps == horizon[run]))
+        due = logged_by_peers | (logged_by_any[horizon[run]] & _continuing(steps, steps[logged[run]]))
+        is_missing[run] = due & ~logged[run] & (steps <= horizon[run])
+    return is_missing
 
 
 def _continuing(steps: Array, logged: Array) -> Mask:
@@ -166,21 +166,23 @@ def _continuing(steps: Array, logged: Array) -> Mask:
 def counted(statuses: Iterable[str]) -> str:
     """``2 diverged, 1 missing`` for these statuses; "" if all are complete."""
     counts = Counter(statuses)
-    return ", ".join(f"{counts[each]} {each}" for each in Status if counts[each] and each is not Status.complete)
+    return ", ".join(
+        f"{counts[status]} {status}" for status in Status if counts[status] and status is not Status.complete
+    )
 
 
 def marks(runs: Runs, endpoint: Endpoint | None = None) -> dict[str, str]:
-    """`counted` for each point that has a run which is not complete, or a missing trial."""
+    """A text such as ``2 diverged`` for each grid cell with an incomplete run or a missing trial."""
     histories = Histories(runs)
     by_run = run_statuses(histories) if endpoint is None else statuses(histories, endpoint)
-    by_point: dict[str, list[str]] = {}
-    for point, status in zip(runs.runs["point"], by_run.values(), strict=True):
-        by_point.setdefault(str(point), []).append(status)
+    by_cell: dict[str, list[str]] = {}
+    for cell, status in zip(runs.runs["point"], by_run.values(), strict=True):
+        by_cell.setdefault(str(cell), []).append(status)
     for trial in runs.missing:
-        by_point.setdefault(planned_point(runs, trial["variant"], trial["axes"]), []).append(Status.missing)
-    return {point: mark for point, each in by_point.items() if (mark := counted(each))}
+        by_cell.setdefault(planned_point(runs, trial["variant"], trial["axes"]), []).append(Status.missing)
+    return {cell: mark for cell, cell_statuses in by_cell.items() if (mark := counted(cell_statuses))}
 
 
 def planned_point(runs: Runs, variant: str, axes: dict[str, object]) -> str:
-    """The point that a planned trial would have among these runs."""
+    """The name of the grid cell that a planned trial would have among these runs."""
     return point_name(variant, {name: axes[name] for name in runs.axes if name in axes and name != BASE_SEED})

@@ -58,8 +58,8 @@ BUDGETS: Mapping[str, XAxis] = {
 }
 
 
-def budget_named(name: str, place: str = "budget") -> XAxis:
-    """The budget with this name of `BUDGETS` or `XAxis`. Raises `ConfigError`, which begins with `place`."""
+def budget_named(name: str, error_prefix: str = "budget") -> XAxis:
+    """The budget with this name of `BUDGETS` or `XAxis`. Raises `ConfigError`, which begins with `error_prefix`."""
     if name in BUDGETS or name in list(XAxis):
         return BUDGETS.get(name) or XAxis(name)
-    raise ConfigError(f"{place} {name!r} must be one of {', '.join(BUDGETS)}")
+    raise ConfigError(f"{error_prefix} {name!r} must be one of {', '.join(BUDGETS)}")

@@ -44,12 +44,15 @@ def draw(
     variants: Sequence[str] | None,
     against: str | None,
     x: XAxis,
-    at: Mapping[str, Any],
+    axis_values: Mapping[str, Any],
     metrics: Sequence[str],
     accept_differences: bool,
 ) -> DrawnFigures:
-    """Raises `ConfigError` for an unknown variant, setting or metric, and for runs that cannot be compared."""
-    runs = slices.at(runs, at) if at else runs
+    """Selects the runs and draws all their figures.
+
+    Raises `ConfigError` for an unknown variant, setting or metric, and for runs that cannot be compared.
+    """
+    runs = slices.at(runs, axis_values) if axis_values else runs
     against = against and find_variant([runs], against)
     labels = find_variants([runs], variants)
     if labels is not None:
@@ -57,14 +60,14 @@ def draw(
             raise ConfigError(f"--against {against} is not among --variants {','.join(labels)}: add it there")
         runs = runs.select(labels)
     check_comparable(runs, studied([runs]), accept_differences)
-    extra = [metric_panels(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
+    metric_drawings = [metric_panels(runs, x, [find_metric(runs, name) for name in metrics])] if metrics else []
     [runs] = as_chosen([runs], None, metrics, accept_differences)
-    drawings, left_out = draw_all(runs, x, against=against)
-    return DrawnFigures(runs, x, against, [*drawings, *extra], left_out)
+    drawings, skip_reasons = draw_all(runs, x, against=against)
+    return DrawnFigures(runs, x, against, [*drawings, *metric_drawings], skip_reasons)
 
 
 def folders_of(sweeps: Sequence[Runs], runs_dir: Path, out: Path | None) -> list[Path]:
-    """The output folder of each. Figures of an archive do not overwrite those of a sweep with the same name."""
+    """Returns a folder for each sweep. An archive's figures do not overwrite those of a sweep with the same name."""
     folders = []
     for runs in sweeps:
         archive = [Path(runs.source).stem] if runs.source.endswith(".zip") and not is_imported(runs) else []
@@ -89,9 +92,14 @@ def write(drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int 
         formats = [*formats, "pdf"]
     pictures = list(dict.fromkeys(formats)) if formats and browser() is not None else []
     suffix = "" if drawn.x is XAxis.step else f"_by_{drawn.x}"
-    unfit: dict[str, list[str]] = {}
+    figures_by_size_note: dict[str, list[str]] = {}
     files = write_drawings(
-        drawings, folder, suffix, pictures, width, lambda name, text: unfit.setdefault(text, []).append(name)
+        drawings,
+        folder,
+        suffix,
+        pictures,
+        width,
+        lambda name, text: figures_by_size_note.setdefault(text, []).append(name),
     )
     markdown, table = late_report(runs)
     against = drawn.against if drawn.against in set(runs.runs["variant"]) else None
@@ -112,6 +120,6 @@ def write(drawn: DrawnFigures, folder: Path, formats: Sequence[str], width: int 
         "findings": {drawing.name: drawing.heading.finding for drawing in drawings},
         "pictures": pictures,
         "files": [str(file) for file in (*files, *(folder / name for name in tables))],
-        "notes": [f"{', '.join(names)}: {text}" for text, names in unfit.items()],
+        "notes": [f"{', '.join(names)}: {text}" for text, names in figures_by_size_note.items()],
         "left_out": dict(drawn.left_out),
     }

@@ -17,20 +17,20 @@ def check_files(files: Mapping[str, Path], sources: Collection[str] = (), prefix
 
     files: by a key of `ENDINGS`. prefix: of these keys in messages, such as ``--``.
     """
-    taken = {os.path.realpath(os.path.expanduser(each)): "a source of the comparison" for each in sources}
+    used_paths = {os.path.realpath(os.path.expanduser(source)): "a source of the comparison" for source in sources}
     for kind, path in files.items():
-        named = f"{prefix}{kind} {str(path)!r}"
+        label = f"{prefix}{kind} {str(path)!r}"
         if path.is_dir():
-            raise ConfigError(f"{named} is a folder or an empty name: give the name of a file")
+            raise ConfigError(f"{label} is a folder or an empty name: give the name of a file")
         if path.suffix.lower() not in ENDINGS[kind] and not (kind == "summary" and is_appended(path)):
-            raise ConfigError(f"{named} must end in {' or '.join(ENDINGS[kind])}")
-        if (place := os.path.realpath(path)) in taken:
-            raise ConfigError(f"{named} is also {taken[place]}: give another name")
-        taken[place] = f"the file of {prefix}{kind}"
-        folder = next(each for each in path.absolute().parents if each.exists())
-        changed = path if kind == "summary" and is_appended(path) and path.exists() else folder
-        if not folder.is_dir() or not os.access(changed, os.W_OK):
-            raise ConfigError(f"{named} cannot be written to {str(changed)!r}: choose another place")
+            raise ConfigError(f"{label} must end in {' or '.join(ENDINGS[kind])}")
+        if (real_path := os.path.realpath(path)) in used_paths:
+            raise ConfigError(f"{label} is also {used_paths[real_path]}: give another name")
+        used_paths[real_path] = f"the file of {prefix}{kind}"
+        folder = next(parent for parent in path.absolute().parents if parent.exists())
+        write_target = path if kind == "summary" and is_appended(path) and path.exists() else folder
+        if not folder.is_dir() or not os.access(write_target, os.W_OK):
+            raise ConfigError(f"{label} cannot be written to {str(write_target)!r}: choose another place")
 
 
 def is_appended(path: Path) -> bool:
@@ -39,7 +39,7 @@ def is_appended(path: Path) -> bool:
 
 
 def write_file(kind: str, path: Path, text: str) -> None:
-    """kind: a key of `ENDINGS`."""
+    """Replaces the file, or appends to it if it is a CI summary. `kind` is table, methods or summary."""
     if kind != "summary" or not is_appended(path):
         write_atomically(path, text)
         return

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import textwrap
 from collections.abc import Iterator, Sequence
@@ -21,7 +22,7 @@ _HEADING, _NAME = 14, 18  # characters in a line
 
 def as_markdown(table: PaperTable) -> str:
     """The table, and its caption below it."""
-    head = [_text(each) for each in ("Variant", table.counted, *table.headings)]
+    head = [_text(heading) for heading in ("Variant", table.counted, *table.headings)]
     rows: list[list[TextCell]] = [
         [Styled(for_github(row.name) + _raised(row.marks), "markdown"), row.count, *map(_markdown_cell, row.cells)]
         for row in table.rows
@@ -43,68 +44,69 @@ def _raised(marks: str) -> str:
 
 
 def _markdown_cell(cell: TableCell) -> tuple[str | Styled, ...]:
-    level = cell.level + (f" ({cell.spread})" if cell.spread else "")
+    mean = cell.level + (f" ({cell.spread})" if cell.spread else "")
     difference = cell.difference + (f"&nbsp;{PLUS_MINUS}&nbsp;{cell.half}" if cell.half else "") + _raised(cell.marks)
-    lines = [Styled(line, "markdown") for line in (level, difference) if line]
+    lines = [Styled(line, "markdown") for line in (mean, difference) if line]
     return tuple(part for line in lines for part in (BREAK, line))[1:] or (DASH,)
 
 
 def as_latex(table: PaperTable, label: str) -> str:
     """A float with the label ``tab:LABEL``. It shrinks only if it is wider than the text."""
-    kind = "table" if len(table.headings) <= _NARROW else "table*"
+    environment = "table" if len(table.headings) <= _NARROW else "table*"
     parts = list(_parts(table))
-    size = "footnotesize" if len(table.rows) * len(parts) <= _TALL else "scriptsize"
+    font_size = "footnotesize" if len(table.rows) * len(parts) <= _TALL else "scriptsize"
     footnotes = [f"{_superscript(letter)}{for_latex(text)}" for letter, text in table.footnotes.items()]
     lines = [
         r"% Needs \usepackage{booktabs,graphicx}",
-        rf"\begin{{{kind}}}[tp]",
+        rf"\begin{{{environment}}}[tp]",
         r"\centering",
         rf"\caption{{{' '.join([for_latex(table.caption), *footnotes])}}}",
         rf"\label{{tab:{re.sub('[^A-Za-z0-9_-]+', '-', label)}}}",
-        rf"\smallskip\{size}\setlength{{\tabcolsep}}{{5pt}}",
+        rf"\smallskip\{font_size}\setlength{{\tabcolsep}}{{5pt}}",
         "\n\\par\\medskip\n".join("\n".join(_tabular(part)) for part in parts),
-        rf"\end{{{kind}}}",
+        rf"\end{{{environment}}}",
     ]
     return with_definitions("\n".join(lines) + "\n")
 
 
 def _parts(table: PaperTable) -> Iterator[PaperTable]:
     """As few tables as possible, with about equally many columns."""
-    columns = len(table.headings)
-    size = -(-columns // -(-columns // MOST_COLUMNS))
-    for at in range(0, columns, size):
-        rows = [replace(row, cells=row.cells[at : at + size]) for row in table.rows]
-        yield replace(table, headings=table.headings[at : at + size], rows=rows)
+    num_columns = len(table.headings)
+    num_tables = math.ceil(num_columns / MOST_COLUMNS)
+    columns_per_table = math.ceil(num_columns / num_tables)
+    for start in range(0, num_columns, columns_per_table):
+        rows = [replace(row, cells=row.cells[start : start + columns_per_table]) for row in table.rows]
+        yield replace(table, headings=table.headings[start : start + columns_per_table], rows=rows)
 
 
 def _tabular(table: PaperTable) -> Iterator[str]:
-    """Differences are below their levels, or next to them if there is only one endpoint."""
-    has_levels = any(cell.level for row in table.rows for cell in row.cells)
-    is_stacked = has_levels and len(table.headings) > 1
+    """Yields the lines of a tabular. Differences are below their means, or next to them with only one endpoint."""
+    has_means = any(cell.level for row in table.rows for cell in row.cells)
+    is_stacked = has_means and len(table.headings) > 1
     headings = list(table.headings)
-    if has_levels and not is_stacked:
+    if has_means and not is_stacked:
         headings.append("Difference")
     yield r"\resizebox{\ifdim\width>\linewidth\linewidth\else\width\fi}{!}{%"
     yield rf"\begin{{tabular}}{{@{{}}lc{'r' * len(headings)}}}"
     yield r"\toprule"
     yield _line(["Variant", table.counted, *map(_heading, headings)])
     yield r"\midrule"
-    for at, row in enumerate(table.rows):
+    for index, row in enumerate(table.rows):
         if is_stacked:
-            if at > 0:
+            if index > 0:
                 yield r"\addlinespace[2pt]"
             yield from _stacked(row)
         else:
-            levels = [_level(cell) for cell in row.cells] if has_levels else []
-            placeholder = "" if has_levels else "--"
+            means = [_level(cell) for cell in row.cells] if has_means else []
+            placeholder = "" if has_means else "--"
             differences = [_difference(cell) or placeholder for cell in row.cells]
-            yield _line([for_latex(row.name) + _superscript(row.marks), for_latex(row.count), *levels, *differences])
+            yield _line([for_latex(row.name) + _superscript(row.marks), for_latex(row.count), *means, *differences])
     yield r"\bottomrule"
     yield r"\end{tabular}}"
 
 
 def _stacked(row: TableRow) -> Iterator[str]:
-    """A long name continues in the line of the differences."""
+    """Yields a line of means and a line of differences. A long name continues in the second line."""
     first, *rest = _wrapped(row.name, max(_NAME, len(row.name) // 2 + 3))
     upper = for_latex(first)
     lower = ""

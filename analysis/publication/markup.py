@@ -16,8 +16,8 @@ _LINKED = re.compile(
 _BLOCK = re.compile(r"^(\d+(?=[.)](?: |$))|(?=#|[-+]+(?: |$)))")  # starts a list, a heading or a rule
 
 _ASCII = {
-    **{each: f"\\{each}" for each in "_%&#${}"},
-    **{each: f"{{{each}}}" for each in "[]*"},  # after \\ they would be its arguments
+    **{char: f"\\{char}" for char in "_%&#${}"},
+    **{char: f"{{{char}}}" for char in "[]*"},  # after \\ they would be its arguments
     "\\": r"\textbackslash{}",
     "^": r"\textasciicircum{}",
     "~": r"\textasciitilde{}",
@@ -49,8 +49,8 @@ _MATH = {
 }
 _COMMANDS = {
     **_ASCII,
-    **{each: f"\\{name}{{}}" for each, name in _LETTERS.items()},
-    **{each: f"$\\{name}$" for each, name in _MATH.items()},
+    **{char: f"\\{name}{{}}" for char, name in _LETTERS.items()},
+    **{char: f"$\\{name}$" for char, name in _MATH.items()},
     "\N{MINUS SIGN}": "$-$",
     "\N{EN DASH}": "--{}",
     "\N{EM DASH}": "---{}",
@@ -65,23 +65,23 @@ _DEFINITION = (
 
 
 def for_github(text: str) -> str:
-    """Like `for_markdown`. The text also cannot start a list, a formula or a link, or mention a user."""
+    """Escapes Markdown, and keeps the text from starting a list, a formula or a link, or mentioning a user."""
     escaped = _LINKED.sub(r"\g<0><!-- -->", for_markdown(text)).replace("$", r"<span>\$</span>")
     return _BLOCK.sub(r"\1\\", escaped, count=1)
 
 
 def for_latex(text: str) -> str:
-    """Text for a cell, a caption or a paragraph. It needs no package, but pass the whole file to `with_definitions`."""
-    plain = unicodedata.normalize("NFC", escape_controls(" ".join(text.split())))
-    written = [
-        (each, f"{each}{{}}" if each == after and each in _LIGATURE else _character(each))
-        for each, after in zip(plain, f"{plain[1:]} ", strict=False)
+    """Escapes text for LaTeX. It needs no package, but pass the whole file to `prepend_latex_macros`."""
+    normalized = unicodedata.normalize("NFC", escape_controls(" ".join(text.split())))
+    translations = [
+        (char, f"{char}{{}}" if char == next_char and char in _LIGATURE else _character(char))
+        for char, next_char in zip(normalized, f"{normalized[1:]} ", strict=False)
     ]
     parts = []
-    for has_command, group in groupby(written, key=lambda pair: bool(pair[1])):
+    for has_command, group in groupby(translations, key=lambda pair: bool(pair[1])):
         characters, commands = zip(*group, strict=True)
-        points = " ".join(f"U+{ord(each):04X}" for each in characters)
-        parts.append("".join(commands) if has_command else f"{UNICODE}{{{''.join(characters)}}}{{[{points}]}}")
+        code_points = " ".join(f"U+{ord(char):04X}" for char in characters)
+        parts.append("".join(commands) if has_command else f"{UNICODE}{{{''.join(characters)}}}{{[{code_points}]}}")
     return "".join(parts)
 
 
@@ -95,5 +95,5 @@ def _character(character: str) -> str:
 
 
 def with_definitions(latex: str) -> str:
-    """The content of a file, after the definition of the command that `for_latex` has used in it."""
+    """Prepends the definition of the macro for Unicode letters, if the text uses it."""
     return f"{_DEFINITION}\n{latex}" if UNICODE in latex else latex

@@ -50,8 +50,8 @@ _OF_EVALUATIONS = {"accuracy": "{}", "shots": "{}-shot", "limit": "limit {}"}  #
 
 def methods_of(results: Results) -> str:
     """The paragraph as plain text. Raises `ConfigError` if no variant can be compared with the baseline."""
-    parts = (_design, _seeds, _budget, _endpoints, _tests, _tuning, _failures, _cautions, _not_recorded)
-    return " ".join(text for part in parts for text in part(results))
+    sections = (_design, _seeds, _budget, _endpoints, _tests, _tuning, _failures, _cautions, _not_recorded)
+    return " ".join(text for describe_section in sections for text in describe_section(results))
 
 
 def _trained(results: Results) -> pd.DataFrame:
@@ -91,16 +91,16 @@ def _values(table: pd.DataFrame, key: str) -> str:
 def _design(results: Results) -> Iterator[str]:
     comparisons = results.comparisons
     names = results.names
-    native = _trained_by_minrl(results)
+    minrl_runs = _trained_by_minrl(results)
     others = [variant for variant in names if variant != results.against]
     yield f"We compared {_named(results, others)} with the baseline {names[results.against]}."
     if results.untrained is not None:
         yield f"The variant {names[results.untrained]} is the untrained model."
-    if further := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - set(names):
-        yield f"This comparison leaves out {plural(len(further), 'other variant')} of the study."
-    used = [f"the {name} {text}" for name in ("model", "task") if (text := _described(native, name))]
+    if omitted := {str(name) for runs in comparisons.sources for name in runs.runs["variant"]} - set(names):
+        yield f"This comparison leaves out {plural(len(omitted), 'other variant')} of the study."
+    used = [f"the {name} {text}" for name in ("model", "task") if (text := _described(minrl_runs, name))]
     if used:
-        yield f"{_subject(results, native)} used {', and '.join(used)}."
+        yield f"{_subject(results, minrl_runs)} used {', and '.join(used)}."
     table, histories = _trained(results), comparisons.histories
     origins = {"used a custom trainer": histories.is_custom, "was imported from files": histories.is_imported}
     for origin, has_origin in origins.items():
@@ -123,37 +123,41 @@ def _seeds(results: Results) -> Iterator[str]:
     for variant, rows in table.groupby("variant", sort=False):
         seeds = set(map(int, rows["seed"]))
         noun = "seeds" if len(seeds) > 1 else "seed"
-        named = "" if seedless & set(rows.index) else f" ({noun} {seed_range(seeds)})"
-        groups.setdefault(plural(len(rows), "run") + named, []).append(str(variant))
+        seed_note = "" if seedless & set(rows.index) else f" ({noun} {seed_range(seeds)})"
+        groups.setdefault(plural(len(rows), "run") + seed_note, []).append(str(variant))
     if len(groups) == 1 and len(next(iter(groups.values()))) == len(set(results.names) - {results.untrained}):
         yield f"{_each_variant(results).capitalize()} has {next(iter(groups))}."
     else:
         counts = []
         for count, variants in groups.items():
-            of = "of each of" if len(variants) > 1 else "of"
-            counts.append(f"{count} {of} {_named(results, variants)}")
+            preposition = "of each of" if len(variants) > 1 else "of"
+            counts.append(f"{count} {preposition} {_named(results, variants)}")
         yield f"The study has {'; '.join(counts)}."
-    if _values(_trained_by_minrl(results), BASE_SEED) and (number := len(bases(runs))) != 1:
-        start = "Each seed has its own base model" if own_bases(runs) else f"The runs start from {number} base models"
-        is_general = own_bases(runs) or number >= MANY_BASES
+    if _values(_trained_by_minrl(results), BASE_SEED) and (num_bases := len(bases(runs))) != 1:
+        start = (
+            "Each seed has its own base model" if own_bases(runs) else f"The runs start from {num_bases} base models"
+        )
+        is_general = own_bases(runs) or num_bases >= MANY_BASES
         scope = "base models that are trained the same way" if is_general else "these models"
         yield f"{start}. Paired runs share their base model, and intervals apply to {scope}."
 
 
 def _budget(results: Results) -> Iterator[str]:
     comparisons = results.comparisons
-    native = _trained_by_minrl(results)
-    if steps := _values(native, "trainer.steps"):
-        prompts, responses = (_values(native, key) for key in ("rollout.prompts_per_step", "rollout.n"))
+    minrl_runs = _trained_by_minrl(results)
+    if steps := _values(minrl_runs, "trainer.steps"):
+        prompts, responses = (_values(minrl_runs, key) for key in ("rollout.prompts_per_step", "rollout.n"))
         batch = ""
         if prompts and responses:
             batch = f", with {prompts} prompts per step and {responses} responses per prompt"
         varies = ", depending on its settings" if " or " in steps + batch else ""
-        yield f"{_subject(results, native)} had a budget of {steps} training steps{batch}{varies}."
-        if "algorithm.rejected" in native and len(dynamic := native[native["algorithm.rejected"] == "resample"]):
-            yield f"Dynamic sampling adds further prompts for {_named(results, dynamic['variant'])}."
-        yield from _tokens(comparisons.runs, native)
-    others = _trained(results).drop(index=native.index)
+        yield f"{_subject(results, minrl_runs)} had a budget of {steps} training steps{batch}{varies}."
+        if "algorithm.rejected" in minrl_runs and len(
+            dynamic := minrl_runs[minrl_runs["algorithm.rejected"] == "resample"]
+        ):
+            yield f"Dynamic sampling resamples prompts for {_named(results, dynamic['variant'])}."
+        yield from _tokens(comparisons.runs, minrl_runs)
+    others = _trained(results).drop(index=minrl_runs.index)
     if len(others) and not comparisons.runs.has_one_step:
         last = comparisons.histories.last[others.index].dropna()
         if len(last):
@@ -165,8 +169,8 @@ def _budget(results: Results) -> Iterator[str]:
         )
 
 
-def _tokens(runs: Runs, native: pd.DataFrame) -> Iterator[str]:
-    spent = by_step(runs, keys.PERF_GENERATED_TOKENS).max().reindex(native.index)
+def _tokens(runs: Runs, minrl_runs: pd.DataFrame) -> Iterator[str]:
+    spent = by_step(runs, keys.PERF_GENERATED_TOKENS).max().reindex(minrl_runs.index)
     if spent.notna().all():
         yield f"A run generated {_span(spent, ',')} tokens in training."
 
@@ -190,23 +194,23 @@ def _endpoints(results: Results) -> Iterator[str]:
         verb = "also report" if main else "report"
         yield f"We {verb} {listed(_endpoint(results, column) for column in others)}."
     if has_mean:
-        named = listed(_benchmark(results, name) for name in comparisons.benchmarks)
-        yield f"The benchmarks are {named}. Each has the same weight in the mean."
+        benchmark_list = listed(_benchmark(results, name) for name in comparisons.benchmarks)
+        yield f"The benchmarks are {benchmark_list}. Each has the same weight in the mean."
     yield from _evaluation(results, (main or columns)[0])
     if sample := describe_scored_sample(comparisons.runs):
         yield f"Entropy and KL during training were measured on {sample}."
-    of = "steps" if comparisons.budget is XAxis.step else "budget"
+    budget_name = "steps" if comparisons.budget is XAxis.step else "budget"
     for word, quarter in ((EARLY, "first"), (LATE, "last")):
         if any(difference.definition.when == word for difference in results.differences):
-            yield f"{word.capitalize()} values are means over the {quarter} quarter of the {of}."
+            yield f"{word.capitalize()} values are means over the {quarter} quarter of the {budget_name}."
 
 
 def _endpoint(results: Results, column: Column) -> str:
-    """The description, with the name that another tool has logged it under."""
+    """Describes an endpoint, with the name that another tool logged it under."""
     comparisons = results.comparisons
     measured = comparisons.measured(column.endpoint)
     key = full_key(measured.key, comparisons.runs.logged)
-    logged = [theirs for theirs, ours in comparisons.names.items() if ours == key != theirs]
+    logged = [logged_name for logged_name, minrl_key in comparisons.names.items() if minrl_key == key != logged_name]
     text = f"the metric {key}" if measured.words == key else f"the {measured.words}"
     if logged:
         text += f" (logged as {listed(logged, 'or')})"
@@ -221,27 +225,27 @@ def _benchmark(results: Results, name: str) -> str:
 
 def _evaluation(results: Results, column: Column) -> Iterator[str]:
     """The size of the evaluation, which only minrl's trainer records."""
-    runs, native = results.comparisons.runs, _trained_by_minrl(results)
+    runs, minrl_runs = results.comparisons.runs, _trained_by_minrl(results)
     key = full_key(results.comparisons.measured(column.endpoint).key, runs.logged)
     match = re.fullmatch(rf"\w+/{keys.VAL_ALL}/\w+_at_(\d+)", key)
-    if match is None or len(native) < len(_trained(results)):
+    if match is None or len(minrl_runs) < len(_trained(results)):
         return
     is_final = key.startswith(keys.AFTER_TRAINING)
     if is_final:
-        native = native.assign(heldout=runs.final_problems.reindex(native.index)).dropna(subset="heldout")
-    problems = f"each of {n} held-out problems" if (n := _values(native, "heldout")) else "each held-out problem"
+        minrl_runs = minrl_runs.assign(heldout=runs.final_problems.reindex(minrl_runs.index)).dropna(subset="heldout")
+    problems = f"each of {n} held-out problems" if (n := _values(minrl_runs, "heldout")) else "each held-out problem"
     when = "The evaluation after training" if is_final else "Each evaluation during training"
     yield f"{when} sampled {plural(int(match[1]), 'response')} to {problems}."
 
 
 def _tests(results: Results) -> Iterator[str]:
-    compared = [each for each in results.differences if each.n and each.untested is None]
+    compared = [difference for difference in results.differences if difference.n and difference.untested is None]
     groups: dict[Method, list[PairedDifference]] = {}
-    for each in compared:
-        groups.setdefault(each.method, []).append(each)
+    for difference in compared:
+        groups.setdefault(difference.method, []).append(difference)
     for method, members in groups.items():
         yield sentence(f"{_where(results, members, compared) if len(groups) > 1 else ''}{_METHODS[method]}")
-    if any(each.is_tested for each in compared):
+    if any(difference.is_tested for difference in compared):
         yield f"We call a difference significant at the 5% level{correction(results)}."
         looks = results.comparisons.looks.sizes
         yield "Confidence intervals have a level of 95%, and are not corrected for multiple comparisons."
@@ -250,13 +254,13 @@ def _tests(results: Results) -> Iterator[str]:
 
 
 def _where(results: Results, members: list[PairedDifference], compared: list[PairedDifference]) -> str:
-    """``for A and B, ``: where a test was used. It names endpoints if a variant has another test at other ones."""
+    """Names the variants that used a test, as ``for A and B, ``. Adds endpoints if a variant used several tests."""
     by_endpoints: dict[str, list[str]] = {}
-    for variant in dict.fromkeys(each.of for each in members):
-        endpoints = [each.endpoint for each in members if each.of == variant]
-        is_all = len(endpoints) == sum(each.of == variant for each in compared)
+    for variant in dict.fromkeys(difference.of for difference in members):
+        endpoints = [difference.endpoint for difference in members if difference.of == variant]
+        is_all = len(endpoints) == sum(difference.of == variant for difference in compared)
         by_endpoints.setdefault("" if is_all else f" in {listed(endpoints)}", []).append(variant)
-    return f"for {' and for '.join(_named(results, of) + where for where, of in by_endpoints.items())}, "
+    return f"for {' and for '.join(_named(results, variants) + scope for scope, variants in by_endpoints.items())}, "
 
 
 def _tuned(results: Results) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
@@ -271,24 +275,24 @@ def _tuned(results: Results) -> list[tuple[Mapping[str, Any], pd.DataFrame]]:
 
 def _tuning(results: Results) -> Iterator[str]:
     for record, rows in _tuned(results):
-        over = record["over"]
+        search_space = record["over"]
         seeds = record.get("seeds")
         is_all = set(rows["variant"]) == set(_trained(results)["variant"])
-        grid = " and ".join(f"{key} over {listed(map(as_written, values))}" for key, values in over.items())
-        on = ""
+        grid = " and ".join(f"{key} over {listed(map(as_written, values))}" for key, values in search_space.items())
+        seed_note = ""
         if seeds:
             noun = "seeds" if len(seeds) > 1 else "seed"
-            on = f", on separate runs with {noun} {seed_range(seeds)}"
+            seed_note = f", on separate runs with {noun} {seed_range(seeds)}"
         variants = _each_variant(results) if is_all else _named(results, rows["variant"])
-        yield f"For {variants}, we tuned {grid}{on}."
-        for key in over:
+        yield f"For {variants}, we tuned {grid}{seed_note}."
+        for key in search_space:
             if key in rows:
                 by_value: dict[str, list[str]] = {}
                 for variant, part in rows.groupby("variant", sort=False):
                     by_value.setdefault(listed(dict.fromkeys(map(as_written, part[key])), "or"), []).append(
                         str(variant)
                     )
-                chosen = [f"{value} for {_named(results, of)}" for value, of in by_value.items()]
+                chosen = [f"{value} for {_named(results, names)}" for value, names in by_value.items()]
                 text = "; ".join(chosen) if len(chosen) > 1 else f"{next(iter(by_value))} for all of them"
                 yield f"The chosen {key} is {text}."
 
@@ -297,21 +301,25 @@ def _failures(results: Results) -> Iterator[str]:
     """Names every run that is left out, is not complete or has collapsed."""
     differences, names = results.differences, results.names
     by_endpoint: dict[str, list[Note]] = {}
-    for each in differences:
-        named = [
+    for difference in differences:
+        renamed_runs = [
             replace(run, variant=names[run.variant], point=names[run.variant] + run.point.removeprefix(run.variant))
-            for run in each.accounts
-            if each.n or run.unused != accounts.NO_PARTNER  # these count in the comparisons of other variants
+            for run in difference.accounts
+            if difference.n or run.unused != accounts.NO_PARTNER  # these count in the comparisons of other variants
         ]
-        lines = (*accounts.notes(named), *other_than(each.notes, *ABOUT_RUNS))
-        by_endpoint.setdefault(each.definition.words, []).extend(lines)
-    if alone := {each.of for each in differences} - {each.of for each in differences if each.n}:
-        yield f"We could not compare {_named(results, alone)} with the baseline."
-    runs = [run for each in differences for run in each.accounts]
+        lines = (*accounts.notes(renamed_runs), *other_than(difference.notes, *ABOUT_RUNS))
+        by_endpoint.setdefault(difference.definition.words, []).extend(lines)
+    if not_compared := {difference.of for difference in differences} - {
+        difference.of for difference in differences if difference.n
+    }:
+        yield f"We could not compare {_named(results, not_compared)} with the baseline."
+    runs = [run for difference in differences for run in difference.accounts]
     if all(run.used for run in runs):
         yield "The analysis leaves out none of these runs."
     yield from (f"{note.capitalized}." for note in accounts.merged(by_endpoint))
-    if any(run.condition in FAILED for each in differences if each.is_tested for run in each.accounts):
+    if any(
+        run.condition in FAILED for difference in differences if difference.is_tested for run in difference.accounts
+    ):
         yield "A difference is significant only if it remains so when failed runs count against it."
     yield from _collapses(results)
 
@@ -319,7 +327,7 @@ def _failures(results: Results) -> Iterator[str]:
 def _collapses(results: Results) -> Iterator[str]:
     column = (results.main or results.columns)[0]
     runs = [run for difference in results.differences for run in difference.accounts]
-    without = [
+    effects = [
         f"{size(rest)} instead of {size(ranked.difference)} for {results.names[rest.of]}"
         for ranked in column.ranked
         if (rest := ranked.difference.without_collapsed) is not None
@@ -330,16 +338,16 @@ def _collapses(results: Results) -> Iterator[str]:
     elif any(run.collapse for run in runs):
         return
     elif collapses.falls or (collapses.is_checked and not _trained(results)["point"].is_unique):
-        ends = []
+        criteria = []
         if collapses.falls:
-            ends.append("its own peak")
+            criteria.append("its own peak")
         if not _trained(results)["point"].is_unique:
-            ends.append("the other runs of its variant")
-        yield f"No complete run collapsed, that is, ended far below {' or '.join(ends)}."
-    if without:
+            criteria.append("the other runs of its variant")
+        yield f"No complete run collapsed, that is, ended far below {' or '.join(criteria)}."
+    if effects:
         is_tested = any(ranked.difference.is_tested for ranked in column.ranked)
         half = f" ({PLUS_MINUS} half of the 95% interval)" if is_tested else ""
-        yield f"Without them, the difference in {column.ranked[0].difference.endpoint} is {listed(without)}{half}."
+        yield f"Without them, the difference in {column.ranked[0].difference.endpoint} is {listed(effects)}{half}."
 
 
 def _cautions(results: Results) -> Iterator[str]:
@@ -355,22 +363,22 @@ def _not_recorded(results: Results) -> Iterator[str]:
     """What authors must add from their own records."""
     runs = results.comparisons.runs
     table = _trained(results)
-    native = _trained_by_minrl(results)
-    others = table.drop(index=native.index)
+    minrl_runs = _trained_by_minrl(results)
+    others = table.drop(index=minrl_runs.index)
     plan = (runs.plan or {}).get(IMPORTED) or {}
     is_renumbered = plan.get("has_seeds", True) and table["variant"].is_unique  # single runs with different seeds
     missing = []
     if without_seed(runs) and not is_renumbered:
         missing.append("the seeds")
-    missing += [f"the {name}" for name in ("model", "task") if len(others) or not _described(native, name)]
-    if len(others) or not _values(native, "trainer.steps"):
+    missing += [f"the {name}" for name in ("model", "task") if len(others) or not _described(minrl_runs, name)]
+    if len(others) or not _values(minrl_runs, "trainer.steps"):
         missing.append("the training budget" if runs.has_one_step else "the number of samples in a step")
     if len(others) and not any(difference.over_problems for difference in results.differences):
         missing.append("the size of the evaluation")
     if missing:
-        whose = f" for {_named(results, others['variant'])}" if len(others) and len(native) else ""
-        yield f"Not recorded by minrl{whose}: {listed(missing)}."
+        scope = f" for {_named(results, others['variant'])}" if len(others) and len(minrl_runs) else ""
+        yield f"Not recorded by minrl{scope}: {listed(missing)}."
     tuned = {variant for _, part in _tuned(results) for variant in part["variant"]}
     if untuned := set(table["variant"]) - tuned:
-        whose = f" for {_named(results, untuned)}" if tuned else ""
-        yield f"No tuning of hyperparameters is recorded{whose}."
+        scope = f" for {_named(results, untuned)}" if tuned else ""
+        yield f"No tuning of hyperparameters is recorded{scope}."

@@ -48,7 +48,7 @@ class TableCell:
 
 @dataclass(frozen=True)
 class TableRow:
-    """marks: the letter of a footnote. count: the number of seeds."""
+    """One variant's row. `marks` is the letter of a footnote, and `count` the number of seeds."""
 
     name: str
     marks: str
@@ -58,7 +58,13 @@ class TableRow:
 
 @dataclass(frozen=True)
 class PaperTable:
-    """counted: the heading of `TableRow.count`. headings: those of the cells. footnotes: by letter."""
+    """A results table with its caption, as plain text.
+
+    Attributes:
+        counted: The heading of `TableRow.count`: Seeds or Runs.
+        headings: One for each cell of a row.
+        footnotes: Texts by letter.
+    """
 
     counted: str
     headings: Sequence[str]
@@ -91,23 +97,31 @@ class _Footnotes:
     letters: dict[str, str] = field(default_factory=dict)
 
     def letter(self, text: str) -> str:
-        rounds, place = divmod(len(self.letters), len(ascii_lowercase))
-        return self.letters.setdefault(text, ascii_lowercase[place] * (rounds + 1)) if text else ""
+        rounds, index = divmod(len(self.letters), len(ascii_lowercase))
+        return self.letters.setdefault(text, ascii_lowercase[index] * (rounds + 1)) if text else ""
 
 
 def table_of(results: Results) -> PaperTable:
-    """Raises `ConfigError` if no variant can be compared with the baseline."""
-    columns, footnotes, digits = results.columns, _Footnotes(), _digits(results)
-    marked, rows = marks(columns), []
+    """Builds the table and its caption. Raises `ConfigError` if no variant can be compared with the baseline."""
+    columns = results.columns
+    footnotes = _Footnotes()
+    formatters = _digits(results)
+    status_notes = marks(columns)
+    rows = []
     for variant, name in results.names.items():
-        letter = footnotes.letter(f"Runs: {marked[variant]}." if variant in marked else "")
-        cells = [_cell(results, variant, *each, footnotes) for each in zip(columns, digits, strict=True)]
+        letter = footnotes.letter(f"Runs: {status_notes[variant]}." if variant in status_notes else "")
+        cells = [
+            _cell(results, variant, column, formatter, footnotes)
+            for column, formatter in zip(columns, formatters, strict=True)
+        ]
         rows.append(TableRow(name, letter, _count(results, variant), cells))
     runs = results.comparisons.runs
-    counted = "Runs" if without_seed(runs) or (len(bases(runs)) > 1 and not own_bases(runs)) else "Seeds"
-    headings = [_heading(results, column, each) for column, each in zip(columns, digits, strict=True)]
-    caption = " ".join([_title(results, digits), *_legend(results, rows), *_limits(results)])
-    return PaperTable(counted, headings, rows, caption, {letter: text for text, letter in footnotes.letters.items()})
+    count_heading = "Runs" if without_seed(runs) or (len(bases(runs)) > 1 and not own_bases(runs)) else "Seeds"
+    headings = [_heading(results, column, formatter) for column, formatter in zip(columns, formatters, strict=True)]
+    caption = " ".join([_title(results, formatters), *_legend(results, rows), *_limits(results)])
+    return PaperTable(
+        count_heading, headings, rows, caption, {letter: text for text, letter in footnotes.letters.items()}
+    )
 
 
 def _digits(results: Results) -> list[_Digits]:
@@ -121,27 +135,27 @@ def _digits(results: Results) -> list[_Digits]:
         is_score = column.endpoint in (MEAN, *results.benchmark_names) or is_accuracy(meaning(key))
         is_percent = is_share or (is_score and LARGE <= first.scale <= 100)
         factor = 100 if is_share else 1
-        halves = [ranked.difference.half_width * factor for ranked in column.ranked]
-        formats.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in halves)))
+        half_widths = [ranked.difference.half_width * factor for ranked in column.ranked]
+        formats.append((first.scale, is_percent, is_share, is_percent and any(0 < half < 0.1 for half in half_widths)))
     decimals = 2 if any(is_narrow for *_, is_narrow in formats) else 1
     return [_Digits(scale, decimals if is_percent else None, is_share) for scale, is_percent, is_share, _ in formats]
 
 
 def _ranked(column: Column, variant: str) -> Ranked | None:
-    return next((each for each in column.ranked if each.difference.of == variant), None)
+    return next((entry for entry in column.ranked if entry.difference.of == variant), None)
 
 
-def _cell(results: Results, variant: str, column: Column, digits: _Digits, footnotes: _Footnotes) -> TableCell:
-    level = digits(results.comparisons.level(variant, column.endpoint, results.against))
-    spread = digits(float(results.values(variant, column).std())) if level else ""
+def _cell(results: Results, variant: str, column: Column, format_number: _Digits, footnotes: _Footnotes) -> TableCell:
+    mean = format_number(results.comparisons.level(variant, column.endpoint, results.against))
+    sd = format_number(float(results.values(variant, column).std())) if mean else ""
     ranked = _ranked(column, variant)
     if ranked is None and results.comparisons.budget is not XAxis.step:  # each pair of runs has its own level
         return TableCell(difference="baseline")
     if ranked is None or not ranked.difference.n:
-        return TableCell(level, spread)
+        return TableCell(mean, sd)
     difference = ranked.difference
     mark = "*" if ranked.is_clear else footnotes.letter(_footnote(ranked))
-    return TableCell(level, spread, digits(difference.effect, "+"), digits(difference.half_width), mark)
+    return TableCell(mean, sd, format_number(difference.effect, "+"), format_number(difference.half_width), mark)
 
 
 def _footnote(ranked: Ranked) -> str:
@@ -168,7 +182,8 @@ def _count(results: Results, variant: str) -> str:
                 counts.add(difference.counts[0])
             elif difference.against == variant:
                 counts.add(difference.counts[1])
-    return DASH.join(map(str, dict.fromkeys((min(counts - {0}, default=0), max(counts)))))
+    low, high = min(counts - {0}, default=0), max(counts)
+    return str(low) if low == high else f"{low}{DASH}{high}"
 
 
 def _words(column: Column) -> str:
@@ -180,30 +195,34 @@ def _definition(column: Column) -> Endpoint:
 
 
 def _has_benchmarks(results: Results) -> bool:
-    return bool(results.benchmark_names) and set(results.benchmark_names) <= {it.endpoint for it in results.columns}
+    return bool(results.benchmark_names) and set(results.benchmark_names) <= {
+        column.endpoint for column in results.columns
+    }
 
 
-def _heading(results: Results, column: Column, digits: _Digits) -> str:
+def _heading(results: Results, column: Column, formatter: _Digits) -> str:
     if _has_benchmarks(results) and column.endpoint in (MEAN, *results.benchmark_names):
         return results.benchmark_names.get(column.endpoint, "Mean")
     unit = column.ranked[0].difference.unit
-    if digits.is_share:
+    if formatter.is_share:
         unit = "%"
     elif unit == SHARE:
         unit = ""
-    words = _words(column)  # the name of a logged metric stays as it is
+    description = _words(column)  # the name of a logged metric stays as it is
     is_described = _definition(column).when or _definition(column) in ENDPOINTS.values()
     if is_described:
-        words = words[0].upper() + words[1:]
-    return f"{words} ({unit})" if unit else words
+        description = description[0].upper() + description[1:]
+    return f"{description} ({unit})" if unit else description
 
 
-def _title(results: Results, digits: Sequence[_Digits]) -> str:
+def _title(results: Results, formatters: Sequence[_Digits]) -> str:
     compared = f"compared with {results.names[results.against]}{results.comparisons.budget.at_equal}"
     if not _has_benchmarks(results):
         return f"Variants {compared}."
-    pairs = [pair for pair in zip(results.columns, digits, strict=True) if pair[0].endpoint in results.benchmark_names]
-    shares = [results.benchmark_names[column.endpoint] for column, notation in pairs if notation.is_share]
+    pairs = [
+        pair for pair in zip(results.columns, formatters, strict=True) if pair[0].endpoint in results.benchmark_names
+    ]
+    shares = [results.benchmark_names[column.endpoint] for column, formatter in pairs if formatter.is_share]
     if len(shares) == len(pairs):
         unit = " in percent"
     elif shares:
@@ -211,8 +230,8 @@ def _title(results: Results, digits: Sequence[_Digits]) -> str:
     else:
         unit = ""
     first = _definition(pairs[0][0])
-    words = first.named(first.when, "scores of averaged weights" if is_averaged(first.key) else "scores").words
-    title = sentence(f"{words} on {len(pairs)} benchmarks{unit}, {compared}")
+    description = first.named(first.when, "scores of averaged weights" if is_averaged(first.key) else "scores").words
+    title = sentence(f"{description} on {len(pairs)} benchmarks{unit}, {compared}")
     if any(column.endpoint == MEAN for column in results.columns):
         title += " The mean gives each benchmark the same weight."
     return title
@@ -243,16 +262,16 @@ def _legend(results: Results, rows: Sequence[TableRow]) -> Iterator[str]:
 
 
 def correction(results: Results) -> str:
-    """`` after Holm's correction for ...``, to follow the level of the tests."""
+    """Returns the phrase that follows the significance level, such as `` after Holm's correction for ...``."""
     joint = [column for column in results.columns if column.family > 1]
-    alone = [column for column in results.columns if column.family == 1]
-    sizes = {sum(1 for ranked in column.ranked if ranked.difference.n) for column in alone}
+    separate = [column for column in results.columns if column.family == 1]
+    sizes = {sum(1 for ranked in column.ranked if ranked.difference.n) for column in separate}
     if joint:
         size = sum(1 for column in joint for ranked in column.ranked if ranked.difference.n)
-        where = "on the benchmarks and their mean" if _has_benchmarks(results) else f"in {listed(map(_words, joint))}"
-        others = ", and separately for each other endpoint" if alone else ""
-        return f" after Holm's correction for all {size} comparisons {where}{others}"
-    several = len(alone) > 1
+        scope = "on the benchmarks and their mean" if _has_benchmarks(results) else f"in {listed(map(_words, joint))}"
+        others = ", and separately for each other endpoint" if separate else ""
+        return f" after Holm's correction for all {size} comparisons {scope}{others}"
+    several = len(separate) > 1
     if max(sizes) < 2:
         return ", without correction for the number of endpoints" if several else ""
     count = f"{max(sizes)} " if len(sizes) == 1 else ""
@@ -267,18 +286,18 @@ def _limits(results: Results) -> Iterator[str]:
     comparisons, differences = results.comparisons, results.differences
     if comparisons.budget is not XAxis.step:
         yield explained(comparisons.budget)
-    elif any(each.definition.when == LATE for each in differences):
+    elif any(difference.definition.when == LATE for difference in differences):
         yield LATE_NOTE
     if results.untrained is not None:
         yield f"The row {results.names[results.untrained]} is the untrained model."
     yield from results.selection
     if len(comparisons.looks.sizes) > 1:
         yield "Intervals and tests are corrected for planned interim analyses."
-    paired = [each for each in differences if each.n and each.method is Method.paired]
-    if not all(run.used for each in paired for run in each.accounts):
+    paired = [difference for difference in differences if difference.n and difference.method is Method.paired]
+    if not all(run.used for difference in paired for run in difference.accounts):
         yield "Paired differences use only the seeds that both variants have."
-    if any(run.collapse and run.used for each in differences for run in each.accounts):
+    if any(run.collapse and run.used for difference in differences for run in difference.accounts):
         yield "Collapsed runs are included."
-    notes = (note for each in differences for note in each.notes)
+    notes = (note for difference in differences for note in difference.notes)
     for note in other_than(notes, *ABOUT_RUNS, *WITHOUT_TEST):  # those are in the footnotes
         yield f"{note.capitalized}."

@@ -38,12 +38,12 @@ class Publication:
 
     def table(self, format: str = "tex", label: str = "results") -> str:
         """Variants by benchmarks or endpoints, with a caption. format: tex, with the label ``tab:LABEL``, or md."""
-        table = table_of(self._results("table", format))
+        table = table_of(self._require_results("table", format))
         return as_latex(table, label) if format == "tex" else as_markdown(table)
 
     def methods(self, format: str = "txt") -> str:
         """One paragraph on seeds, budget, endpoint, test, correction, tuning and runs left out, as tex, md or txt."""
-        text = methods_of(self._results("methods", format))
+        text = methods_of(self._require_results("methods", format))
         if format == "tex":
             return with_definitions(f"{for_latex(text)}\n")
         return f"{for_github(text) if format == 'md' else escape_controls(' '.join(text.split()))}\n"
@@ -61,22 +61,22 @@ class Publication:
         requested = {"table": table, "methods": methods, "summary": summary}
         files = {kind: local_path(os.fspath(file), kind) for kind, file in requested.items() if file is not None}
         check_files(files)
-        texts = {kind: self._text(kind, path) for kind, path in files.items()}
+        texts = {kind: self._render_file(kind, path) for kind, path in files.items()}
         for kind, path in files.items():
             write_file(kind, path, texts[kind])
             if path.suffix.lower() == ".tex" and UNICODE in texts[kind]:
                 log.warning("%s has letters that pdflatex prints as code points: %s", path, _OTHER_ENGINES)
         return list(files.values())
 
-    def _text(self, kind: str, path: Path) -> str:
-        ending = path.suffix.lower().removeprefix(".")
+    def _render_file(self, kind: str, path: Path) -> str:
+        suffix = path.suffix.lower().removeprefix(".")
         if kind == "summary":
             return self.summary()
-        return self.table(ending, path.stem) if kind == "table" else self.methods(ending)
+        return self.table(suffix, path.stem) if kind == "table" else self.methods(suffix)
 
-    def _results(self, kind: str, format: str) -> Results:
+    def _require_results(self, kind: str, format: str) -> Results:
         if f".{format}" not in ENDINGS[kind]:
-            formats = ", ".join(ending[1:] for ending in ENDINGS[kind])
+            formats = ", ".join(suffix[1:] for suffix in ENDINGS[kind])
             raise ConfigError(f"unknown format {format!r} of the {kind}: choose from {formats}")
         if isinstance(self._source, Gate):
             raise ConfigError(f"a gate has only a summary: for the {kind}, leave out the requirements")

@@ -53,11 +53,11 @@ class Results:
             return [printed[name] for name in names]
         if comparisons.budget is not XAxis.step:
             return self.printed
-        of_benchmarks = [
+        benchmark_columns = [
             Column(name, comparisons.level(self.against, name, self.against), ranked, family=len(names))
             for name, ranked in rankings(comparisons, self.against, names).items()
         ]
-        return of_benchmarks + [column for column in self.printed if column.is_headline]
+        return benchmark_columns + [column for column in self.printed if column.is_headline]
 
     @property
     def main(self) -> list[Column]:
@@ -66,7 +66,7 @@ class Results:
 
     @property
     def differences(self) -> list[PairedDifference]:
-        return [each.difference for column in self.columns for each in column.ranked]
+        return [entry.difference for column in self.columns for entry in column.ranked]
 
     @cached_property
     def untrained(self) -> str | None:
@@ -79,15 +79,15 @@ class Results:
     @cached_property
     def names(self) -> dict[str, str]:
         """The name that figures give each variant. The untrained model is first, then the baseline, then the best."""
-        ranked = [each.difference.of for each in self.printed[0].ranked]
+        ranked = [entry.difference.of for entry in self.printed[0].ranked]
         variants = list(dict.fromkeys(name for name in (self.untrained, self.against, *ranked) if name is not None))
-        variant_looks = looks(variants)
-        names = {variant: variant_looks[variant].name for variant in variants}
+        styles = looks(variants)
+        names = {variant: styles[variant].name for variant in variants}
         return names if len(set(names.values())) == len(names) else dict(zip(variants, variants, strict=True))
 
     @cached_property
     def benchmark_names(self) -> dict[str, str]:
-        """By endpoint."""
+        """The name of each benchmark, by its endpoint."""
         return {key: name for name, key in self.comparisons.benchmarks.items()}
 
     def values(self, variant: str, column: Column) -> pd.Series[float]:
@@ -115,5 +115,5 @@ class Results:
 
 
 def sentence(text: str) -> str:
-    """A note of minrl with a capital letter and a full stop."""
+    """Capitalizes the first letter, and ends the text with a full stop."""
     return f"{text[:1].upper()}{text[1:].removesuffix('.')}."

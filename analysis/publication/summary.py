@@ -80,9 +80,9 @@ def gate_summary(gate: Gate) -> str:
         *(_alarm(entry, difference) for entry, difference in pairs),
         *(f"warning: {line}" for line in record["warnings"]),
     ]
-    closing = []
+    next_steps = []
     if record["next_step"]:
-        closing.append(f"Next: {record['next_step']['text']}")
+        next_steps.append(f"Next: {record['next_step']['text']}")
     legend = list(method_lines(compared))
     if any(difference.is_tested for difference in compared):
         legend.append(
@@ -94,18 +94,18 @@ def gate_summary(gate: Gate) -> str:
         "",
         _table(head, [_requirement(*pair) for pair in pairs], "llr"),
         notes,
-        closing,
+        next_steps,
         legend,
     )
 
 
 def _requirement(record: Record, difference: PairedDifference) -> list[str]:
-    """As in the terminal, runs that are not complete give no difference: it would be that of the survivors."""
+    """Formats a requirement's row. With incomplete runs it has no difference, which would have survivorship bias."""
     row = [f"{record['requirement']}{difference.budget.at_equal}", _VERDICTS[record["verdict"]]]
     if record["incomplete"] or difference.failure:
-        return [*row, *"---"]
-    ends = (written(difference, end) for end in (difference.low, difference.high))
-    interval = " to ".join(ends) if difference.is_tested else spread(difference, 4)
+        return [*row, "-", "-", "-"]
+    bounds = (written(difference, bound) for bound in (difference.low, difference.high))
+    interval = " to ".join(bounds) if difference.is_tested else spread(difference, 4)
     runs = f"{difference.n} pairs" if difference.method is Method.paired else "{} and {}".format(*difference.counts)
     return [*row, f"{written(difference, difference.effect)} {difference.unit}", interval or "-", runs]
 
@@ -128,25 +128,25 @@ def _document(
     finding: str,
     table: str,
     notes: Iterable[str | None],
-    closing: Iterable[str | None],
+    next_steps: Iterable[str | None],
     legend: Iterable[str | None],
 ) -> str:
-    """All texts but the table are plain."""
+    """Joins the parts of a summary. `table` is Markdown; the other parts are plain text and are escaped."""
     items = [f"- {for_github(line)}" for line in dict.fromkeys(notes) if line]
     heading = f"### {for_github(title)}".removesuffix("#")
     if title.endswith("#"):
         heading += r"\#"
     folded = ""
-    if further := items[MOST_NOTES:]:
-        listing = "\n".join(further)
-        folded = f"<details><summary>Further notes: {len(further)}</summary>\n\n{listing}\n\n</details>"
+    if extra_notes := items[MOST_NOTES:]:
+        listing = "\n".join(extra_notes)
+        folded = f"<details><summary>Further notes: {len(extra_notes)}</summary>\n\n{listing}\n\n</details>"
     blocks = [
         heading,
         for_github(finding),
         table,
         "\n".join(items[:MOST_NOTES]),
         folded,
-        for_github(" ".join(filter(None, closing))),
+        for_github(" ".join(filter(None, next_steps))),
         f"<sub>{for_github(' '.join(filter(None, legend)))}</sub>",
     ]
     return "\n\n".join(filter(None, blocks)) + "\n"

@@ -57,15 +57,15 @@ class Runs:
         value                         float64
         timestamp                     datetime64[ms, UTC]
 
-    A point is what one curve shows: a variant at one value of each axis, such as ``grpo`` or ``grpo, n=8``.
+    The column `point` names a grid cell: a variant at one value of each axis, such as ``grpo`` or ``grpo, n=8``.
 
     points: all points of the sweep in order of first appearance, including those removed by `select`, so that a
     variant's colour does not depend on the others.
     axes: the dotted names of the sweep's axes.
     plan: the plan.json of the sweep's newest submission, None if the store has none.
-    environments: the distinct environments of the trials (package versions, hardware), if `load` was asked for them.
+    environments: the distinct environments of the trials (package versions, hardware), if they were requested.
     source: where the runs were read from, for messages.
-    held: the values of axes to which the runs were restricted (`slices.at`).
+    held: the values of axes to which the runs were restricted (`slices.select_by_settings`).
     labelled_axes: the axes whose values have become a part of the variants' names (`label_by_axes`).
     pooled_looks: the planned looks of several sweeps, which have no common plan. Use `looks` instead.
     known_missing: replaces the plan's missing trials after runs were pooled or selected. Use `missing` instead.
@@ -105,16 +105,14 @@ class Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""
         self.check(variants)
         chosen = list(variants)
-        runs, metrics = (
-            (table if set(chosen) >= set(self.variants) else table[table["variant"].isin(chosen)]).reset_index(
-                drop=True
-            )
-            for table in (self.runs, self.metrics)
-        )
+        runs, metrics = self.runs, self.metrics
+        if not set(chosen) >= set(self.variants):
+            runs = runs[runs["variant"].isin(chosen)]
+            metrics = metrics[metrics["variant"].isin(chosen)]
         return replace(
             self,
-            runs=runs,
-            metrics=metrics,
+            runs=runs.reset_index(drop=True),
+            metrics=metrics.reset_index(drop=True),
             known_missing=tuple(trial for trial in self.missing if trial["variant"] in chosen),
         )
 
@@ -129,11 +127,13 @@ class Runs:
         existing = self.variants
         for variant in variants:
             if variant not in existing:
-                near = nearest(variant, existing, most=3)
-                pooled = " + " in self.sweep
-                owner, pronoun = ("the sweeps have", "they have") if pooled else (f"sweep {self.sweep!r} has", "it has")
+                suggestion = nearest(variant, existing, most=3)
+                is_pooled = " + " in self.sweep
+                owner, pronoun = (
+                    ("the sweeps have", "they have") if is_pooled else (f"sweep {self.sweep!r} has", "it has")
+                )
                 names = ", ".join(repr(name) if "," in name else name for name in existing)
-                raise ConfigError(f"{owner} no variant {variant!r}{near}; {pronoun} {names}")
+                raise ConfigError(f"{owner} no variant {variant!r}{suggestion}; {pronoun} {names}")
 
     def cached(self, key: Hashable, compute: Callable[[], T]) -> T:
         """The result of `compute`, which is called once for each `key`. Callers share the result.
@@ -151,7 +151,7 @@ class Runs:
 
     def __getstate__(self) -> dict[str, Any]:
         """Copies and pickles have no cached results."""
-        return {each.name: getattr(self, each.name) for each in fields(self)}
+        return {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
 
     def read_column(self, name: str) -> Sequence[Any]:
         """A column of `runs` as plain values, which are much faster to loop over. None for runs without a value."""
@@ -161,7 +161,7 @@ class Runs:
         return self.cached(read_columns, lambda: read_columns(self.runs))
 
     def values_of(self, key: str) -> tuple[npt.NDArray[np.intp], npt.NDArray[np.int64], npt.NDArray[np.float64]]:
-        """The values of one metric as three arrays: the index of the run in `logged_runs`, the step, and the value."""
+        """One metric as three arrays of shape [num_values]: the run's index in `logged_runs`, step and value."""
         rows = np.flatnonzero(self._keys == key)
         return self._run_ids.codes[rows].astype(np.intp), self._steps[rows], self._values[rows]
 
@@ -263,13 +263,13 @@ class Runs:
 
     @cached_property
     def drawn(self) -> list[str]:
-        """The points that are left after `select`, in the order of `points`."""
+        """The grid cells that are left after `select`, in the order of `points`."""
         present = set(self.runs["point"])
         return [point for point in self.points if point in present]
 
 
 def is_custom(runs: Runs) -> bool:
-    """Whether a command trained the runs instead of minrl."""
+    """Whether a custom trainer (`program.command`) trained any of the runs."""
     return "program.command" in runs.runs and bool(runs.runs["program.command"].notna().any())
 
 

@@ -49,10 +49,10 @@ def read_archive(path: Path, sweep: str | None = None, metric_keys: Sequence[str
         names = [entry["name"] for entry in manifest["sweeps"]]
         if sweep is not None and sweep not in names:
             raise unknown_sweep(sweep, names, str(path))
-        chosen = [entry for entry in manifest["sweeps"] if sweep in (None, entry["name"])]
-        names = [entry[table] for entry in chosen for table in ("runs", "metrics")]
+        entries = [entry for entry in manifest["sweeps"] if sweep in (None, entry["name"])]
+        names = [entry[table] for entry in entries for table in ("runs", "metrics")]
         tables = _tables(path, archive, names, manifest["members"])
-        return [_read_sweep(path, entry, next(tables), next(tables), metric_keys) for entry in chosen]
+        return [_read_sweep(path, entry, next(tables), next(tables), metric_keys) for entry in entries]
 
 
 def built_in_runs(sweep: str) -> Runs | None:
@@ -73,7 +73,7 @@ def read_extra_table(source: str, sweep: str, kind: str) -> pa.Table | None:
     path = Path(source)
     with _opened(path) as archive:
         manifest = read_manifest(path, archive)
-        extra_tables = next((each.get("beside") for each in manifest["sweeps"] if each["name"] == sweep), None)
+        extra_tables = next((entry.get("beside") for entry in manifest["sweeps"] if entry["name"] == sweep), None)
         name = extra_tables.get(kind) if isinstance(extra_tables, dict) else None
         return None if name is None else next(_tables(path, archive, [str(name)], manifest["members"]))
 
@@ -81,8 +81,8 @@ def read_extra_table(source: str, sweep: str, kind: str) -> pa.Table | None:
 def _opened(path: Path) -> zipfile.ZipFile:
     if not path.is_file():
         archives = {file.name for folder in (path.parent, BUILT_IN) for file in folder.glob(f"*{ENDING}")}
-        near = nearest(path.name, sorted(archives), most=3)
-        raise ConfigError(f"archive {path} not found{near}: give one that `minrl export` wrote")
+        suggestion = nearest(path.name, sorted(archives), most=3)
+        raise ConfigError(f"archive {path} not found{suggestion}: give one that `minrl export` wrote")
     try:
         return zipfile.ZipFile(path)
     except (zipfile.BadZipFile, OSError) as error:
@@ -108,14 +108,14 @@ def _tables(
     sizes = {member.filename: member.file_size for member in archive.infolist()}
     with _reading(path, "it"):
         check_unpacked(sum(sizes.get(name, 0) for name in names))
-    cells = text = 0
+    num_cells = text_bytes = 0
     for name in names:
         content = pa.py_buffer(_member(path, archive, name, hashes))
         with _reading(path, name):
             size = parquet_size(pa.BufferReader(content), keeps_dictionaries=name.endswith("metrics.parquet"))
-            cells, text = cells + size.cells, text + size.text_bytes
-            check_values(cells // POINT, path.stat().st_size // POINT)
-            check_unpacked(text)
+            num_cells, text_bytes = num_cells + size.cells, text_bytes + size.text_bytes
+            check_values(num_cells // POINT, path.stat().st_size // POINT)
+            check_unpacked(text_bytes)
             table = pq.ParquetFile(pa.BufferReader(content)).read()  # `read_table` would import pyarrow.dataset
         yield table
 
@@ -133,12 +133,12 @@ def _reading(path: Path, name: str) -> Iterator[None]:
 def _runs(entry: Mapping[str, Any], runs: pa.Table, metrics: pa.Table, patterns: Sequence[str], source: str) -> Runs:
     axes = tuple(entry["axes"])
     table = _runs_frame(runs, axes)
-    points = Points.from_arrow(metrics).renamed()
-    unread, points = points.other_than(patterns), points.matching(patterns)
+    history = Points.from_arrow(metrics).renamed()
+    unread, history = history.other_than(patterns), history.matching(patterns)
     return Runs(
         entry["name"],
         table,
-        metric_table(points, table, axes),
+        metric_table(history, table, axes),
         axes,
         tuple(dict.fromkeys(table["point"])),
         entry["plan"],
@@ -153,9 +153,11 @@ def _member(path: Path, archive: zipfile.ZipFile, name: str, hashes: Mapping[str
         content = read_member(archive, name)
     except _BROKEN as error:
         raise ConfigError(f"{path} is damaged: {name} cannot be read ({error}); get the archive again") from error
-    digest, stated = hashlib.sha256(content).hexdigest(), str(hashes.get(name))
-    if digest != stated:
-        raise ConfigError(f"{path} is damaged: {name} has SHA-256 {digest[:12]}..., its manifest says {stated[:12]}...")
+    digest, expected = hashlib.sha256(content).hexdigest(), str(hashes.get(name))
+    if digest != expected:
+        raise ConfigError(
+            f"{path} is damaged: {name} has SHA-256 {digest[:12]}..., its manifest says {expected[:12]}..."
+        )
     return content
 
 

@@ -78,17 +78,17 @@ def write_archive(
     return _write_all(path, entries, members, replace)
 
 
-def write_study(path: Path, runs: Runs, parts: Iterator[Points], replace: bool = True) -> dict[str, Any]:
+def write_study(path: Path, runs: Runs, histories: Iterator[Points], replace: bool = True) -> dict[str, Any]:
     """Like `write_archive`, for one study whose points come run by run, so that they need not fit into memory.
 
-    `runs` has no metrics. `parts` are in the order of its table.
+    `runs` has no metrics. `histories` are in the order of its table.
     """
     folder = _folder(runs)
-    metrics, points = _streamed(parts)
+    metrics, num_values = _streamed(histories)
     members = {f"{folder}/runs.parquet": _parquet(_runs_table(runs)), f"{folder}/metrics.parquet": metrics}
     problems = runs.problems() if runs.problems else None
     recorded = {} if problems is None else {f"{folder}/{PROBLEMS}.parquet": _parquet_with_lists(problems)}
-    return _write_all(path, [_manifest_entry(runs, points, recorded)], members | recorded, replace)
+    return _write_all(path, [_manifest_entry(runs, num_values, recorded)], members | recorded, replace)
 
 
 def _write_all(
@@ -122,7 +122,7 @@ def _folder(runs: Runs) -> str:
     return quote(runs.sweep, safe=" +")
 
 
-def _manifest_entry(runs: Runs, points: int, recorded: Collection[str]) -> dict[str, Any]:
+def _manifest_entry(runs: Runs, num_values: int, recorded: Collection[str]) -> dict[str, Any]:
     """The sweep's entry in the manifest."""
     table, folder = runs.runs, _folder(runs)
     return {
@@ -132,13 +132,13 @@ def _manifest_entry(runs: Runs, points: int, recorded: Collection[str]) -> dict[
         "beside": {Path(name).stem: name for name in recorded},
         "axes": list(runs.axes),
         "trials": len(table),
-        "points": points,
+        "points": num_values,
         # Only the name: archives are shared, so they must not contain paths or logins.
         "source": public(runs.source).rpartition("/")[2],
         "git_commits": sorted(set(table["git_commit"].dropna())),
         "git_dirty": bool(table["git_dirty"].any()),
         "code_hashes": sorted(set(table["code_hash"].dropna())),
-        "environments": [dict(each) for each in runs.environments],
+        "environments": [dict(environment) for environment in runs.environments],
         "plan": _without_folders(runs.plan),
     }
 
@@ -147,28 +147,28 @@ def _without_folders(content: Any) -> Any:
     """A plan with only the name of each custom trainer's folder. Its path is of no use on other machines."""
     if not isinstance(content, Mapping):
         return content
-    shorter = {key: _without_folders(value) for key, value in content.items()}
-    if isinstance(program := shorter.get("program"), dict) and program.get("folder"):
+    stripped = {key: _without_folders(value) for key, value in content.items()}
+    if isinstance(program := stripped.get("program"), dict) and program.get("folder"):
         program["folder"] = _base_name(program["folder"])
-    return shorter
+    return stripped
 
 
 def _base_name(path: str) -> str:
     return Path(path).name
 
 
-def _streamed(parts: Iterator[Points]) -> tuple[bytes, int]:
-    """The points as Parquet, with a row group for every few runs, and their number."""
-    buffer, writer, points = io.BytesIO(), None, 0
-    while batch := list(islice(parts, _RUNS_AT_ONCE)):
+def _streamed(histories: Iterator[Points]) -> tuple[bytes, int]:
+    """Returns the histories as Parquet, with a row group for every few runs, and the number of values."""
+    buffer, writer, num_values = io.BytesIO(), None, 0
+    while batch := list(islice(histories, _RUNS_AT_ONCE)):
         table = join(batch).to_arrow()
-        points += len(table)
+        num_values += len(table)
         if writer is None:
             writer = pq.ParquetWriter(buffer, table.schema, **parquet_options(table.schema, _FAST_LEVEL))
         writer.write_table(table)
     assert writer is not None, "a study has runs"
     writer.close()
-    return buffer.getvalue(), points
+    return buffer.getvalue(), num_values
 
 
 def _points(runs: Runs, metric_keys: Sequence[str] | None) -> Points:
@@ -200,8 +200,8 @@ def _is_selected(name: str, metric_keys: Sequence[str] | None) -> bool:
 
 def _runs_table(runs: Runs) -> pa.Table:
     values = runs.runs[list(runs.axes)].to_dict("records") if runs.axes else [{}] * len(runs.runs)
-    written = [json.dumps({name: plain_value(value) for name, value in row.items()}) for row in values]
-    table = runs.runs.drop(columns=list(runs.axes)).assign(**{AXES: pd.array(written, dtype="string")})
+    axes_json = [json.dumps({name: plain_value(value) for name, value in row.items()}) for row in values]
+    table = runs.runs.drop(columns=list(runs.axes)).assign(**{AXES: pd.array(axes_json, dtype="string")})
     if is_custom(runs) and _FOLDER in table:
         table[_FOLDER] = table[_FOLDER].map(_base_name, na_action="ignore").astype("string")
     return pa.Table.from_pandas(table, preserve_index=False).replace_schema_metadata(None)
@@ -226,10 +226,10 @@ def _write_zip(path: Path, members: Mapping[str, bytes], replace: bool) -> None:
     try:
         with atomic_path(path, replace) as temporary, zipfile.ZipFile(temporary, "w") as archive:
             for name, content in members.items():
-                packed = zipfile.ZIP_DEFLATED if name == MANIFEST else zipfile.ZIP_STORED  # parquet is compressed
+                compression = zipfile.ZIP_DEFLATED if name == MANIFEST else zipfile.ZIP_STORED  # parquet is compressed
                 member = zipfile.ZipInfo(name, _EPOCH)
                 member.external_attr = 0o644 << 16
-                archive.writestr(member, content, packed)
+                archive.writestr(member, content, compression)
     except FileExistsError:
         raise ConfigError(f"{path} exists: give --force to replace it, or another name") from None
     except OSError as error:

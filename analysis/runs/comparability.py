@@ -87,7 +87,7 @@ def check_comparable(runs: Runs, allowed: Collection[str], accept: bool = False)
         f"{first} and {second} differ in more than {varied}: compare runs that differ in nothing else, "
         "or accept the difference"
     ]
-    lines += [f"  {each.key}: {each.first} | {each.second}" for each in differing[:MOST_LINES]]
+    lines += [f"  {difference.key}: {difference.first} | {difference.second}" for difference in differing[:MOST_LINES]]
     if len(differing) > MOST_LINES:
         lines.append(f"  and {len(differing) - MOST_LINES} more keys")
     if not accept:
@@ -122,7 +122,11 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
     table = runs.runs
     patterns = (*IGNORED, *allowed)
     columns = [name for name in table.columns if name not in NOT_CONFIGURATION and not matches(name, patterns)]
-    if _HELDOUT in table and table[_HELDOUT].notna().all() and not any(each.startswith(_OF_DATA) for each in allowed):
+    if (
+        _HELDOUT in table
+        and table[_HELDOUT].notna().all()
+        and not any(pattern.startswith(_OF_DATA) for pattern in allowed)
+    ):
         columns.append(_HELDOUT)  # with equal settings, this number differs only if the data have changed
     if keys.PARAM_CONTENTS in columns and (table[keys.PARAM_CONTENTS].isna().any() or matches(_MODEL, patterns)):
         columns.remove(keys.PARAM_CONTENTS)  # runs of earlier versions do not have it
@@ -131,13 +135,13 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
         columns = [name for name in columns if name not in _FINAL_SIZE or evaluated[name].nunique(dropna=False) > 1]
     text = settings_as_written(table[columns])
     cells = text.to_numpy()
-    differing = (cells != cells[:1]).sum(axis=1)
-    if not differing.any():
+    num_differences = (cells != cells[:1]).sum(axis=1)
+    if not num_differences.any():
         return None
-    first, other = text.iloc[0], differing.argmax()
-    second = text.iloc[other]
+    first, most_different = text.iloc[0], num_differences.argmax()
+    second = text.iloc[most_different]
     unequal = [Difference(str(key), str(first[key]), str(second[key])) for key in columns if first[key] != second[key]]
-    rows = [table.iloc[0], table.iloc[other]]
+    rows = [table.iloc[0], table.iloc[most_different]]
     labels = [model_and_task(row) for row in rows]
     names = [
         _name(row) + (f" ({label})" if label and labels[0] != labels[1] else "")
@@ -148,7 +152,11 @@ def differences(runs: Runs, allowed: Collection[str]) -> tuple[str, str, list[Di
 
 def known_differences(unequal: list[Difference]) -> list[Difference]:
     """If only one side has a custom trainer, keeps only the command, because that trainer's settings are unknown."""
-    commands = [each for each in unequal if each.key == _COMMAND and as_written(None) in (each.first, each.second)]
+    commands = [
+        difference
+        for difference in unequal
+        if difference.key == _COMMAND and as_written(None) in (difference.first, difference.second)
+    ]
     return commands or unequal
 
 
@@ -196,8 +204,10 @@ def has_mixed_code(runs: Runs) -> bool:
     if len(hashes) < 2 or not hashes <= set(current_labels()):
         return len(hashes) > 1
     table = runs.runs.dropna(subset="code_hash")
-    deciding = table.filter(regex=r"^(?:model\.path$|task\.params\.)").astype(str)
-    return len(deciding.assign(code=table["code_hash"]).drop_duplicates()) > max(1, len(deciding.drop_duplicates()))
+    model_settings = table.filter(regex=r"^(?:model\.path$|task\.params\.)").astype(str)
+    return len(model_settings.assign(code=table["code_hash"]).drop_duplicates()) > max(
+        1, len(model_settings.drop_duplicates())
+    )
 
 
 def warn_of_cleaning(runs: Runs) -> None:
@@ -222,7 +232,7 @@ def _warn_of_code(runs: Runs) -> None:
     if has_mixed_code(runs):
         hashes = sorted(set(runs.runs["code_hash"].dropna()))
         counts = runs.runs["code_hash"].value_counts()
-        versions = ", ".join(f"{counts[each]} of {each[:7]}" for each in hashes)
+        versions = ", ".join(f"{counts[code_hash]} of {code_hash[:7]}" for code_hash in hashes)
         log.warning(
             "the runs of %s were made by different code (%s): a difference may come from the code", runs.sweep, versions
         )

@@ -75,30 +75,30 @@ def incomplete(runs: Runs) -> str | None:
     if (table["standing"] == RunState.done).all():
         return None
     parts = []
-    for standing in RunState:
-        chosen = table[table["standing"] == standing]
-        if standing is not RunState.done and len(chosen):
-            reasons = sorted(set(chosen["reason"].dropna())) if standing is RunState.stopped else []
-            why = f": {few(reasons, 2, ', ')}" if reasons else ""
-            parts.append(f"{len(chosen)} {standing} ({_points_and_seeds(chosen)}{why})")
+    for state in RunState:
+        trials = table[table["standing"] == state]
+        if state is not RunState.done and len(trials):
+            reasons = sorted(set(trials["reason"].dropna())) if state is RunState.stopped else []
+            reason_text = f": {few(reasons, 2, ', ')}" if reasons else ""
+            parts.append(f"{len(trials)} {state} ({_points_and_seeds(trials)}{reason_text})")
     return f"sweep {runs.sweep} is incomplete: of {len(table)} trials {', '.join(parts)}"
 
 
 def _points_and_seeds(trials: pd.DataFrame) -> str:
-    """``grpo seeds 0-2, raft seed 1``, with at most four points."""
+    """Formats at most four grid cells with their seeds: ``grpo seeds 0-2; raft seed 1``."""
     labels = []
-    for point, part in trials.groupby("point", sort=False):
-        seeds = sorted(part["seed"])
-        labels.append(f"{point} seed{'s' if len(seeds) > 1 else ''} {seed_range(seeds)}")
+    for cell, cell_trials in trials.groupby("point", sort=False):
+        seeds = sorted(cell_trials["seed"])
+        labels.append(f"{cell} seed{'s' if len(seeds) > 1 else ''} {seed_range(seeds)}")
     return few(labels, 4, "; ")
 
 
 def _run_rows(runs: Runs) -> list[dict[str, Any]]:
-    last_points = runs.metrics["timestamp"].groupby(runs.metrics["run_id"], observed=True).max().to_dict()
+    last_logged = runs.metrics["timestamp"].groupby(runs.metrics["run_id"], observed=True).max().to_dict()
     columns = {name: runs.read_column(name) for name in ("trial_id", "variant", "point", "seed", "state", *runs.axes)}
     columns["reason"] = runs.read_column("finish_reason")
     columns["step"] = np.nan_to_num(runs.step_ranges[1]).tolist()
-    columns["last_point"] = [last_points.get(run_id, pd.NaT) for run_id in runs.read_column("run_id")]
+    columns["last_point"] = [last_logged.get(run_id, pd.NaT) for run_id in runs.read_column("run_id")]
     return [dict(zip(columns, row, strict=True)) for row in zip(*columns.values(), strict=True)]
 
 

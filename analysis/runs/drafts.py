@@ -17,7 +17,7 @@ _MOST = 3  # questions that are shown
 
 
 def _plans(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
-    return [imported_plan(each) for source in sources for each in source.pooled_from or (source,)]
+    return [imported_plan(runs) for source in sources for runs in source.pooled_from or (source,)]
 
 
 def _drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
@@ -26,7 +26,7 @@ def _drafts(sources: Sequence[Runs]) -> list[Mapping[str, Any]]:
 
 def _doubts(sources: Sequence[Runs], variants: Collection[str] | None = None) -> list[Mapping[str, Any]]:
     """The fields of each `ReadingDoubt`. Studies of earlier releases have only question and variants."""
-    doubts = [each for draft in _drafts(sources) for each in draft["doubts"]]
+    doubts = [doubt for draft in _drafts(sources) for doubt in draft["doubts"]]
     if variants is None:
         return doubts
     return [doubt for doubt in doubts if not doubt["variants"] or set(variants) & set(doubt["variants"])]
@@ -56,11 +56,13 @@ def choices(sources: Sequence[Runs]) -> list[dict[str, Any]]:
 
 def heading(sources: Sequence[Runs]) -> list[str]:
     """The first lines of a draft; none for other runs."""
-    return [f"{'Also' if at else 'Draft'}: {question}" for at, question in enumerate(_shorten(questions(sources)))]
+    return [
+        f"{'Also' if index else 'Draft'}: {question}" for index, question in enumerate(_shorten(questions(sources)))
+    ]
 
 
 def _shorten(unanswered: Sequence[str]) -> Sequence[str]:
-    """Each file of a folder may raise a question, so a long list ends with a count."""
+    """Replaces the end of a long list by a count, because each file of a folder may raise a question."""
     if len(unanswered) <= _MOST + 1:
         return unanswered
     return [*unanswered[:_MOST], f"{len(unanswered) - _MOST} more questions, which `minrl describe` lists."]
@@ -78,7 +80,7 @@ def advice(sources: Sequence[Runs]) -> str:
 
 
 def _prevents(doubt: Mapping[str, Any], metrics: Collection[str]) -> bool:
-    """Whether no result on these metrics can rest on the reading. Without any, it is about the headline."""
+    """Whether the doubt blocks results on these metrics. Without metrics, the main metric is meant."""
     if not doubt.get("is_of_headline"):
         return not doubt.get("axis")
     ambiguous = set(doubt["ambiguous"])
@@ -87,14 +89,14 @@ def _prevents(doubt: Mapping[str, Any], metrics: Collection[str]) -> bool:
 
 def settled(
     sources: Sequence[Runs],
-    what: str,
+    result_name: str,
     variants: Collection[str] | None = None,
     metrics: Collection[str] = (),
     needs_headline: bool = False,
 ) -> list[Runs]:
-    """The runs without their draft status. Raises `ConfigError` about `what` if a question concerns `variants`.
+    """The runs without their draft status. Raises `ConfigError` about `result_name` if a question concerns `variants`.
 
-    metrics: those that the user has named. needs_headline: `what` states which metric is the main result.
+    metrics: those that the user has named. needs_headline: `result_name` states which metric is the main result.
     """
     if needs_headline:
         unanswered = questions(sources, of_axes=False)
@@ -102,8 +104,8 @@ def settled(
         unanswered = [doubt["question"] for doubt in _doubts(sources, variants) if _prevents(doubt, metrics)]
     if unanswered:
         listed = " Also: ".join(_shorten(unanswered))
-        raise ConfigError(f"{what} cannot rest on a draft: {listed} To settle this, {advice(sources)}")
-    return [_without_draft(each) if _drafts([each]) else each for each in sources]
+        raise ConfigError(f"{result_name} cannot rest on a draft: {listed} To settle this, {advice(sources)}")
+    return [_without_draft(runs) if _drafts([runs]) else runs for runs in sources]
 
 
 def _without_draft(runs: Runs) -> Runs:

@@ -40,13 +40,24 @@ class Likeness(StrEnum):
 
 @dataclass(frozen=True, repr=False)
 class Explanation:
-    """The updates of a sweep's variants on the same responses. Print it for a summary.
+    """The updates of a sweep's variants on the same responses, as `explain` returns them.
 
-    source, step: the checkpoint. responses: their number by kind. levels: the mean length and entropy.
-    variants: for each, `likeness`, the `p` of a difference, and what is `not_shown`. left_out: why others are missing.
-    table: variant, kind, quantity, value, and the half width of a 95% interval. A push is the estimated change in
-    length or entropy per step, as a share of `levels`.
-    files: what was written.
+    Print it for a summary.
+
+    Attributes:
+        sweep: The sweep's name.
+        baseline: The variant that the others are compared with.
+        source: The trial or model that sampled the responses.
+        step: The step of its checkpoint, if it is known.
+        batches: The number of sampled batches.
+        responses: The number of responses of each kind, such as "all wrong".
+        levels: The mean length and entropy of the responses.
+        variants: For each variant, its ``likeness`` to the baseline, the ``p`` of a difference, and the effects that
+            one batch cannot show (``not_shown``).
+        left_out: Why each of the other variants is missing.
+        table: All estimates, with the columns variant, kind, quantity, value and half_width (of a 95% interval). The
+            quantities "length" and "entropy" are the estimated change per step, as a share of `levels`.
+        files: The files that were written.
     """
 
     sweep: str
@@ -62,17 +73,42 @@ class Explanation:
     files: tuple[Path, ...] = field(default=(), compare=False)
 
     def value(self, variant: str, quantity: str, kind: str = ALL) -> tuple[float, float]:
-        """The value and its half width."""
+        """Looks up one estimate in `table`.
+
+        Args:
+            variant: The variant's name.
+            quantity: A quantity such as "cosine", "size", "signal", "length" or "entropy".
+            kind: A kind of `responses`, or "all" for the whole update.
+
+        Returns:
+            The value, and the half width of its 95% interval.
+
+        Raises:
+            IndexError: If the table has no such row.
+        """
         table = self.table
         row = table[(table["variant"] == variant) & (table["quantity"] == quantity) & (table["kind"] == kind)].iloc[0]
         return float(row["value"]), float(row["half_width"])
 
     def to_json(self) -> str:
+        """Formats the result as JSON.
+
+        Returns:
+            The text that ``minrl explain --json`` prints.
+        """
         plain = {name: value for name, value in vars(self).items() if name not in ("table", "files")}
         rows = json.loads(self.table.to_json(orient="records", double_precision=15))
         return json.dumps({"format": FORMAT, **plain, "table": rows}, indent=1)
 
     def save(self, folder: Path) -> Path:
+        """Writes the result to explanation.json.
+
+        Args:
+            folder: The output folder.
+
+        Returns:
+            The path of the file.
+        """
         write_atomically(folder / FILE, self.to_json())
         return folder / FILE
 
@@ -80,8 +116,9 @@ class Explanation:
 
     @property
     def where(self) -> str:
-        at = "" if self.step is None else f", step {self.step}"
-        return f"{sum(self.responses.values()):,} responses of {self.source}{at}"
+        """A phrase that names the number of responses and their checkpoint."""
+        step_text = "" if self.step is None else f", step {self.step}"
+        return f"{sum(self.responses.values()):,} responses of {self.source}{step_text}"
 
     @property
     def sentence(self) -> str:
@@ -89,7 +126,7 @@ class Explanation:
         if math.isnan(self.value(self.baseline, COSINE)[0]):
             kind = max(self.responses, key=self.responses.__getitem__)
             return f"{self.baseline} makes no update on these responses, most of which are {kind}."
-        alike, different = (self._with(each) for each in (Likeness.alike, Likeness.different))
+        alike, different = (self._select_variants(likeness) for likeness in (Likeness.alike, Likeness.different))
         parts = [f"{_make(alike)} nearly the same update as {self.baseline}"] if alike else []
         if different:
             parts.append(f"{_make(different)} another update" + ("" if alike else f" than {self.baseline}"))
@@ -99,18 +136,18 @@ class Explanation:
             return f"These responses show no clear difference from the update of {self.baseline}."
         return f"At this checkpoint, {', and '.join(parts)}."
 
-    def _with(self, likeness: Likeness) -> list[str]:
-        return [name for name, each in self.variants.items() if each["likeness"] == likeness]
+    def _select_variants(self, likeness: Likeness) -> list[str]:
+        return [name for name, variant in self.variants.items() if variant["likeness"] == likeness]
 
     def __repr__(self) -> str:
-        rows = [["", "update", "cosine", "size", "signal", "length", "entropy"], *map(self._row, self.variants)]
+        rows = [["", "update", "cosine", "size", "signal", "length", "entropy"], *map(self._format_row, self.variants)]
         units = (
             f"Length, entropy: the push of {self.baseline} in % per step, and of the others minus it, ± 95%.",
             f"Signal: the share of one step's update that is not noise. On {self.where}.",
         )
-        return "\n".join([self.sentence, "", *aligned(rows, "llrrrrr"), "", *units, *self._notes()])
+        return "\n".join([self.sentence, "", *aligned(rows, "llrrrrr"), "", *units, *self._format_notes()])
 
-    def _row(self, name: str) -> list[str]:
+    def _format_row(self, name: str) -> list[str]:
         cosine, _ = self.value(name, COSINE)
         size, _ = self.value(name, SIZE)
         signal, _ = self.value(name, SIGNAL)
@@ -122,31 +159,31 @@ class Explanation:
         cells = [text if math.isfinite(number) else "-" for number, text in numbers]
         return [name, self.variants[name]["likeness"], *cells]
 
-    def _clearest_push(self) -> Iterator[str]:
+    def _describe_length_effect(self) -> Iterator[str]:
         """The clearest difference in the push on length, and the kind of response that it mainly comes from."""
-        gaps = {name: self.value(name, LENGTH + GAP) for name in self._with(Likeness.different)}
+        gaps = {name: self.value(name, LENGTH + GAP) for name in self._select_variants(Likeness.different)}
         if clear := {name: value / width for name, (value, width) in gaps.items() if abs(value) > _CLEAR * width > 0}:
             name = max(clear, key=lambda name: abs(clear[name]))
             kind = max(self.responses, key=lambda kind: clear[name] * self.value(name, LENGTH + GAP, kind)[0])
             more, less = (name, self.baseline) if clear[name] > 0 else (self.baseline, name)
             yield f"{more} pushes more towards long responses than {less}, mainly through those that are {kind}."
 
-    def _notes(self) -> Iterator[str]:
-        yield from self._clearest_push()
-        if alike := self._with(Likeness.alike):
+    def _format_notes(self) -> Iterator[str]:
+        yield from self._describe_length_effect()
+        if alike := self._select_variants(Likeness.alike):
             yield f"Seeds are better spent on other variants than {few(alike, 3)}."
-        hidden: dict[str, list[str]] = {}
+        names_by_effects: dict[str, list[str]] = {}
         for name, variant in self.variants.items():
-            hidden.setdefault(", ".join(variant["not_shown"]), []).append(name)
-        for what, names in hidden.items():
-            if what:
-                yield f"One batch cannot show {what}, in {few(names, 8)}."
+            names_by_effects.setdefault(", ".join(variant["not_shown"]), []).append(name)
+        for effects, names in names_by_effects.items():
+            if effects:
+                yield f"One batch cannot show {effects}, in {few(names, 8)}."
         for name, reason in self.left_out.items():
             yield f"{name} is left out, because {reason}."
 
 
 def _make(names: list[str]) -> str:
-    """``a makes``, ``a and b make``."""
+    """Formats the start of a sentence: ``a makes``, ``a and b make``."""
     if len(names) == 1:
         return f"{names[0]} makes"
     return f"{few(names, 3)} make" if len(names) > 3 else f"{', '.join(names[:-1])} and {names[-1]} make"
@@ -159,7 +196,7 @@ def explanation_file(runs: Runs) -> Path | None:
 
 
 def read_explanation(file: Path) -> Explanation:
-    """Raises `ConfigError` for a file of a newer release, or a corrupted one."""
+    """Reads a saved result. Raises `ConfigError` for a file of a newer release, or a corrupted one."""
     content = read_json(file)
     try:
         if content.pop("format") != FORMAT:

@@ -39,42 +39,42 @@ NOT_CONFIGURATION = (*TEXT, "seed", "git_dirty", "started", *NAMES, SYSTEM_TEXT)
 
 def run_table(runs: Sequence[StoredRun]) -> tuple[pd.DataFrame, tuple[str, ...]]:
     """The data frame `Runs.runs`, and the sweep's axes."""
-    axes_of = {run.run_id: read_axes(run.tags.get(keys.TAG_AXES)) for run in runs}
-    axes = tuple(dict.fromkeys(name for values in axes_of.values() for name in values))
-    rows = [_run_row(run, axes_of[run.run_id]) for run in runs]
+    axes_by_run = {run.run_id: read_axes(run.tags.get(keys.TAG_AXES)) for run in runs}
+    axes = tuple(dict.fromkeys(name for values in axes_by_run.values() for name in values))
+    rows = [_run_row(run, axes_by_run[run.run_id]) for run in runs]
     columns = {name: _tag_column(rows, name) for name in dict.fromkeys(chain.from_iterable(rows))}
     default = defaults()  # for settings that were added after a run was made
     for name in sorted(set(chain.from_iterable(run.params for run in runs)) - columns.keys()):
         columns[name] = _column(runs, name, default.get(name))
     table = with_names(pd.DataFrame(columns))
-    order = [name for name in axes if pd.api.types.is_numeric_dtype(table[name])]
-    return table.sort_values(["variant", *order, "point", "seed", "run_id"], ignore_index=True), axes
+    numeric_axes = [name for name in axes if pd.api.types.is_numeric_dtype(table[name])]
+    return table.sort_values(["variant", *numeric_axes, "point", "seed", "run_id"], ignore_index=True), axes
 
 
 def _tag_column(rows: Sequence[Mapping[str, Any]], name: str) -> Any:
-    """One entry of each `_run_row`, with the type of its column."""
+    """Collects the entry `name` of all rows, with the dtype of its column."""
     values = [row.get(name, np.nan) for row in rows]
     if name == "started":
         return pd.to_datetime(values, unit="ms", utc=True).astype("datetime64[ms, UTC]")
     return pd.array(values, dtype="string") if name in TEXT else values
 
 
-def metric_table(points: Points, runs: pd.DataFrame, axes: tuple[str, ...]) -> pd.DataFrame:
+def metric_table(history: Points, runs: pd.DataFrame, axes: tuple[str, ...]) -> pd.DataFrame:
     """The data frame `Runs.metrics`, in the order of `runs`."""
-    points = points.of(runs["run_id"])
+    history = history.of(runs["run_id"])
     # The points of a run are adjacent, so repeating the run's values is faster than looking them up for each point.
-    counts = np.bincount(points.run, minlength=len(runs))
-    columns: dict[str, Any] = {"run_id": _categorical(points.run, list(points.run_ids))}
+    counts = np.bincount(history.run, minlength=len(runs))
+    columns: dict[str, Any] = {"run_id": _categorical(history.run, list(history.run_ids))}
     for name in ("variant", "point"):
         codes, values = pd.factorize(runs[name])
         columns[name] = _categorical(np.repeat(_narrow(codes), counts), list(values))
     for name in ("seed", *axes):
         columns[name] = runs[name].array.repeat(counts)
-    columns["step"] = points.step
-    names, places = sorted(points.keys), np.argsort(np.argsort(points.keys))
-    columns["key"] = _categorical(_narrow(places)[points.key], names)
-    columns["value"] = points.value
-    columns["timestamp"] = pd.DatetimeIndex(points.timestamp, dtype="datetime64[ms, UTC]", copy=False)
+    columns["step"] = history.step
+    names, key_ranks = sorted(history.keys), np.argsort(np.argsort(history.keys))
+    columns["key"] = _categorical(_narrow(key_ranks)[history.key], names)
+    columns["value"] = history.value
+    columns["timestamp"] = pd.DatetimeIndex(history.timestamp, dtype="datetime64[ms, UTC]", copy=False)
     return pd.DataFrame(columns, copy=False)
 
 
@@ -117,7 +117,7 @@ def read_axes(text: str | None) -> dict[str, Any]:
 
 
 def point_name(variant: str, axes: Mapping[str, Any]) -> str:
-    """``grpo, n=8``: the variant, then the value of each axis."""
+    """Names a grid cell by its variant and the value of each axis: ``grpo, n=8``."""
     return ", ".join([variant, *settings({name: plain_value(value) for name, value in axes.items()})])
 
 
@@ -171,8 +171,8 @@ def _repeat_value(text: str | None, count: int) -> Any:
     return _parse_distinct([text]).repeat(count)
 
 
-def _parse_distinct(written: Sequence[str | None]) -> Any:
-    texts = [None if text in _MISSING else text for text in written]
+def _parse_distinct(raw_texts: Sequence[str | None]) -> Any:
+    texts = [None if text in _MISSING else text for text in raw_texts]
     numbers = pd.to_numeric(np.array(texts, dtype=object), errors="coerce")
     if any(texts) and pd.isna(numbers).sum() == texts.count(None):
         return numbers

@@ -46,22 +46,22 @@ def load(
     """
     with readable(uri):
         store = open_store(uri) if runs_dir is None else open_sweep(sweep, runs_dir, uri)
-        point_cache = Cache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
+        history_cache = Cache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
         trials = [run for run in store.runs(sweep, "trial") if run.counts]
         if not trials:
             raise unknown_sweep(sweep, store.sweeps(), public(uri))
         table, axes = run_table(trials)
         by_id = {run.run_id: run for run in trials}
-        points = _points(store, [by_id[run_id] for run_id in table["run_id"]], metric_keys, point_cache, progress)
-        unread, points = points.other_than(metric_keys), points.matching(metric_keys)
+        history = _points(store, [by_id[run_id] for run_id in table["run_id"]], metric_keys, history_cache, progress)
+        unread, history = history.other_than(metric_keys), history.matching(metric_keys)
         plans = (json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.counts)
         plan = next((plan for plan in plans if plan is not None), None)
         recorded = _environments(store, trials) if environments else ()
-    if not len(points):
+    if not len(history):
         status = _status_hint(sweep, store.identity if isinstance(store, CombinedStore) else uri)
         raise ConfigError(f"sweep {sweep!r} has {plural(len(table), 'trial')} but no metric yet: see {status}")
     names = tuple(dict.fromkeys(table["point"]))
-    metrics = metric_table(points, table, axes)
+    metrics = metric_table(history, table, axes)
     folders = store.local if isinstance(store, CombinedStore) else {}
     source = uri if len(folders) < len(trials) else str(Path(store.identity, sweep))
     return Runs(sweep, table, metrics, axes, names, plan, recorded, source, unread=unread, folders=folders)
@@ -70,25 +70,25 @@ def load(
 def load_trials(folders: Sequence[Path], metric_keys: Sequence[str]) -> Runs | None:
     """The trials in these folders of one sweep, without its plan. None if none of them has such a metric."""
     trials, sweep_dir = read_trials(folders), folders[0].parent
-    points = _points(FolderStore(sweep_dir.parent), trials, metric_keys, None, None)
-    if not len(points):
+    history = _points(FolderStore(sweep_dir.parent), trials, metric_keys, None, None)
+    if not len(history):
         return None
     table, axes = run_table(trials)
-    return Runs(sweep_dir.name, table, metric_table(points, table, axes), axes, tuple(dict.fromkeys(table["point"])))
+    return Runs(sweep_dir.name, table, metric_table(history, table, axes), axes, tuple(dict.fromkeys(table["point"])))
 
 
-def _status_hint(sweep: str, where: str) -> str:
-    """The command that shows the sweep. where: its runs folder, or the address of a store in it."""
-    folder = file.parent if (file := sqlite_file(where)) is not None else Path(where)
+def _status_hint(sweep: str, source: str) -> str:
+    """The command that shows the sweep. `source` is its runs folder, or the address of a store in it."""
+    folder = file.parent if (file := sqlite_file(source)) is not None else Path(source)
     has_folder = os.path.isdir(folder / sweep)
     return f"`{command(f'status {sweep}', folder) if has_folder else f'minrl status {sweep}'}`"
 
 
-def unknown_sweep(sweep: str, sweeps: Sequence[str], where: str) -> ConfigError:
+def unknown_sweep(sweep: str, sweeps: Sequence[str], source: str) -> ConfigError:
     if sweep in sweeps:  # its trials are being repeated with other code or another sweep file
-        return ConfigError(f"sweep {sweep!r} has no metric of its newest trials yet: see {_status_hint(sweep, where)}")
-    near = nearest(sweep, sweeps, most=3)
-    return ConfigError(f"no sweep {sweep!r} in {public(where)}{near}; it has {', '.join(sweeps) or 'none'}")
+        return ConfigError(f"sweep {sweep!r} has no metric of its newest trials yet: see {_status_hint(sweep, source)}")
+    suggestion = nearest(sweep, sweeps, most=3)
+    return ConfigError(f"no sweep {sweep!r} in {public(source)}{suggestion}; it has {', '.join(sweeps) or 'none'}")
 
 
 def _points(
@@ -98,19 +98,19 @@ def _points(
     cache: Cache | Memory | None,
     progress: OnRead | None,
 ) -> Points:
-    """The points of `metric_keys`, and with a cache those of all other metrics, too."""
+    """Reads the values of `metric_keys`. With a cache, it reads all other metrics, too."""
 
-    def read(wanted: Sequence[StoredRun], patterns: Sequence[str] = ALL_KEYS) -> Points:
+    def read_from_store(stored_runs: Sequence[StoredRun], patterns: Sequence[str] = ALL_KEYS) -> Points:
         parts = []
-        for part in store.histories(wanted, patterns):
+        for part in store.histories(stored_runs, patterns):
             parts.append(part)
             if progress is not None:
-                progress(len(parts), len(wanted))
+                progress(len(parts), len(stored_runs))
         return join(parts)
 
     if cache is None:
-        return read(runs, with_former(metric_keys)).renamed()
-    return cache.points(runs, read).renamed()
+        return read_from_store(runs, with_former(metric_keys)).renamed()
+    return cache.points(runs, read_from_store).renamed()
 
 
 def _environments(store: Store, trials: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:
@@ -120,4 +120,8 @@ def _environments(store: Store, trials: Sequence[StoredRun]) -> tuple[Mapping[st
         for run in trials
     }
     files = [json_artifact(store, run, "environment.json") for run in distinct.values()]
-    return tuple({name: value for name, value in each.items() if name != "host"} for each in files if each is not None)
+    return tuple(
+        {name: value for name, value in environment.items() if name != "host"}
+        for environment in files
+        if environment is not None
+    )

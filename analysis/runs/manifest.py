@@ -71,7 +71,7 @@ def _is_complete(entry: object) -> bool:
         isinstance(entry, dict)
         and all(name in entry and isinstance(entry[name], kind) for name, kind in ENTRY.items())
         and all(isinstance(axis, str) for axis in entry["axes"])
-        and all(isinstance(each, dict) for each in entry["environments"])
+        and all(isinstance(environment, dict) for environment in entry["environments"])
     )
 
 

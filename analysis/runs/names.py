@@ -1,4 +1,4 @@
-"""Describes the runs of a table: their model, task and number of held-out problems."""
+"""Describes the setup of runs: their model, task and number of held-out problems."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def with_names(table: pd.DataFrame) -> pd.DataFrame:
 
 
 def described(table: pd.DataFrame) -> str:
-    """``toy Qwen2, 0.2 M parameters; arithmetic, 96 held-out problems`` for the runs of a table; "" if unknown."""
+    """Describes the runs' setup: ``toy Qwen2, 0.2 M parameters; arithmetic, 96 held-out problems``, or ""."""
     return description_of(kinds(table))
 
 
@@ -47,7 +47,7 @@ def describe(runs: Runs) -> str:
 
 
 def kinds_of(runs: Runs, variants: Collection[str] | None = None) -> list[Names]:
-    """`kinds` of these variants, by default all, with the sizes of their final evaluations."""
+    """The distinct setups of these variants, by default all, with the sizes of their final evaluations."""
     cache_key = kinds_of, None if variants is None else frozenset(variants)
     return list(runs.cached(cache_key, lambda: _kinds_of(runs, variants)))
 
@@ -70,7 +70,8 @@ def kinds(table: pd.DataFrame) -> list[Names]:
         return []
     models, tasks = (list(map(_text, table[name].tolist())) for name in ("model", "task"))
     sizes = list(map(_number, table["heldout"].tolist()))
-    has_sizes = not table["heldout"].isna().to_numpy()[table["state"].isin(keys.ENDED).to_numpy(dtype=bool)].any()
+    has_ended = table["state"].isin(keys.ENDED).to_numpy(dtype=bool)
+    has_sizes = not table["heldout"].isna().to_numpy()[has_ended].any()
     rows = dict.fromkeys(zip(models, tasks, sizes, strict=True))
     return [Names(model, task, size if has_sizes else None) for model, task, size in rows]
 

@@ -31,8 +31,8 @@ class Planned:
 def planned_runs(sweep: str, plan: Mapping[str, Any], trials: Sequence[Planned]) -> Runs:
     """The runs as they will be read when all trials are done. The run ids are the trial ids."""
     table, axes = run_table([_as_stored(sweep, trial) for trial in trials])
-    points = tuple(dict.fromkeys(table["point"]))
-    return Runs(sweep, table, metric_table(join([]), table, axes), axes, points, plan, source="planned")
+    grid_cells = tuple(dict.fromkeys(table["point"]))
+    return Runs(sweep, table, metric_table(join([]), table, axes), axes, grid_cells, plan, source="planned")
 
 
 def _as_stored(sweep: str, trial: Planned) -> StoredRun:

@@ -65,26 +65,26 @@ def _merge_sources(sources: Sequence[Runs], accept: bool) -> Runs:
     sources = [_on_axes(source, axes, sources) for source in sources]
     masks = _first_of_each_trial(sources)
     tables = [source.runs[mask] for source, mask in zip(sources, masks, strict=True)]
-    for what in ("model", "task"):
-        _check_names(what, tables, axes, accept)
+    for column in ("model", "task"):
+        _check_names(column, tables, axes, accept)
     table = _concatenate(tables)
     _check_unique(table)
-    order = [axis for axis in axes if pd.api.types.is_numeric_dtype(table[axis])]
-    by = ["variant", *order, "point"]
+    numeric_axes = [axis for axis in axes if pd.api.types.is_numeric_dtype(table[axis])]
+    sort_columns = ["variant", *numeric_axes, "point"]
     if BASE_SEED in table:
-        by.append(BASE_SEED)
-    by.append("seed")
-    table = table.sort_values(by, ignore_index=True, kind="stable")
-    points = dict.fromkeys([*table["point"], *(point for source in sources for point in source.points)])
+        sort_columns.append(BASE_SEED)
+    sort_columns.append("seed")
+    table = table.sort_values(sort_columns, ignore_index=True, kind="stable")
+    grid_cells = dict.fromkeys([*table["point"], *(cell for source in sources for cell in source.points)])
     name = " + ".join(dict.fromkeys(source.sweep for source in sources))
     pooled = Runs(
         name,
         table,
         metrics_of(sources, tables, table, axes),
         axes,
-        tuple(map(str, points)),
+        tuple(map(str, grid_cells)),
         plan=sources[0].plan if len(sources) == 1 else _merged_plan(sources),
-        environments=tuple(each for source in sources for each in source.environments),
+        environments=tuple(environment for source in sources for environment in source.environments),
         source=" and ".join(dict.fromkeys(source.source for source in sources if source.source)),
         pooled_looks=max((source.looks for source in sources), key=len),
         known_missing=_missing(sources, table),
@@ -128,8 +128,8 @@ def _merged_plan(sources: Sequence[Runs]) -> dict[str, Any] | None:
     minor = [key for plan in plans for key in plan.get("minor", ())]
     merged: dict[str, Any] = {"names": names, "warnings": warnings, "benchmarks": benchmarks, "minor": minor}
     merged |= {key: next((plan[key] for plan in plans if plan.get(key)), None) for key in ("base", "baseline", "main")}
-    merged["stated"] = {key: each for plan in plans for key, each in plan.get("stated", {}).items()}
-    merged["study_files"] = [each for plan in plans for each in plan.get("study_files", ())]
+    merged["stated"] = {key: metric for plan in plans for key, metric in plan.get("stated", {}).items()}
+    merged["study_files"] = [file for plan in plans for file in plan.get("study_files", ())]
     merged[WITHOUT_SEED] = sorted({run_id for source in sources for run_id in without_seed(source)})
     return {IMPORTED: merged} if plans else None
 
@@ -141,7 +141,7 @@ def _bases_as_replicates(source: Runs) -> Runs:
 
 
 def _check_scales(sources: Sequence[Runs]) -> None:
-    """The scale of a custom trainer is only a default, and imported runs have none."""
+    """Raises `ConfigError` if the scales differ. Custom trainers and imported runs have no real scale."""
     scaled = [source for source in sources if not is_custom(source) and not is_imported(source)]
     scale_of = {source.sweep: " and ".join(sorted(set(source.runs["scale"].dropna()))) for source in scaled}
     if len(set(scale_of.values())) > 1:
@@ -149,27 +149,29 @@ def _check_scales(sources: Sequence[Runs]) -> None:
         raise ConfigError(f"sweeps of different scales cannot be pooled ({scales}): give sweeps of one scale")
 
 
-def _check_names(what: str, tables: Sequence[pd.DataFrame], axes: tuple[str, ...], accept: bool) -> None:
+def _check_names(column: str, tables: Sequence[pd.DataFrame], axes: tuple[str, ...], accept: bool) -> None:
     """Raises `ConfigError` for sweeps of different models or tasks, unless a sweep varies the model or task itself."""
-    with_column = [named for table in tables if what in table and len(named := table.dropna(subset=[what]))]
-    varied = any(axis.startswith(f"{what}.") for axis in axes)
+    with_column = [known for table in tables if column in table and len(known := table.dropna(subset=[column]))]
+    varied = any(axis.startswith(f"{column}.") for axis in axes)
     for first, second in itertools.combinations(with_column, 2):
         mixed = [
-            point
-            for point in set(first["point"]) & set(second["point"])
-            if set(first.loc[first["point"] == point, what]) != set(second.loc[second["point"] == point, what])
+            cell
+            for cell in set(first["point"]) & set(second["point"])
+            if set(first.loc[first["point"] == cell, column]) != set(second.loc[second["point"] == cell, column])
         ]
-        is_disjoint = not set(first[what]) & set(second[what])
+        is_disjoint = not set(first[column]) & set(second[column])
         if not mixed and (varied or not is_disjoint):
             continue
-        details = [f"{each['sweep'].iloc[0]} is of {' and '.join(sorted(set(each[what])))}" for each in (first, second)]
+        details = [
+            f"{table['sweep'].iloc[0]} is of {' and '.join(sorted(set(table[column])))}" for table in (first, second)
+        ]
         both = "; ".join(details)
         if not accept:
             raise ConfigError(
-                f"sweeps of different {what}s are not pooled ({both}): give sweeps of one {what}, or accept the "
+                f"sweeps of different {column}s are not pooled ({both}): give sweeps of one {column}, or accept the "
                 "difference with --accept-differences"
             )
-        log.warning("sweeps of different %ss are pooled (%s)", what, both)
+        log.warning("sweeps of different %ss are pooled (%s)", column, both)
 
 
 def _with_all_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[Runs]:
@@ -188,7 +190,7 @@ def _with_all_settings(sources: Sequence[Runs], axes: tuple[str, ...]) -> list[R
 
 
 def _defaults_for_other_trainer(source: Runs, default: Mapping[str, Any], axes: tuple[str, ...]) -> dict[str, Any]:
-    """minrl's defaults say nothing about another trainer, so its runs only get those that pairing needs.
+    """Selects the defaults that pairing needs. minrl's other defaults do not apply to another trainer's runs.
 
     Their number of steps decides which steps are early and late. It is that of the longest run, as without pooling.
     """
@@ -203,7 +205,7 @@ def _defaults_for_other_trainer(source: Runs, default: Mapping[str, Any], axes: 
 
 def _bases_by_seed(source: Runs, sources: Sequence[Runs], default: int) -> pd.Series[Any]:
     """A base model for runs that record none: the first that other runs of their seed have, so that they form pairs."""
-    recorded = pd.concat([each.runs[["seed", BASE_SEED]] for each in sources if BASE_SEED in each.runs]).dropna()
+    recorded = pd.concat([sweep.runs[["seed", BASE_SEED]] for sweep in sources if BASE_SEED in sweep.runs]).dropna()
     if recorded[BASE_SEED].nunique() > 1:
         log.warning("%s records no base model: each run is paired with the first base model of its seed", source.sweep)
     first = recorded.groupby("seed")[BASE_SEED].min()
@@ -211,12 +213,12 @@ def _bases_by_seed(source: Runs, sources: Sequence[Runs], default: int) -> pd.Se
 
 
 def _on_axes(source: Runs, axes: tuple[str, ...], sources: Sequence[Runs]) -> Runs:
-    """`source` with all of `axes` in its run table and in the names of its points."""
+    """Adds `axes` to the names of the grid cells. Raises `ConfigError` if the runs do not record one of them."""
     if source.axes == axes:
         return source
     for axis in axes:
         if axis not in source.runs:
-            other = next(each.sweep for each in sources if axis in each.axes)
+            other = next(runs.sweep for runs in sources if axis in runs.axes)
             raise ConfigError(
                 f"sweep {source.sweep!r} does not record its {axis}, an axis of sweep {other!r}: pool others"
             )
@@ -224,7 +226,7 @@ def _on_axes(source: Runs, axes: tuple[str, ...], sources: Sequence[Runs]) -> Ru
 
 
 def _with_point_names(source: Runs, axes: tuple[str, ...]) -> Runs:
-    """`source` with points named by these axes."""
+    """Names the grid cells of `source` by these axes."""
     runs = source.runs.assign(point=point_names(source.runs, axes))
     return replace(source, runs=runs, axes=axes, points=tuple(dict.fromkeys(runs["point"])))
 
@@ -252,20 +254,20 @@ def _concatenate(tables: Sequence[pd.DataFrame]) -> pd.DataFrame:
 
 
 def _check_unique(table: pd.DataFrame) -> None:
-    cell = ["point", "seed"]
+    key_columns = ["point", "seed"]
     if BASE_SEED in table:
-        cell.append(BASE_SEED)
-    twice = table[table.duplicated(cell, keep=False)]
-    if twice.empty:
+        key_columns.append(BASE_SEED)
+    duplicates = table[table.duplicated(key_columns, keep=False)]
+    if duplicates.empty:
         return
-    first = twice.iloc[0]
-    same = twice[(twice[cell] == first[cell]).all(axis=1)]
+    first = duplicates.iloc[0]
+    same = duplicates[(duplicates[key_columns] == first[key_columns]).all(axis=1)]
     settings = same.drop(columns=[name for name in (*_NAMING, *_MACHINE) if name in same])
     differing = [str(name) for name in settings if settings[name].nunique(dropna=False) > 1]
-    where = f"sweeps {' and '.join(dict.fromkeys(same['sweep']))}"
-    why = f"they differ in {', '.join(differing[:5])}" if differing else "from different base models"
+    sweeps = f"sweeps {' and '.join(dict.fromkeys(same['sweep']))}"
+    reason = f"they differ in {', '.join(differing[:5])}" if differing else "from different base models"
     raise ConfigError(
-        f"{where} have different trials of {first['point']!r}, seed {first['seed']}: {why}; pool equal ones"
+        f"{sweeps} have different trials of {first['point']!r}, seed {first['seed']}: {reason}; pool equal ones"
     )
 
 
@@ -284,7 +286,7 @@ def metrics_of(
     run = np.concatenate([_codes(part["run_id"].astype("category"), run_index) for part in parts])
     order = np.argsort(run, kind="stable")
     values = pd.concat([part[["step", "value", "timestamp"]] for part in parts], ignore_index=True).iloc[order]
-    points = Points(
+    history = Points(
         run_ids=tuple(map(str, run_index)),
         keys=tuple(map(str, key.categories)),
         run=run[order].astype(np.int32),
@@ -293,7 +295,7 @@ def metrics_of(
         value=values["value"].to_numpy(),
         timestamp=values["timestamp"].dt.tz_localize(None).to_numpy("datetime64[ms]").view("int64"),
     )
-    return metric_table(points, table, axes)
+    return metric_table(history, table, axes)
 
 
 def _codes(run_ids: pd.Series[Any], run_index: pd.Index[Any]) -> npt.NDArray[np.intp]:

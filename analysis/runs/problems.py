@@ -35,9 +35,9 @@ def text_id(prompt: object) -> str:
     return "text:" + hashlib.sha256(str(prompt).encode(errors="replace")).hexdigest()[:16]
 
 
-def position_ids(rows: int) -> list[str]:
+def position_ids(num_rows: int) -> list[str]:
     """Names for problems without id and text. They match only those of a file with equally many rows."""
-    return [f"row {row} of {rows}" for row in range(1, rows + 1)]
+    return [f"row {row} of {num_rows}" for row in range(1, num_rows + 1)]
 
 
 def matched_by(ids: Iterable[str]) -> MatchedBy:
@@ -54,5 +54,6 @@ def reproduces(mean: float, logged: float) -> bool:
     """Whether a logged value is this mean. It may be rounded to three decimals, or to one if it is above 1."""
     decimals = range(3 if abs(logged) <= 1 else 1, 7)
     return math.isclose(mean, logged, rel_tol=1e-6, abs_tol=1e-9) or any(
-        abs(round(logged, each) - logged) < 1e-12 and abs(mean - logged) <= 0.5001 * 10**-each for each in decimals
+        abs(round(logged, digits) - logged) < 1e-12 and abs(mean - logged) <= 0.5001 * 10**-digits
+        for digits in decimals
     )

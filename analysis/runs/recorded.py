@@ -35,49 +35,52 @@ _STEP = re.compile(r"[^/]+/step_(\d+)\.parquet")
 
 
 def read_recorded(
-    folder: str, words: str, sources: Sequence[Runs], seeds: Collection[int] | None = None, step: Step = "last"
+    folder: str, description: str, sources: Sequence[Runs], seeds: Collection[int] | None = None, step: Step = "last"
 ) -> pd.DataFrame:
     """The rows of ``<folder>/step_<k>.parquet`` of every run: at this step, at each run's last one, or at all.
 
     Columns: sweep, variant, one per axis, base (the base model's seed; NA if not recorded), seed and run_id; then those
     of the files, and step.
 
-    words: what error messages call these rows.
+    description: what error messages call these rows.
 
     Raises `ConfigError` if there are no rows, for a step that no run recorded, and for a corrupted file.
     """
     tables: list[pd.DataFrame] = []
     recorded: set[int] = set()
     for runs in sources:
-        read: list[tuple[pa.Table, Row]] = []
+        run_tables: list[tuple[pa.Table, Row]] = []
         with readable(runs.source):
             for row, readers in _recorded(folder, runs, seeds):
                 recorded |= readers.keys()
-                read += [(_with_step(readers[each](), each), row) for each in _selected_steps(list(readers), step)]
-        if read:
-            tables.append(_joined(read, runs.axes))
+                run_tables += [
+                    (_with_step(readers[selected](), selected), row)
+                    for selected in _selected_steps(list(readers), step)
+                ]
+        if run_tables:
+            tables.append(_joined(run_tables, runs.axes))
     if tables:
         return pd.concat(tables, ignore_index=True)
     if recorded:
-        raise ConfigError(f"no run has {words} of step {step}: there are {', '.join(map(str, sorted(recorded)))}")
+        raise ConfigError(f"no run has {description} of step {step}: there are {', '.join(map(str, sorted(recorded)))}")
     if archives := [runs.source for runs in sources if runs.source.endswith(ENDING)]:
         name = Path(archives[0]).name  # without its folder, because the message may be on a page that is shared
-        raise ConfigError(f"the archive {name} holds no {words}: `minrl export --samples` writes one that does")
-    raise ConfigError(f"no run has {words}")
+        raise ConfigError(f"the archive {name} holds no {description}: `minrl export --samples` writes one that does")
+    raise ConfigError(f"no run has {description}")
 
 
-def recorded_since(folder: str, runs: Runs, first: Mapping[str, float]) -> pd.DataFrame:
-    """The rows of one sweep's runs, for each run from the step in `first` (by run_id), with step and run_id.
+def recorded_since(folder: str, runs: Runs, first_steps: Mapping[str, float]) -> pd.DataFrame:
+    """The rows of one sweep's runs, for each run from the step in `first_steps` (by run_id), with step and run_id.
 
     Without recorded rows, the data frame has no columns.
     """
-    chosen = replace(runs, runs=runs.runs[runs.runs["run_id"].isin(first)])
+    chosen = replace(runs, runs=runs.runs[runs.runs["run_id"].isin(first_steps)])
     with readable(runs.source):
         tables = [
             _with_run_id(_with_step(read(), step), row["run_id"]).to_pandas()
             for row, readers in _recorded(folder, chosen, None)
             for step, read in readers.items()
-            if step >= first[row["run_id"]]
+            if step >= first_steps[row["run_id"]]
         ]
     return pd.concat(tables, ignore_index=True) if tables else pd.DataFrame()
 
@@ -85,7 +88,7 @@ def recorded_since(folder: str, runs: Runs, first: Mapping[str, float]) -> pd.Da
 def recorded_of(folder: str, runs: Runs, run_id: str) -> dict[int, Callable[[], pd.DataFrame]]:
     """For each step at which one run recorded such a table, a function that reads it."""
 
-    def frame(read: Callable[[], pa.Table]) -> pd.DataFrame:
+    def read_frame(read: Callable[[], pa.Table]) -> pd.DataFrame:
         with readable(runs.source):
             rows: pd.DataFrame = read().to_pandas()
         return rows
@@ -93,7 +96,7 @@ def recorded_of(folder: str, runs: Runs, run_id: str) -> dict[int, Callable[[], 
     chosen = replace(runs, runs=runs.runs[runs.runs["run_id"] == run_id])
     with readable(runs.source):
         recorded = _recorded(folder, chosen, None) if runs.source else ()
-        return {step: partial(frame, read) for _, readers in recorded for step, read in readers.items()}
+        return {step: partial(read_frame, read) for _, readers in recorded for step, read in readers.items()}
 
 
 def recorded_steps(folder: str, runs: Runs) -> list[int]:
@@ -125,8 +128,8 @@ def _recorded(folder: str, runs: Runs, seeds: Collection[int] | None) -> Iterato
             yield from _recorded(folder, replace(part, runs=part_runs), seeds) if len(part_runs) else ()
         return
     chosen = runs.runs if seeds is None else runs.runs[runs.runs["seed"].isin(list(seeds))]
-    naming = dict.fromkeys(["run_id", "sweep", "variant", "seed", *runs.axes, BASE_SEED])
-    rows = chosen[[name for name in naming if name in chosen]].to_dict("records")
+    id_columns = dict.fromkeys(["run_id", "sweep", "variant", "seed", *runs.axes, BASE_SEED])
+    rows = chosen[[name for name in id_columns if name in chosen]].to_dict("records")
     if runs.source.endswith(ENDING):
         file = Path(runs.source)
         modified_ns = file.stat().st_mtime_ns if file.is_file() else 0
@@ -139,13 +142,13 @@ def _recorded(folder: str, runs: Runs, seeds: Collection[int] | None) -> Iterato
 
 def _stored(folder: str, runs: Runs, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
     rows = [row for row in rows if not row["run_id"].endswith(MARK)]  # the store has no copies of the untrained model
-    places: dict[str, tuple[Store, StoredRun]] = {}
+    remote_runs: dict[str, tuple[Store, StoredRun]] = {}
     if remote := [row["run_id"] for row in rows if row["run_id"] not in runs.folders]:
         store = open_store(runs.source)
-        places = {run_id: (store, run) for run_id, run in _stored_runs(store, runs.sweep, remote).items()}
+        remote_runs = {run_id: (store, run) for run_id, run in _stored_runs(store, runs.sweep, remote).items()}
     for row in rows:
         run_id = row["run_id"]
-        store, run = _in_folder(run_id, runs.folders[run_id]) if run_id in runs.folders else places[run_id]
+        store, run = _in_folder(run_id, runs.folders[run_id]) if run_id in runs.folders else remote_runs[run_id]
         paths = {int(match[1]): path for path in store.files(run, folder) if (match := _STEP.fullmatch(path))}
         yield row, {step: partial(_read, store, run, path) for step, path in sorted(paths.items())}
 
@@ -169,33 +172,35 @@ def _stored_runs(store: Store, sweep: str, run_ids: Sequence[str]) -> Mapping[st
     return by_id
 
 
-def _by_run(columns: pa.Table | None, places: Places, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
+def _by_run(columns: pa.Table | None, row_indices: Places, rows: Sequence[Row]) -> Iterator[tuple[Row, Recorded]]:
     if columns is None:
         return
     for row in rows:
-        steps = places.get(row["run_id"], {})
-        yield row, {step: partial(columns.take, at) for step, at in sorted(steps.items())}
+        steps = row_indices.get(row["run_id"], {})
+        yield row, {step: partial(columns.take, indices) for step, indices in sorted(steps.items())}
 
 
 @lru_cache(maxsize=4)  # the dashboard requests one variant at a time
 def _of_archive(source: str, _modified_ns: int, sweep: str, folder: str) -> tuple[pa.Table | None, Places]:
-    """`_modified_ns` is only part of the cache key, so that a replaced archive is read again."""
+    """Reads and indexes a table. `_modified_ns` is in the cache key, so that a replaced archive is read again."""
     return _indexed(read_extra_table(source, sweep, folder))
 
 
 @lru_cache(maxsize=1)
-def _of_files(table: Callable[[], pa.Table | None]) -> tuple[pa.Table | None, Places]:
-    return _indexed(table())
+def _of_files(build_table: Callable[[], pa.Table | None]) -> tuple[pa.Table | None, Places]:
+    return _indexed(build_table())
 
 
 def _indexed(table: pa.Table | None) -> tuple[pa.Table | None, Places]:
     """A table of several runs without its column run_id, and the positions of their rows."""
     if table is None:
         return None, {}
-    places: dict[str, dict[int, npt.NDArray[np.intp]]] = {}
-    for (run_id, step), at in table.select(["run_id", "step"]).to_pandas().groupby(["run_id", "step"]).indices.items():
-        places.setdefault(str(run_id), {})[int(step)] = at
-    return table.drop_columns(["run_id"]), places
+    row_indices: dict[str, dict[int, npt.NDArray[np.intp]]] = {}
+    for (run_id, step), indices in (
+        table.select(["run_id", "step"]).to_pandas().groupby(["run_id", "step"]).indices.items()
+    ):
+        row_indices.setdefault(str(run_id), {})[int(step)] = indices
+    return table.drop_columns(["run_id"]), row_indices
 
 
 def _selected_steps(steps: list[int], step: Step) -> list[int]:
@@ -230,11 +235,11 @@ def _with_run_id(table: pa.Table, run_id: str) -> pa.Table:
     return table.append_column("run_id", pa.array([run_id] * table.num_rows, pa.string()))
 
 
-def _joined(read: Sequence[tuple[pa.Table, Row]], axes: Sequence[str]) -> pd.DataFrame:
+def _joined(run_tables: Sequence[tuple[pa.Table, Row]], axes: Sequence[str]) -> pd.DataFrame:
     """The rows of all tables, after columns that identify the run."""
-    tables, rows = [table for table, _ in read], [row for _, row in read]
+    tables, rows = [table for table, _ in run_tables], [row for _, row in run_tables]
     table: pd.DataFrame = pa.concat_tables(tables, promote_options="default").to_pandas()
-    counts = [each.num_rows for each in tables]
+    counts = [step_table.num_rows for step_table in tables]
     names = ["sweep", "variant", *(axis for axis in axes if axis != BASE_SEED)]
     columns = {name: [row[name] for row in rows] for name in names}
     columns["base"] = [row.get(BASE_SEED, pd.NA) for row in rows]

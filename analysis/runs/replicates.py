@@ -44,12 +44,12 @@ def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
     seeds = [base for runs in sources for base in bases(runs)]
     offset = 10 ** max(2, len(str(max(seeds, default=0))))
     by_seed: dict[int, dict[str, int]] = {}
-    trained = _trained_bases(sources)
-    for runs, identifiers in zip(sources, trained, strict=True):
+    base_ids = _trained_bases(sources)
+    for runs, identifiers in zip(sources, base_ids, strict=True):
         for seed, weights in _distinct_bases(runs, identifiers):
-            of_seed = by_seed.setdefault(seed, {})
-            of_seed.setdefault(weights, seed + offset * len(of_seed))
-    repeated = _with_repeated_runs(sources, trained)
+            number_by_weights = by_seed.setdefault(seed, {})
+            number_by_weights.setdefault(weights, seed + offset * len(number_by_weights))
+    repeated = _with_repeated_runs(sources, base_ids)
     ambiguous = {seed: numbers for seed, numbers in by_seed.items() if len(numbers) > 1 and seed in repeated}
     if not ambiguous:
         return list(sources)
@@ -61,12 +61,12 @@ def renumber_bases(sources: Sequence[Runs]) -> list[Runs]:
     origins = {number: seed for seed, numbers in ambiguous.items() for number in numbers.values()}
     return [
         replace(runs, runs=_renumbered(runs.runs, identifiers, ambiguous), base_origins=origins)
-        for runs, identifiers in zip(sources, trained, strict=True)
+        for runs, identifiers in zip(sources, base_ids, strict=True)
     ]
 
 
 def base_copies(runs: Runs) -> Mapping[str, str]:
-    """By run_id, what identifies the weights of a base model that minrl has trained."""
+    """Maps each run id to the identifier of its base model's weights, if minrl has trained that model."""
 
     def find() -> dict[str, str]:
         rows = zip(runs.read_column("run_id"), _trained_bases([runs])[0], strict=True)
@@ -75,10 +75,10 @@ def base_copies(runs: Runs) -> Mapping[str, str]:
     return runs.cached(base_copies, find)
 
 
-def _with_repeated_runs(sources: Sequence[Runs], trained: Sequence[Identifiers]) -> set[int]:
+def _with_repeated_runs(sources: Sequence[Runs], base_ids: Sequence[Identifiers]) -> set[int]:
     """The seeds of the base models that have one variant and seed on several copies."""
     copies: dict[tuple[int, str, int], set[str]] = {}
-    for runs, identifiers in zip(sources, trained, strict=True):
+    for runs, identifiers in zip(sources, base_ids, strict=True):
         columns = map(runs.read_column, (BASE_SEED, "variant", "seed"))
         for base, variant, seed, weights in zip(*columns, identifiers, strict=True):
             if base is not None and weights is not None:
@@ -93,7 +93,7 @@ def _has_one_base_per_seed(runs: Runs) -> bool:
 
 @cache
 def _warn_of_renumbering(seeds: str, weights: str, numbers: str) -> None:
-    """Cached so that the warning appears once, although a page pools the same runs for each of its views."""
+    """Warns once, although a page pools the same runs for each of its views."""
     log.warning(
         "for model.base_seed %s there are base models of several weights (%s): they are treated as separate bases, %s",
         seeds,
@@ -107,16 +107,16 @@ def _few(names: Iterable[str]) -> str:
     return f"{first}, {second} and {len(more)} more" if more else f"{first} and {second}"
 
 
-def _distinct_bases(runs: Runs, trained: Identifiers) -> list[tuple[int, str]]:
+def _distinct_bases(runs: Runs, base_ids: Identifiers) -> list[tuple[int, str]]:
     """The seed and the weights of each trained base model."""
-    distinct = dict.fromkeys(zip(runs.read_column(BASE_SEED), trained, strict=True))
+    distinct = dict.fromkeys(zip(runs.read_column(BASE_SEED), base_ids, strict=True))
     return [(int(seed), weights) for seed, weights in distinct if seed is not None and weights is not None]
 
 
-def _renumbered(table: pd.DataFrame, trained: Identifiers, numbers: Mapping[int, Mapping[str, int]]) -> pd.DataFrame:
+def _renumbered(table: pd.DataFrame, base_ids: Identifiers, numbers: Mapping[int, Mapping[str, int]]) -> pd.DataFrame:
     if BASE_SEED not in table:
         return table
-    rows = zip(table[BASE_SEED], trained, strict=True)
+    rows = zip(table[BASE_SEED], base_ids, strict=True)
     return table.assign(**{BASE_SEED: [numbers.get(seed, {}).get(weights or "", seed) for seed, weights in rows]})
 
 
@@ -157,7 +157,7 @@ def _read_base_records(runs: Runs) -> Iterator[_BaseRecord]:
 
 
 def seed_range(seeds: Iterable[int]) -> str:
-    """``0-4, 7``: consecutive seeds are shortened."""
+    """Formats seeds with consecutive ones as ranges: ``0-4, 7``."""
     spans: list[list[int]] = []
     for seed in sorted(seeds):
         if spans and seed == spans[-1][1] + 1:

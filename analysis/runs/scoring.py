@@ -1,4 +1,4 @@
-"""Says on which responses entropy and KL were measured."""
+"""Describes on which responses entropy and KL were measured."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ def describe_scored_sample(runs: Runs) -> str:
     if sampled.empty:
         return ""
     scored, batch = (" or ".join(f"{size:,.0f}" for size in sorted(set(sampled[name]))) for name in (_SCORED, _BATCH))
-    which = "" if len(sampled) == len(sizes) else f" in {len(sampled)} of {len(sizes)} runs"
-    return f"a random sample of {scored} of each step's {batch} problems{which}"
+    run_count = "" if len(sampled) == len(sizes) else f" in {len(sampled)} of {len(sizes)} runs"
+    return f"a random sample of {scored} of each step's {batch} problems{run_count}"
 
 
 def note_scored_sample(runs: Runs) -> list[str]:

@@ -64,11 +64,11 @@ def by_variant(runs: Runs) -> pd.DataFrame:
 
 def _by_variant(runs: Runs) -> pd.DataFrame:
     text = settings_as_written(runs.runs[[name for name in runs.runs if name not in NOT_CONFIGURATION]])
-    places = runs.runs.groupby("variant", sort=False).indices
+    rows_by_variant = runs.runs.groupby("variant", sort=False).indices
     columns = text.to_numpy().T
     cells = {
         str(variant): [", ".join(sorted(set(column[rows]), key=_order)) for column in columns]
-        for variant, rows in places.items()
+        for variant, rows in rows_by_variant.items()
     }
     return pd.DataFrame(cells, index=text.columns)
 
@@ -82,7 +82,7 @@ def studied_settings(runs: Runs) -> pd.DataFrame:
 def differing(settings: pd.DataFrame, first: str, second: str) -> list[Difference]:
     """The settings in which two columns of `settings` differ, with both values."""
     rows = zip(settings.index, settings[first], settings[second], strict=True)
-    return known_differences([Difference(str(key), one, other) for key, one, other in rows if one != other])
+    return known_differences([Difference(str(key), left, right) for key, left, right in rows if left != right])
 
 
 def switches(runs: Runs) -> list[Switch]:
@@ -103,17 +103,18 @@ def _find_switches(runs: Runs) -> list[Switch]:
         return []
     by_indices = {}
     for part in parts:
-        alike: dict[tuple[str, ...], list[int]] = {}
+        by_other_parts: dict[tuple[str, ...], list[int]] = {}
         for index in _sort_usual_first({key: settings[key] for key in part}):
-            alike.setdefault(tuple(settings[other[0]][index] for other in parts if other is not part), []).append(index)
-        for members in alike.values():
+            other_values = tuple(settings[other[0]][index] for other in parts if other is not part)
+            by_other_parts.setdefault(other_values, []).append(index)
+        for members in by_other_parts.values():
             pairs = combinations(members, 2) if len(members) <= ALL_PAIRED else product(members[:1], members[1:])
-            for against, of in pairs:
-                changed = [Difference(key, settings[key][against], settings[key][of]) for key in part]
+            for baseline, variant in pairs:
+                changed = [Difference(key, settings[key][baseline], settings[key][variant]) for key in part]
                 first, *together = known_differences(changed)
                 if first.first != first.second:
-                    by_indices[min(of, against), max(of, against)] = Switch(
-                        first.key, variants[of], variants[against], first.second, first.first, tuple(together)
+                    by_indices[min(variant, baseline), max(variant, baseline)] = Switch(
+                        first.key, variants[variant], variants[baseline], first.second, first.first, tuple(together)
                     )
     return [by_indices[indices] for indices in sorted(by_indices)]
 
@@ -144,10 +145,10 @@ def _sort_usual_first(part: Mapping[str, Sequence[str]]) -> list[int]:
     default = _written_defaults()
     first_values = next(iter(part.values()))
 
-    def departure(index: int) -> tuple[int, tuple[float, str]]:
+    def distance_from_defaults(index: int) -> tuple[int, tuple[float, str]]:
         return sum(values[index] != default.get(key) for key, values in part.items()), _order(first_values[index])
 
-    return sorted(range(len(first_values)), key=departure)
+    return sorted(range(len(first_values)), key=distance_from_defaults)
 
 
 @cache
@@ -172,7 +173,7 @@ def no_switch(runs: Runs) -> str | None:
         return None
     first, *others = map(str, settings)
     pairs = combinations((first, *others), 2) if len(others) < ALL_PAIRED else ((first, other) for other in others)
-    differ = {pair: [each.key for each in differing(settings, *pair)] for pair in pairs}
-    (first, second), keys = min(differ.items(), key=lambda item: len(item[1]) or len(settings))
+    keys_by_pair = {pair: [difference.key for difference in differing(settings, *pair)] for pair in pairs}
+    (first, second), keys = min(keys_by_pair.items(), key=lambda item: len(item[1]) or len(settings))
     names = few(keys, MOST_NAMED) or "none"
     return f"no two variants differ in one part alone: {first} and {second} differ in {names}"

@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 
 def at(runs: Runs, values: Mapping[str, Any]) -> Runs:
-    """Only the runs with these settings, such as ``{"rollout.n": 4}``. The names of points no longer contain them.
+    """Selects the runs with these settings, such as ``{"rollout.n": 4}``, and removes the settings from the axes.
 
     Raises `ConfigError` for a key that no run records, and for a value that no run has.
     """
@@ -53,8 +53,8 @@ def check_settings(runs: Runs, names: Collection[str]) -> None:
     """Raises `ConfigError` for a setting that no run records."""
     for key in names:
         if key not in runs.runs:
-            near = nearest(key, [name for name in runs.runs.columns if "." in name], most=3)
-            raise ConfigError(f"no run records {key}{near}: the axes are {', '.join(runs.axes) or 'none'}")
+            suggestion = nearest(key, [name for name in runs.runs.columns if "." in name], most=3)
+            raise ConfigError(f"no run records {key}{suggestion}: the axes are {', '.join(runs.axes) or 'none'}")
 
 
 def varying(runs: Runs, values: Mapping[str, Any]) -> dict[str, Any]:
@@ -87,9 +87,9 @@ def averaged_axes(runs: Runs) -> dict[str, list[Any]]:
     """The axes that a comparison of variants averages over, with their values."""
     values: dict[str, list[Any]] = {}
     for axis in runs.axes:
-        written = runs.runs[axis].map(as_written)
-        if axis not in ("seed", BASE_SEED) and (written.groupby(runs.runs["variant"].astype(str)).nunique() > 1).any():
-            values[axis] = list(runs.runs[axis][~written.duplicated()])
+        texts = runs.runs[axis].map(as_written)
+        if axis not in ("seed", BASE_SEED) and (texts.groupby(runs.runs["variant"].astype(str)).nunique() > 1).any():
+            values[axis] = list(runs.runs[axis][~texts.duplicated()])
     return values
 
 
@@ -109,14 +109,14 @@ def of_seeds(runs: Runs, seeds: Collection[int]) -> Runs:
     If `seeds` contains none of the seeds that belong to planned looks, the runs are a separate study. Its intervals and
     p-values need no correction for these looks.
     """
-    chosen = runs.runs["seed"].isin(seeds)
-    if not chosen.any():
+    is_selected = runs.runs["seed"].isin(seeds)
+    if not is_selected.any():
         raise ConfigError(
             f"sweep {runs.sweep!r} has no run of seed {_few(seeds)}: it has {seed_range(runs.runs['seed'].unique())}"
         )
-    table = runs.runs[chosen].reset_index(drop=True)
-    looked = sorted(map(int, runs.runs["seed"].unique()))[: max(runs.looks, default=0)]
-    plan = runs.plan if runs.plan is None or set(looked) & set(seeds) else {**runs.plan, "looks": []}
+    table = runs.runs[is_selected].reset_index(drop=True)
+    look_seeds = sorted(map(int, runs.runs["seed"].unique()))[: max(runs.looks, default=0)]
+    plan = runs.plan if runs.plan is None or set(look_seeds) & set(seeds) else {**runs.plan, "looks": []}
     if plan is not None and "trials" in plan:  # otherwise the trials of other seeds would count as missing
         plan = {**plan, "trials": [trial for trial in plan["trials"] if trial["seed"] in seeds]}
     metrics = metrics_of([runs], [table], table, runs.axes)
@@ -131,17 +131,17 @@ def _few(seeds: Collection[int]) -> str:
 def read_values(assignments: Sequence[str]) -> dict[str, Any]:
     """Converts ``["rollout.n=4"]`` to ``{"rollout.n": 4}``. Raises `ConfigError` for another format."""
     values: dict[str, Any] = {}
-    for each in assignments:
-        key, mark, value = each.partition("=")
-        if not key or not mark or not value:
-            raise ConfigError(f"{each!r} is not KEY=VALUE: write it like rollout.n=4")
+    for assignment in assignments:
+        key, separator, value = assignment.partition("=")
+        if not key or not separator or not value:
+            raise ConfigError(f"{assignment!r} is not KEY=VALUE: write it like rollout.n=4")
         try:
             parsed = parse_yaml(value)
             values[key] = parsed if written(value) == value else value  # 1.10 may be a version, see `as_recorded`
         except LimitError as error:
             raise LimitError(f"{key}: {error}") from error
         except ConfigError as error:
-            raise ConfigError(f"{each!r}: the value is not valid YAML: write it like rollout.n=4") from error
+            raise ConfigError(f"{assignment!r}: the value is not valid YAML: write it like rollout.n=4") from error
     return values
 
 

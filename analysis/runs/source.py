@@ -48,17 +48,17 @@ def open_sources(
     """
     uri = tracking_uri or default_uri(runs_dir)
 
-    def read(name: str, patterns: Sequence[str]) -> list[Runs]:
+    def read_source(name: str, patterns: Sequence[str]) -> list[Runs]:
         archive, sweep = split_archive(name, runs_dir)
         if archive is not None:
             return read_archive(archive, sweep, patterns)
         return [load(uri, sweep_name(name), patterns, runs_dir, progress, environments, runs_dir)]
 
     sweeps: list[Runs] = []
-    for each in sources:
-        opened = read(each, ALL_KEYS if imported_study(runs_dir, each) else metric_keys)
+    for source in sources:
+        opened = read_source(source, ALL_KEYS if imported_study(runs_dir, source) else metric_keys)
         is_foreign = any(runs.unread and (is_imported(runs) or is_custom(runs)) for runs in opened)
-        sweeps += read(each, ALL_KEYS) if is_foreign else opened
+        sweeps += read_source(source, ALL_KEYS) if is_foreign else opened
     names = [(runs.source, runs.sweep) for runs in sweeps]
     for name in names:
         if names.count(name) > 1:
@@ -75,8 +75,8 @@ def split_archive(source: str, runs_dir: Path | None = None) -> tuple[Path | Non
         return study, None
     if source.endswith(ENDING):
         return _archive(source), None
-    path, mark, sweep = source.rpartition(f"{ENDING}:")
-    return (_archive(path + ENDING), sweep) if mark and sweep else (None, None)
+    path, separator, sweep = source.rpartition(f"{ENDING}:")
+    return (_archive(path + ENDING), sweep) if separator and sweep else (None, None)
 
 
 def study_file(runs_dir: Path, name: str) -> Path:
@@ -104,9 +104,9 @@ def label(sources: Sequence[str]) -> str:
     It is unique, because names of sweeps contain neither commas nor @, and do not end like an archive.
     """
     parts: list[str] = []
-    for each in sources:
-        archive, sweep = split_archive(each)
-        parts.append(sweep_name(each) if archive is None else "@".join(filter(None, (sweep, archive.name))))
+    for source in sources:
+        archive, sweep = split_archive(source)
+        parts.append(sweep_name(source) if archive is None else "@".join(filter(None, (sweep, archive.name))))
     return ",".join(parts)
 
 

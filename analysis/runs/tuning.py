@@ -23,9 +23,9 @@ def is_tuning(runs: Runs) -> bool:
 def reject_tuning(runs: Runs) -> None:
     """Raises `ConfigError` if any of the runs was trained to choose settings."""
     if is_tuning(runs):
-        chosen = runs.runs.loc[runs.runs[SETTING].eq(True), "sweep"]
+        sweeps = runs.runs.loc[runs.runs[SETTING].eq(True), "sweep"]
         raise ConfigError(
-            f"the runs of {chosen.iloc[0]} have chosen settings, so they cannot test them: run the tuned sweep, and "
+            f"the runs of {sweeps.iloc[0]} have chosen settings, so they cannot test them: run the tuned sweep, and "
             "compare its variants"
         )
 
@@ -50,11 +50,11 @@ def tuned(runs: Runs) -> str | None:
 
 
 def _chosen(runs: Runs, key: str) -> str:
-    """``3 for raft, raftpp; 1 for the others``. The most common value comes last."""
+    """Formats the tuned values, the most common one last: ``3 for raft, raftpp; 1 for the others``."""
     by_value: dict[str, list[str]] = {}
     for variant, value in runs.runs.groupby("variant", observed=True, sort=False)[key].first(skipna=False).items():
         by_value.setdefault(as_written(value), []).append(str(variant))
-    *rare, (common, others) = sorted(by_value.items(), key=lambda each: len(each[1]))
+    *rare, (common, others) = sorted(by_value.items(), key=lambda item: len(item[1]))
     if not rare:
         return f"{common} for all"
     rest = "the others" if len(others) > 1 else others[0]

@@ -50,9 +50,9 @@ def with_untrained(runs: Runs, variants: Collection[str]) -> Runs:
     if UNTRAINED not in variants or UNTRAINED in runs.variants:
         return runs
     table = runs.runs
-    cell = ["seed", *(name for name in (BASE_SEED, *runs.axes) if name in table and name != "seed")]
-    ended = table.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
-    first = ended.drop_duplicates(cell)
+    key_columns = ["seed", *(name for name in (BASE_SEED, *runs.axes) if name in table and name != "seed")]
+    ended_first = table.sort_values("state", key=lambda states: ~states.isin(keys.ENDED), kind="stable")
+    first = ended_first.drop_duplicates(key_columns)
     untrained = first.assign(variant=UNTRAINED, run_id=first["run_id"] + MARK, state="done", finish_reason=None)
     untrained["point"] = point_names(untrained, runs.axes)
     return replace(
@@ -80,6 +80,6 @@ def _constant_curves(metrics: pd.DataFrame, untrained: pd.DataFrame) -> pd.DataF
     start = start[start["run_id"].isin(untrained["run_id"])]
     steps = metrics.loc[metrics["key"].isin(start["key"].unique()), ["key", "step"]].drop_duplicates()
     steps = steps.astype({"key": str})
-    points = dict(zip(untrained["run_id"], untrained["point"], strict=True))
+    cell_by_run = dict(zip(untrained["run_id"], untrained["point"], strict=True))
     rows = start.merge(steps, on="key")
-    return rows.assign(variant=UNTRAINED, point=rows["run_id"].map(points))[list(metrics)]
+    return rows.assign(variant=UNTRAINED, point=rows["run_id"].map(cell_by_run))[list(metrics)]

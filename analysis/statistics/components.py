@@ -65,7 +65,7 @@ def components(
     about: About,
     repeats: float = 1.0,
 ) -> Components | None:
-    """The sources of the interval that `analysis.statistics.means.estimate` returns for `differences` [units].
+    """Splits the squared standard error of the mean of `differences` [units] into its sources.
 
     by_problem: the differences for each problem [units, problems].
     noise: the variance that sampled responses add to each unit's mean over these problems [units].
@@ -75,47 +75,64 @@ def components(
 
     None if there are no degrees of freedom, or only one problem.
     """
-    values, d, e = (np.asarray(each, dtype=np.float64) for each in (differences, by_problem, noise))
-    place = np.unique(list(bases), return_inverse=True)[1]
-    counts = np.bincount(place)
-    share = np.zeros((len(counts), len(place)))
-    share[place, np.arange(len(place))] = 1 / counts[place]  # averages units to base models
-    seeds = len(place) - len(counts)
-    if d.shape[1] < 2 or (len(counts) < 2 if about is About.recipe else not seeds):
+    values, problem_diffs, noise_variances = (
+        np.asarray(array, dtype=np.float64) for array in (differences, by_problem, noise)
+    )
+    base_index = np.unique(list(bases), return_inverse=True)[1]
+    counts = np.bincount(base_index)
+    base_weights = np.zeros((len(counts), len(base_index)))
+    base_weights[base_index, np.arange(len(base_index))] = 1 / counts[base_index]  # averages units to base models
+    within_df = len(base_index) - len(counts)
+    if problem_diffs.shape[1] < 2 or (len(counts) < 2 if about is About.recipe else not within_df):
         return None
     if about is About.bases:
         factor = float((1 / counts).sum()) / len(counts) ** 2
-        total, evaluation = _spread(values, d, place, repeats)
-        return _parts(total * factor, evaluation * factor, float(e.mean()) / repeats * factor)
-    one = np.zeros(len(counts), dtype=int)
-    total, evaluation = _spread(share @ values, share @ d, one, repeats)
-    between = None
-    if seeds:
-        spread, within = _spread(values, d, place, repeats)
-        between = max(0.0, spread - within) * float((1 / counts).mean()) / len(counts)
+        total, evaluation = _spread(values, problem_diffs, base_index, repeats)
+        return _parts(total * factor, evaluation * factor, float(noise_variances.mean()) / repeats * factor)
+    single_group = np.zeros(len(counts), dtype=int)
+    total, evaluation = _spread(base_weights @ values, base_weights @ problem_diffs, single_group, repeats)
+    seed_variance = None
+    if within_df:
+        within_total, within_evaluation = _spread(values, problem_diffs, base_index, repeats)
+        seed_variance = max(0.0, within_total - within_evaluation) * float((1 / counts).mean()) / len(counts)
     return _parts(
-        total / len(counts), evaluation / len(counts), float((share**2 @ e).mean()) / repeats / len(counts), between
+        total / len(counts),
+        evaluation / len(counts),
+        float((base_weights**2 @ noise_variances).mean()) / repeats / len(counts),
+        seed_variance,
     )
 
 
-def _spread(values: Array, d: Array, place: NDArray[np.intp], repeats: float) -> tuple[float, float]:
-    """The variance of a row within its group, and the part that evaluation adds."""
-    groups = [place == group for group in np.unique(place)]
-    df = len(place) - len(groups)
+def _spread(values: Array, problem_diffs: Array, group_index: NDArray[np.intp], repeats: float) -> tuple[float, float]:
+    """The within-group variance of `values` [rows], and the part of it that evaluation adds.
+
+    problem_diffs: [rows, problems]. group_index: [rows].
+    """
+    groups = [group_index == group for group in np.unique(group_index)]
+    df = len(group_index) - len(groups)
     total = sum(float(((values[rows] - values[rows].mean()) ** 2).sum()) for rows in groups) / df
-    residual = sum(float((_without_means(d[rows]) ** 2).sum()) for rows in groups) / df / (d.shape[1] - 1)
-    return total, residual / d.shape[1] / repeats
+    residual = (
+        sum(float((_without_means(problem_diffs[rows]) ** 2).sum()) for rows in groups)
+        / df
+        / (problem_diffs.shape[1] - 1)
+    )
+    return total, residual / problem_diffs.shape[1] / repeats
 
 
-def _without_means(d: Array) -> Array:
-    """`d` [rows, problems] without the means of rows and of problems."""
-    return np.asarray(d - d.mean(axis=0) - d.mean(axis=1, keepdims=True) + d.mean())
+def _without_means(problem_diffs: Array) -> Array:
+    """Subtracts the row means and the column means from `problem_diffs` [rows, problems]."""
+    return np.asarray(
+        problem_diffs - problem_diffs.mean(axis=0) - problem_diffs.mean(axis=1, keepdims=True) + problem_diffs.mean()
+    )
 
 
 def _parts(total: float, evaluation: float, responses: float, seeds: float | None = None) -> Components:
-    """seeds: the part of the training variance that comes from seeds, if base models have their own part."""
+    """Splits the variance `total` into components, none of which is negative.
+
+    seeds: the part of the training variance that comes from seeds, if base models have a separate component.
+    """
     evaluation = min(evaluation, total)
     responses = min(responses, evaluation)
     training = total - evaluation
-    of_seeds = training if seeds is None else min(seeds, training)
-    return Components(responses, evaluation - responses, of_seeds, training - of_seeds)
+    seed_variance = training if seeds is None else min(seeds, training)
+    return Components(responses, evaluation - responses, seed_variance, training - seed_variance)

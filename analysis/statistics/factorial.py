@@ -18,9 +18,9 @@ def contrasts(factors: Sequence[str]) -> dict[str, dict[Levels, float]]:
     """
     cells = list(product([False, True], repeat=len(factors)))
     return {
-        " x ".join(factors[i] for i in chosen): {
-            levels: prod(1 if levels[i] else -1 for i in chosen) / (len(cells) / 2) for levels in cells
+        " x ".join(factors[i] for i in factor_indices): {
+            levels: prod(1 if levels[i] else -1 for i in factor_indices) / (len(cells) / 2) for levels in cells
         }
         for size in range(1, len(factors) + 1)
-        for chosen in combinations(range(len(factors)), size)
+        for factor_indices in combinations(range(len(factors)), size)
     }

@@ -33,11 +33,11 @@ class Scale(NamedTuple):
     floor: float
     top: float
 
-    def is_far(self, high: float, low: float, noise: float | None = 0.0, of_level: float = OF_LEVEL) -> bool:
+    def is_far(self, high: float, low: float, noise: float | None = 0.0, min_relative_drop: float = OF_LEVEL) -> bool:
         size = self.top - self.floor
         noise = _LONE_NOISE * size if noise is None else noise
-        least = max(of_level * (high - self.floor), OF_SCALE * size, NOISES * noise)
-        return bool(high - low > 0 and high - low >= least)
+        min_drop = max(min_relative_drop * (high - self.floor), OF_SCALE * size, NOISES * noise)
+        return bool(high - low > 0 and high - low >= min_drop)
 
 
 class Shape(NamedTuple):
@@ -50,7 +50,9 @@ class Shape(NamedTuple):
 
 
 def shapes(curves: Sequence[Array], scale: Scale, smoothed: Sequence[Array] = ()) -> list[Shape]:
-    """curves: of one metric, each with at least `LEAST_VALUES` finite values. smoothed: their `running_means`.
+    """Finds the peak and the end of each curve, and whether the drop between them is large.
+
+    curves: of one metric, each [steps] with at least `LEAST_VALUES` finite values. smoothed: their `running_means`.
 
     The end is the last running mean. A collapse in the very last value also counts, but it must exceed the larger noise
     of a single value, and the second half of the curve must have no earlier dip of this size.
@@ -58,39 +60,50 @@ def shapes(curves: Sequence[Array], scale: Scale, smoothed: Sequence[Array] = ()
     The noise comes from the median of the second differences, which neither a trend nor one fall raises. A short curve
     takes it from all curves, each without its largest fall: otherwise runs that all collapse would hide each other.
     """
-    pooled = cache(lambda: np.concatenate([np.empty(0), *map(_bends_without_fall, curves)]))
+    pool_second_diffs = cache(lambda: np.concatenate([np.empty(0), *map(_bends_without_fall, curves)]))
     by_curve = []
     for values, means in zip(curves, smoothed or map(running_means, curves), strict=True):
         width = len(values) - len(means) + 1
         highest = int(means.argmax())
-        peak, at = float(means[highest]), highest + width // 2
+        peak = float(means[highest])
+        peak_index = highest + width // 2
         if not scale.is_far(peak, min(means[-1], values[-1])):  # most runs need no estimate of their noise
-            by_curve.append(Shape(peak, at, float(means[-1]), False))
+            by_curve.append(Shape(peak, peak_index, float(means[-1]), False))
             continue
-        bends = np.abs(np.diff(values, 2)) if len(values) - 2 >= _LEAST_BENDS else pooled()
-        sd = float(np.median(bends)) / _MEDIAN_OF_NORMAL / np.sqrt(6) if len(bends) >= _LEAST_BENDS else None
-        ends = ((means[-1], np.sqrt(2 / width)), (values[-1], _LAST * np.sqrt(1 + 1 / width)))
+        second_diffs = np.abs(np.diff(values, 2)) if len(values) - 2 >= _LEAST_BENDS else pool_second_diffs()
+        sd = (
+            float(np.median(second_diffs)) / _MEDIAN_OF_NORMAL / np.sqrt(6)
+            if len(second_diffs) >= _LEAST_BENDS
+            else None
+        )
+        ends = [(means[-1], np.sqrt(2 / width))]
         has_dipped = scale.is_far(peak, values[len(values) // 2 : -width].min(initial=np.inf))
-        far = [
+        if not has_dipped:
+            ends.append((values[-1], _LAST * np.sqrt(1 + 1 / width)))
+        low_ends = [
             float(end)
-            for end, share in ends[: 2 - has_dipped]
-            if scale.is_far(peak, end, None if sd is None else share * sd)
+            for end, noise_factor in ends
+            if scale.is_far(peak, end, None if sd is None else noise_factor * sd)
         ]
-        by_curve.append(Shape(peak, at, far[0] if far else float(means[-1]), bool(far)))
+        by_curve.append(Shape(peak, peak_index, low_ends[0] if low_ends else float(means[-1]), bool(low_ends)))
     return by_curve
 
 
 def running_means(values: Array) -> Array:
-    """The means over `WINDOW` of the values."""
+    """Smooths `values` [steps] with a window of `SMOOTHING_SHARE` of their length, without padding."""
     width = max(1, round(WINDOW * len(values)))
     return np.asarray(np.convolve(values, np.full(width, 1 / width), "valid"))
 
 
 def _bends_without_fall(values: Array) -> Array:
     """The sizes of the second differences, without the two that the largest fall is part of."""
-    steps = np.diff(values)
-    bends, fall = np.abs(np.diff(steps)), int(steps.argmin())
-    return np.delete(bends, [at for at in (fall - 1, fall) if 0 <= at < len(bends)]) if steps[fall] < 0 else bends
+    diffs = np.diff(values)
+    second_diffs, drop_index = np.abs(np.diff(diffs)), int(diffs.argmin())
+    return (
+        np.delete(second_diffs, [index for index in (drop_index - 1, drop_index) if 0 <= index < len(second_diffs)])
+        if diffs[drop_index] < 0
+        else second_diffs
+    )
 
 
 def far_below(values: Array, scale: Scale) -> dict[int, float]:
@@ -104,10 +117,14 @@ def far_below(values: Array, scale: Scale) -> dict[int, float]:
     if not is_low.any():
         return {}
     rest = values[~is_low]
-    usual = float(np.median(rest))
+    median = float(np.median(rest))
     noise = float(rest.std(ddof=1)) if len(rest) > 2 else None
-    of_level = OF_LEVEL if len(rest) > is_low.sum() else OF_LEVEL_FOR_MOST
-    return {int(at): usual for at in np.flatnonzero(is_low) if scale.is_far(usual, values[at], noise, of_level)}
+    min_relative_drop = OF_LEVEL if len(rest) > is_low.sum() else OF_LEVEL_FOR_MOST
+    return {
+        int(index): median
+        for index in np.flatnonzero(is_low)
+        if scale.is_far(median, values[index], noise, min_relative_drop)
+    }
 
 
 def highest_rate(collapsed: int, runs: int) -> float:

@@ -41,7 +41,10 @@ def t_interval(values: Sequence[float], bases: Sequence[object] = ()) -> Interva
 def paired_intervals(
     differences: ArrayLike, bases: Sequence[object] = (), looks: Looks = ONE_LOOK
 ) -> tuple[Array, ...]:
-    """mean, low and high [...] of differences [..., units]. Base models count as in verdicts (`means.subject`)."""
+    """The mean, lower bound and upper bound [...] of the 95% t interval of `differences` [..., units].
+
+    Base models count as in verdicts (`choose_inference_scope`).
+    """
     names = list(map(str, bases))
     estimated = estimate(differences, names, subject(names), looks)
     if not estimated.is_shown:

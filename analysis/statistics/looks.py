@@ -23,7 +23,10 @@ COUNTED = 400  # a share of the simulated studies is reliable only if it has at 
 
 @dataclass(frozen=True)
 class Looks:
-    """sizes: the planned numbers of units, ascending. A study of fixed size has at most one."""
+    """The interim analyses of a group-sequential test.
+
+    sizes: the planned numbers of units, ascending. A study of fixed size has at most one.
+    """
 
     sizes: tuple[int, ...] = ()
 
@@ -32,12 +35,12 @@ class Looks:
         raw = np.asarray(p, dtype=np.float64)
         if len(self.sizes) < 2:
             return raw
-        smallest = _smallest(self.sizes)
-        share = np.searchsorted(smallest, raw, side="right") / len(smallest)
+        min_p_values = _smallest(self.sizes)
+        share = np.searchsorted(min_p_values, raw, side="right") / len(min_p_values)
         # Too few simulated studies have such a small p. Use the sum over the looks, or the smallest reliable share if
         # lower.
-        rare = np.minimum(len(self.sizes) * raw, COUNTED / len(smallest))
-        return np.maximum(raw, np.where(raw < smallest[COUNTED - 1], rare, share))
+        tail_bound = np.minimum(len(self.sizes) * raw, COUNTED / len(min_p_values))
+        return np.maximum(raw, np.where(raw < min_p_values[COUNTED - 1], tail_bound, share))
 
     def level(self, level: float) -> float:
         """The coverage of one two-sided interval that lets the intervals of all looks hold together with `level`."""
@@ -57,15 +60,15 @@ ONE_LOOK = Looks()
 def _smallest(sizes: tuple[int, ...]) -> NDArray[np.float64]:
     """For each of `STUDIES` simulated studies without an effect, the smallest one-sided p of all looks, sorted."""
     rng = np.random.default_rng(1977)
-    smallest = np.ones(STUDIES)
-    total, squares, before = np.zeros(STUDIES), np.zeros(STUDIES), 0
+    min_p_values = np.ones(STUDIES)
+    total, squares, previous_n = np.zeros(STUDIES), np.zeros(STUDIES), 0
     for n in sizes:
-        for _ in range(n - before):
-            new = rng.standard_normal(STUDIES)
-            total += new
-            squares += new**2
-        before = n
+        for _ in range(n - previous_n):
+            draws = rng.standard_normal(STUDIES)
+            total += draws
+            squares += draws**2
+        previous_n = n
         if n > 1:
             variance = (squares - total**2 / n) / (n - 1)
-            smallest = np.minimum(smallest, stdtr(n - 1, -total / np.sqrt(n * variance)))
-    return np.sort(smallest)
+            min_p_values = np.minimum(min_p_values, stdtr(n - 1, -total / np.sqrt(n * variance)))
+    return np.sort(min_p_values)

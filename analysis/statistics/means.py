@@ -84,8 +84,8 @@ class Estimate:
 
     def doubt(self, p_value: Callable[[Estimate], float | Array]) -> str | None:
         """The doubt of the check that raises this p-value most; None if none raises it."""
-        raised = {as_float(p_value(replace(self, checks=(each,)))): each.doubt for each in self.checks}
-        return raised[max(raised)] if raised and max(raised) > p_value(self.unchecked) else None
+        doubt_by_p = {as_float(p_value(replace(self, checks=(check,)))): check.doubt for check in self.checks}
+        return doubt_by_p[max(doubt_by_p)] if doubt_by_p and max(doubt_by_p) > p_value(self.unchecked) else None
 
     def list_doubts(self, p_value: Callable[[Estimate], float | Array]) -> list[str]:
         """The doubts of all checks that raise this p-value from at most `ALPHA` to above it."""
@@ -112,16 +112,16 @@ class Estimate:
 
     def above(self, null: float = 0.0) -> Array:
         """The one-sided p-value for a mean greater than `null`."""
-        others = [each.estimate.above(null) for each in self._checks_at(null) if each.above]
-        return np.asarray(np.max([self._upper_tail(self.mean - null), *others], axis=0))
+        check_p_values = [check.estimate.above(null) for check in self._select_checks(null) if check.above]
+        return np.asarray(np.max([self._upper_tail_p_value(self.mean - null), *check_p_values], axis=0))
 
     def below(self, null: float = 0.0) -> Array:
         """The one-sided p-value for a mean less than `null`."""
-        others = [each.estimate.below(null) for each in self._checks_at(null) if each.below]
-        return np.asarray(np.max([self._upper_tail(null - self.mean), *others], axis=0))
+        check_p_values = [check.estimate.below(null) for check in self._select_checks(null) if check.below]
+        return np.asarray(np.max([self._upper_tail_p_value(null - self.mean), *check_p_values], axis=0))
 
-    def _checks_at(self, null: float) -> list[Check]:
-        return [each for each in self.checks if null == 0 or not each.is_for_sign]
+    def _select_checks(self, null: float) -> list[Check]:
+        return [check for check in self.checks if null == 0 or not check.is_for_sign]
 
     def within(self, margin: float) -> Array:
         """The p-value for a mean between -margin and margin, from two one-sided tests (Schuirmann, 1987)."""
@@ -130,46 +130,46 @@ class Estimate:
     def interval(self, level: float = LEVEL) -> tuple[Array, Array]:
         """The ends of the two-sided t interval."""
         level = self.looks.level(level)
-        half = stdtrit(self.df, (1 + level) / 2) * self.se if self.df else np.full_like(self.mean, np.inf)
-        return self.mean - half, self.mean + half
+        half_width = stdtrit(self.df, (1 + level) / 2) * self.se if self.df else np.full_like(self.mean, np.inf)
+        return self.mean - half_width, self.mean + half_width
 
-    def _upper_tail(self, excess: Array) -> Array:
+    def _upper_tail_p_value(self, excess: Array) -> Array:
         if not self.df:
             return np.ones_like(excess)
-        spread = self.se > 0
-        t = np.divide(excess, self.se, out=np.zeros_like(excess), where=spread)
-        same = np.where(excess > SAME, 0.5**self.n, 1.0)
-        return self.looks.corrected(np.where(spread, stdtr(self.df, -t), same))
+        has_variance = self.se > 0
+        t = np.divide(excess, self.se, out=np.zeros_like(excess), where=has_variance)
+        sign_flip_p = np.where(excess > SAME, 0.5**self.n, 1.0)
+        return self.looks.corrected(np.where(has_variance, stdtr(self.df, -t), sign_flip_p))
 
 
 def estimate(
     differences: ArrayLike, bases: Sequence[str] = (), about: About = About.bases, looks: Looks = ONE_LOOK
 ) -> Estimate:
     """The mean of differences [..., units]. `bases` are the units' base models; empty if they need not be separated."""
-    d, place, counts = _by_base(differences, bases)
-    means = _means(d, place, counts)
+    diffs, base_index, counts = _by_base(differences, bases)
+    means = _means(diffs, base_index, counts)
     if about is About.recipe:
-        d = means
-        place = np.zeros(len(counts), dtype=int)
+        diffs = means
+        base_index = np.zeros(len(counts), dtype=int)
         counts = np.array([len(counts)])
-        means = _means(d, place, counts)
-    n = d.shape[-1]
-    df = d.shape[-1] - len(counts)
+        means = _means(diffs, base_index, counts)
+    n = diffs.shape[-1]
+    df = diffs.shape[-1] - len(counts)
     mean = means.mean(axis=-1)
     if not df:
         return Estimate(mean, np.zeros_like(mean), 0, n, looks)
-    variance = ((d - means[..., place]) ** 2).sum(axis=-1) / df
+    variance = ((diffs - means[..., base_index]) ** 2).sum(axis=-1) / df
     se = np.sqrt(variance * (1 / counts).sum()) / len(counts)
-    return Estimate(mean, np.where(se <= SAME * np.maximum(1.0, np.abs(d).max(axis=-1)), 0.0, se), df, n, looks)
+    return Estimate(mean, np.where(se <= SAME * np.maximum(1.0, np.abs(diffs).max(axis=-1)), 0.0, se), df, n, looks)
 
 
 def subject(bases: Sequence[str]) -> About:
-    """What units on these base models can show: a result for the recipe needs many base models, or one for each unit.
+    """Chooses what a mean applies to. The recipe needs many base models, or a different one for each unit.
 
     This depends only on the design, so it is fixed before any difference is known.
     """
-    different = len(set(bases))
-    return About.recipe if 1 < different == len(bases) or different >= MANY_BASES else About.bases
+    num_bases = len(set(bases))
+    return About.recipe if 1 < num_bases == len(bases) or num_bases >= MANY_BASES else About.bases
 
 
 @dataclass(frozen=True)
@@ -185,34 +185,34 @@ def heterogeneity(differences: ArrayLike, bases: Sequence[str]) -> Heterogeneity
 
     None with only one base model, or only one seed on each.
     """
-    d, place, counts = _by_base(differences, bases)
-    n, n_bases = len(d), len(counts)
+    diffs, base_index, counts = _by_base(differences, bases)
+    n, n_bases = len(diffs), len(counts)
     if n_bases < 2 or n == n_bases:
         return None
-    means = _means(d, place, counts)
-    between = float((counts * (means - d.mean()) ** 2).sum()) / (n_bases - 1)
-    within = float(((d - means[place]) ** 2).sum()) / (n - n_bases)
+    means = _means(diffs, base_index, counts)
+    between = float((counts * (means - diffs.mean()) ** 2).sum()) / (n_bases - 1)
+    within = float(((diffs - means[base_index]) ** 2).sum()) / (n - n_bases)
     size = (n - (counts**2).sum() / n) / (n_bases - 1)  # average number of seeds per base model
     p = float(fdtrc(n_bases - 1, n - n_bases, between / within)) if within > 0 else float(between <= SAME**2)
     return Heterogeneity(float(np.sqrt(max(0.0, between - within) / size)), p)
 
 
 def _by_base(differences: ArrayLike, bases: Sequence[str]) -> tuple[Array, NDArray[np.intp], NDArray[np.intp]]:
-    """The differences, the index of each unit's base model, and the number of units of each base model."""
-    d = np.asarray(differences, dtype=np.float64)
-    if d.ndim == 0 or d.shape[-1] == 0:
+    """The differences [..., units], each unit's base model index [units], and the unit counts [bases]."""
+    diffs = np.asarray(differences, dtype=np.float64)
+    if diffs.ndim == 0 or diffs.shape[-1] == 0:
         raise ValueError("no differences: an estimate needs at least one pair")
-    if not np.isfinite(d).all():
+    if not np.isfinite(diffs).all():
         raise ValueError("differences must be finite: drop the pairs with a missing value first")
-    _, place, counts = np.unique(list(bases) or [""] * d.shape[-1], return_inverse=True, return_counts=True)
-    return d, place, counts
+    _, base_index, counts = np.unique(list(bases) or [""] * diffs.shape[-1], return_inverse=True, return_counts=True)
+    return diffs, base_index, counts
 
 
-def _means(d: Array, place: NDArray[np.intp], counts: NDArray[np.intp]) -> Array:
+def _means(diffs: Array, base_index: NDArray[np.intp], counts: NDArray[np.intp]) -> Array:
     """The mean of each base model [..., bases]."""
-    share = np.zeros((d.shape[-1], len(counts)))
-    share[np.arange(d.shape[-1]), place] = 1 / counts[place]
-    return np.asarray(d @ share)
+    weights = np.zeros((diffs.shape[-1], len(counts)))
+    weights[np.arange(diffs.shape[-1]), base_index] = 1 / counts[base_index]
+    return np.asarray(diffs @ weights)
 
 
 def as_float(value: ArrayLike) -> float:

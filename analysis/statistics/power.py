@@ -26,25 +26,25 @@ def power_t(excess: float, sd: float, n: int, alpha: float = ALPHA) -> float:
     if n < 2:
         return 0.0
     critical, shift = stdtrit(n - 1, 1 - alpha), excess * np.sqrt(n) / sd
-    missed = float(nctdtr(n - 1, shift, critical))
-    if np.isnan(missed):  # scipy returns NaN for some shifts near 40
-        missed = float(ndtr(critical * _spreads(n) - shift).mean())
-    return 1 - missed
+    miss_rate = float(nctdtr(n - 1, shift, critical))
+    if np.isnan(miss_rate):  # scipy returns NaN for some shifts near 40
+        miss_rate = float(ndtr(critical * _spreads(n) - shift).mean())
+    return 1 - miss_rate
 
 
 def power_at(shift: float, df: float) -> float:
     """The power of any one-sided t test at 5% if the true mean lies `shift` standard errors beyond the null."""
-    missed = float(nctdtr(df, shift, stdtrit(df, 1 - ALPHA)))
-    return 1.0 if np.isnan(missed) else 1 - missed  # NaN occurs only for very large shifts
+    miss_rate = float(nctdtr(df, shift, stdtrit(df, 1 - ALPHA)))
+    return 1.0 if np.isnan(miss_rate) else 1 - miss_rate  # NaN occurs only for very large shifts
 
 
 def shift_needed(df: float) -> float:
-    """The shift at which `power_at` is `POWER`."""
+    """How many standard errors the true mean must lie beyond the null for a t test to have `TARGET_POWER`."""
     return float(nctdtrinc(df, 1 - POWER, stdtrit(df, 1 - ALPHA)))
 
 
 def power_tost(mean: float, sd: float, margin: float, n: int, alpha: float = ALPHA) -> float:
-    """The probability that equivalence (`Estimate.within`) is shown if this is the true mean.
+    """The probability that two one-sided tests (TOST) show equivalence if `mean` is the true mean.
 
     The sample mean must lie far enough within both margins, given the sample's own spread. The result is the average
     over `QUANTILES` equally likely spreads.
@@ -63,32 +63,40 @@ def _spreads(n: int) -> Array:
     return np.asarray(np.sqrt(2 * gammaincinv((n - 1) / 2, (np.arange(QUANTILES) + 0.5) / QUANTILES) / (n - 1)))
 
 
-def units_needed(power_of: Callable[[int], float], power: float = POWER, near: int = 2) -> int | None:
-    """The smallest number of units, at least 2, with which `power_of` reaches `power`; None if above `MOST_UNITS`.
+def units_needed(power_at_size: Callable[[int], float], power: float = POWER, near: int = 2) -> int | None:
+    """The smallest number of units, at least 2, with which `power_at_size` reaches `power`; None if above `MOST_UNITS`.
 
-    `power_of` must not decrease with n. The search starts at `near`, which changes only its speed.
+    `power_at_size` must not decrease with n. The search starts at `near`, which changes only its speed.
     """
-    power_of, stride = cache(power_of), 1
+    power_at_size = cache(power_at_size)
+    stride = 1
     low, high = near - 1, near
-    while not power_of(high) >= power:
+    while not power_at_size(high) >= power:
         if high == MOST_UNITS:
             return None
-        low, high, stride = high, min(high + stride, MOST_UNITS), 2 * stride
-    while low > 1 and power_of(low) >= power:
-        low, high, stride = max(1, low - stride), low, 2 * stride
+        low = high
+        high = min(high + stride, MOST_UNITS)
+        stride *= 2
+    while low > 1 and power_at_size(low) >= power:
+        high = low
+        low = max(1, low - stride)
+        stride *= 2
     while high - low > 1:
         middle = (low + high) // 2
-        low, high = (low, middle) if power_of(middle) >= power else (middle, high)
+        if power_at_size(middle) >= power:
+            high = middle
+        else:
+            low = middle
     return high
 
 
 def _roughly_needed(difference: float, spreads: Array, alpha: float, power: float) -> int:
     """A start for `units_needed`: the units that show equivalence if each study finds exactly its true spread."""
 
-    def power_of(n: int) -> float:
+    def power_at_size(n: int) -> float:
         return float(np.maximum(2 * ndtr(difference * np.sqrt(n) / spreads - stdtrit(n - 1, 1 - alpha)) - 1, 0).mean())
 
-    return units_needed(power_of, power) or MOST_UNITS
+    return units_needed(power_at_size, power) or MOST_UNITS
 
 
 def units_to_tell(difference: float, sd: float, alpha: float = ALPHA / 2, power: float = POWER) -> int | None:
@@ -99,9 +107,9 @@ def units_to_tell(difference: float, sd: float, alpha: float = ALPHA / 2, power:
     """
     if sd == 0:  # the sign-flip p, 2^-n, replaces t: see analysis.statistics.means
         return max(2, int(np.ceil(-np.log2(alpha))))
-    near = _roughly_needed(difference, np.array([sd]), alpha, power)
+    initial_guess = _roughly_needed(difference, np.array([sd]), alpha, power)
     return units_needed(
-        lambda n: min(power_t(difference, sd, n, alpha), power_tost(0, sd, difference, n, alpha)), power, near
+        lambda n: min(power_t(difference, sd, n, alpha), power_tost(0, sd, difference, n, alpha)), power, initial_guess
     )
 
 
@@ -126,11 +134,13 @@ def units_expected(
     total = _plausible_variances(sd, df)
     spreads = np.sqrt(np.maximum(total - noise, 0) + noise * left)
 
-    def power_of(n: int, spread: float) -> float:
+    def power_at_size(n: int, spread: float) -> float:
         return min(power_t(difference, spread, n, alpha), power_tost(0, spread, difference, n, alpha))
 
-    near = _roughly_needed(difference, spreads, alpha, power)
-    return units_needed(lambda n: float(np.mean([power_of(n, each) for each in spreads])), power, near)
+    initial_guess = _roughly_needed(difference, spreads, alpha, power)
+    return units_needed(
+        lambda n: float(np.mean([power_at_size(n, spread) for spread in spreads])), power, initial_guess
+    )
 
 
 def detectable_difference(sd: float, n: int, alpha: float = ALPHA / 2, df: float | None = None) -> float:
@@ -142,10 +152,10 @@ def detectable_difference(sd: float, n: int, alpha: float = ALPHA / 2, df: float
 
     spreads = np.ones(1) if df is None else np.sqrt(_plausible_variances(1.0, df))
 
-    def surplus(size: float) -> float:
+    def excess_power(size: float) -> float:
         return float(np.mean([power_t(size, spread, n, alpha) for spread in spreads])) - POWER
 
-    return sd * float(brentq(surplus, 0.0, 1000.0))
+    return sd * float(brentq(excess_power, 0.0, 1000.0))
 
 
 def _plausible_variances(sd: float, df: float) -> Array:

@@ -20,13 +20,13 @@ def resolution_of_ties(of: Array, against: Array) -> float:
     On 30 problems, scores move in steps of 1/30, so three seeds often have the same difference by chance.
     """
     values, differences = np.concatenate([of, against]), of - against
-    rounding = SAME * max(1.0, float(np.abs(values).max()))
-    if np.ptp(differences) > rounding and not are_equal_fractions(of, against):
+    tolerance = SAME * max(1.0, float(np.abs(values).max()))
+    if np.ptp(differences) > tolerance and not are_equal_fractions(of, against):
         return 0.0
-    rounding += float(np.ptp(differences))
+    tolerance += float(np.ptp(differences))
     gaps = np.diff(np.sort(values))
-    gaps = gaps[gaps > rounding]
-    if not len(gaps) or abs(differences.mean()) <= rounding or np.ptp(against) <= rounding:
+    gaps = gaps[gaps > tolerance]
+    if not len(gaps) or abs(differences.mean()) <= tolerance or np.ptp(against) <= tolerance:
         return 0.0
     return float(gaps.min())
 
@@ -36,15 +36,17 @@ def are_equal_fractions(of: Array, against: Array) -> bool:
     values = np.concatenate([of, against])
     if len(of) < 2 or not np.ptp(of - against) or values.min() < 0 or values.max() > 100:
         return False
-    exact = (digits for digits in range(_MOST_DECIMALS) if np.abs(values - values.round(digits)).max() <= 1e-12)
-    decimals = next(exact, _MOST_DECIMALS)
+    exact_decimals = (
+        digits for digits in range(_MOST_DECIMALS) if np.abs(values - values.round(digits)).max() <= 1e-12
+    )
+    decimals = next(exact_decimals, _MOST_DECIMALS)
     scale = 100 if values.max() > 1 else 1
-    unit, shares = 10.0**-decimals / scale, np.unique(values) / scale
-    if np.ptp(of - against) / scale > 2.001 * unit:
+    precision, shares = 10.0**-decimals / scale, np.unique(values) / scale
+    if np.ptp(of - against) / scale > 2.001 * precision:
         return False
     # Any value is near a multiple of 1/N with a probability of N * unit. Only N for which this is rare are tried.
-    sizes = np.arange(2, min(_MOST_PROBLEMS, int(1 / unit)) + 1)
-    sizes = sizes[np.cumsum((sizes * unit) ** len(shares)) <= ALPHA]
+    sizes = np.arange(2, min(_MOST_PROBLEMS, int(1 / precision)) + 1)
+    sizes = sizes[np.cumsum((sizes * precision) ** len(shares)) <= ALPHA]
     counts = sizes[:, None] * shares
-    fitting = sizes[(np.abs(counts - counts.round()) <= 0.5001 * unit * sizes[:, None]).all(axis=1)]
-    return any(not np.ptp((size * of / scale).round() - (size * against / scale).round()) for size in fitting)
+    denominators = sizes[(np.abs(counts - counts.round()) <= 0.5001 * precision * sizes[:, None]).all(axis=1)]
+    return any(not np.ptp((size * of / scale).round() - (size * against / scale).round()) for size in denominators)

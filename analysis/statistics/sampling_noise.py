@@ -26,17 +26,20 @@ def responses_behind(shares: Array) -> int | None:
     if not len(values) or values[0] < 0 or values[-1] > 1:
         return None
     values = values[(values > 0) & (values < 1)][:_MOST_VALUES]
-    exact = (digits for digits in range(_MOST_DECIMALS) if np.allclose(values, values.round(digits), 0, 1e-7))
-    rounding = 10.0 ** -next(exact, _MOST_DECIMALS)
+    exact_decimals = (digits for digits in range(_MOST_DECIMALS) if np.allclose(values, values.round(digits), 0, 1e-7))
+    rounding = 10.0 ** -next(exact_decimals, _MOST_DECIMALS)
     chances = _COUNTS * rounding  # that any number fits. Above one half, all rounded numbers may fit.
     counts = _COUNTS[(chances <= 0.5) & (np.minimum(1, chances) ** len(values) < _BY_CHANCE), None]
     errors = np.abs(values - np.round(values * counts) / counts)
-    fitting = counts[(errors <= 0.51 * rounding).all(axis=1), 0]
-    return int(fitting[0]) if len(fitting) else None
+    fitting_counts = counts[(errors <= 0.51 * rounding).all(axis=1), 0]
+    return int(fitting_counts[0]) if len(fitting_counts) else None
 
 
 def responses_of_mean(benchmarks: Sequence[Array]) -> float | None:
-    """The number of responses with the noise of a mean over these benchmarks. One without a count adds no noise."""
+    """The effective number of responses of a mean over benchmarks: one set of this size is as noisy.
+
+    A benchmark whose count cannot be inferred adds no noise. None if no count can be inferred.
+    """
     counts = [count for shares in benchmarks if (count := responses_behind(shares))]
     return len(benchmarks) ** 2 / sum(1 / count for count in counts) if counts else None
 

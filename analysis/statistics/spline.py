@@ -8,7 +8,7 @@ from minrl.analysis.statistics.means import Array
 
 
 class Spline:
-    """Goes through at least three points with increasing `x`. The two pieces at each end are one cubic (not-a-knot)."""
+    """A cubic spline through three or more points with increasing `x`, with not-a-knot boundary conditions."""
 
     def __init__(self, x: Array, y: Array) -> None:
         widths = np.diff(x)
@@ -18,10 +18,10 @@ class Spline:
         self._x = x
         self._pieces = np.array([bend / widths, (secants - slopes[:-1]) / widths - bend, slopes[:-1], y[:-1]])
 
-    def __call__(self, at: Array) -> Array:
-        piece = np.searchsorted(self._x[1:-1], at, side="right")
+    def __call__(self, x: Array) -> Array:
+        piece = np.searchsorted(self._x[1:-1], x, side="right")
         cubic, square, linear, constant = self._pieces[:, piece]
-        offset = at - self._x[piece]
+        offset = x - self._x[piece]
         return np.asarray(((cubic * offset + square) * offset + linear) * offset + constant)
 
 
@@ -47,5 +47,5 @@ def _slopes(widths: Array, secants: Array) -> Array:
 
 def _at_end(widths: Array, secants: Array) -> float:
     """The right side of the equation that makes the first two pieces one cubic."""
-    both = widths[0] + widths[1]
-    return float(((widths[0] + 2 * both) * widths[1] * secants[0] + widths[0] ** 2 * secants[1]) / both)
+    total_width = widths[0] + widths[1]
+    return float(((widths[0] + 2 * total_width) * widths[1] * secants[0] + widths[0] ** 2 * secants[1]) / total_width)

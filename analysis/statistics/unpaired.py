@@ -12,21 +12,24 @@ from minrl.analysis.statistics.means import About, Array, Estimate, as_float, su
 
 def subject_of_both(of: Sequence[str], against: Sequence[str]) -> About:
     """Seeds are the independent units only if both sides have the same base models. Otherwise the base models are."""
-    is_alike = set(of) == set(against) and subject(of) is subject(against) is About.bases
-    return About.bases if is_alike else About.recipe
+    have_same_bases = set(of) == set(against) and subject(of) is subject(against) is About.bases
+    return About.bases if have_same_bases else About.recipe
 
 
 def are_confounded(of: Sequence[str], against: Sequence[str]) -> bool:
-    """Whether the runs of each side repeat one base model, and these differ. Seeds cannot tell it from the variant."""
+    """Whether each side repeats a different base model. Its effect then looks like that of the variant."""
     return len(set(of)) == len(set(against)) == 1 and of[0] != against[0] and max(len(of), len(against)) > 1
 
 
 def pooled_error(errors: Sequence[Array], dfs: Sequence[float | Array]) -> tuple[Array, Array]:
     """The standard error of a sum of independent means, and its degrees of freedom (Satterthwaite, 1946) [...]."""
     variance = np.sum([se**2 for se in errors], axis=0)
-    parts = np.sum([se**4 / df for se, df in zip(errors, dfs, strict=True)], axis=0)
+    df_denominator = np.sum([se**4 / df for se, df in zip(errors, dfs, strict=True)], axis=0)
     return np.sqrt(variance), np.divide(
-        variance**2, parts, out=np.array(np.broadcast_to(sum(dfs), variance.shape), float), where=parts > 0
+        variance**2,
+        df_denominator,
+        out=np.array(np.broadcast_to(sum(dfs), variance.shape), float),
+        where=df_denominator > 0,
     )
 
 
@@ -41,7 +44,7 @@ def like_repeats(of: Estimate, against: Estimate) -> Estimate:
     """`of` minus `against`, if the runs of both vary like those of the side with more runs, by default `against`.
 
     Its interval has the width of a prediction interval: the mean of as many repeats of this side as the other has runs
-    would lie this close to its mean. The other side may vary more, so this allows no verdict (`Estimate.is_shown`).
+    would lie this close to its mean. The other side may vary more, so this allows no verdict (`has_enough_units`).
     """
     repeated, other = (of, against) if of.n > against.n else (against, of)
     se = repeated.sd * np.sqrt(1 / repeated.n + 1 / other.n)

@@ -15,7 +15,7 @@ import plotly.graph_objects as go
 import pytest
 from scipy import stats
 
-from minrl import PairedDifference, Study, open_study
+from minrl import ClaimResults, DifferenceTable, PairedDifference, Study, open_study
 from minrl.analysis.measures.endpoints import ENDPOINTS
 from minrl.core import keys
 from minrl.core.errors import ConfigError
@@ -213,9 +213,9 @@ def test_every_column_and_field_is_named_in_the_docstring(shipped: Study, study:
         "runs": shipped.runs.drop(columns=configuration),
         "metrics": shipped.metrics.drop(columns="rollout.n"),
         "curves": shipped.curves("rollout/entropy"),
-        "verdicts": study.verdicts([2]),
-        "compare_all": study.compare_all(),
     }
+    _all_named(study.verdicts([2]).columns, inspect.getdoc(ClaimResults.frame) or "")
+    _all_named(study.compare_all().columns, inspect.getdoc(DifferenceTable.frame) or "")
     for name, frame in frames.items():
         _all_named(frame.columns, inspect.getdoc(getattr(Study, name)) or "")
     _all_named([each.name for each in fields(PairedDifference)], inspect.getdoc(PairedDifference) or "")

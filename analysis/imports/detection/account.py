@@ -32,29 +32,39 @@ MOST_VARIANTS, MOST_FILES, MOST_OTHERS = 12, 3, 3
 def account(
     study: Imported,
     contents: SourceContents,
-    choice: Choice,
+    selection: Choice,
     notes: Sequence[Note],
     command: Sequence[str],
     options: ReadOptions,
 ) -> list[str]:
-    """notes: from `all_notes`. command: the name of the command, then the sources as the user gave them."""
-    skipped = _skipped_notes(contents, choice, is_complete=command[0] == "import")
+    """Formats the lines that report how the files were read.
+
+    Args:
+        notes: from `all_notes`.
+        command: the name of the command, then the sources as the user gave them.
+    """
+    skipped = _skipped_notes(contents, selection, is_complete=command[0] == "import")
     decisions = [_with_command(note, command, options) for note in (*notes, *skipped)]
-    return reading_lines(study, [*filter(None, (_headline_line(study), _source_line(choice.used))), *decisions])
+    return reading_lines(study, [*filter(None, (_headline_line(study), _source_line(selection.used))), *decisions])
 
 
-def all_notes(choice: Choice, of_study: Sequence[Note]) -> list[Note]:
+def all_notes(selection: Choice, study_notes: Sequence[Note]) -> list[Note]:
     """Every decision about the files that are used, each once."""
-    by_text = lists_by_key((str(text), _file_summary(family)) for family in choice.used for text in _notes(family))
-    of_files = [
-        Note(text if len(files) == len(choice.used) else f"{text}: {few(files, 2)}") for text, files in by_text.items()
+    by_text = lists_by_key((str(text), _file_summary(family)) for family in selection.used for text in _notes(family))
+    file_notes = [
+        Note(text if len(files) == len(selection.used) else f"{text}: {few(files, 2)}")
+        for text, files in by_text.items()
     ]
-    return list(dict.fromkeys((*of_files, *(note for family in choice.used for note in family.notes), *of_study)))
+    return list(
+        dict.fromkeys((*file_notes, *(note for family in selection.used for note in family.notes), *study_notes))
+    )
 
 
-def as_choices(notes: Sequence[Note], choice: Choice) -> list[dict[str, Any]]:
+def as_choices(notes: Sequence[Note], selection: Choice) -> list[dict[str, Any]]:
     """The decisions as data that a study keeps. `arguments` select the other reading, if there is one."""
-    skipped = [Note(f"skipped {_file_summary(family)}: {why}") for family, why in choice.left_out[:MOST_VARIANTS]]
+    skipped = [
+        Note(f"skipped {_file_summary(family)}: {reason}") for family, reason in selection.left_out[:MOST_VARIANTS]
+    ]
     return [
         {"choice": escape_all(note.text), "alternative": note.other, "arguments": list(map(escape_all, note.options))}
         for note in (*notes, *skipped)
@@ -73,9 +83,9 @@ def _headline_line(study: Imported) -> str:
     }
     origin = f"; accuracy is {few(list(copied), 8)}" if copied else ""
     if "benchmarks" in plan:
-        theirs = {ours: name for name, ours in study.names.items()}
+        logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
         first = next(iter(plan["benchmarks"].values()))
-        example = "" if (name := theirs.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
+        example = "" if (name := logged_names.get(first, first)) in plan["benchmarks"] else f" (metrics such as {name})"
         return f"headline: the mean over {few(list(plan['benchmarks']), 8)}{example}{origin}{base}"
     main_keys = headline_keys(study)
     if not any(key.endswith("accuracy") for key in main_keys):
@@ -86,15 +96,17 @@ def _headline_line(study: Imported) -> str:
 def headline_keys(study: Imported) -> list[str]:
     """The metrics of the main result, by the names in the files. Only the last values are needed to choose them."""
     if parts := study.plan["imported"].get("benchmarks"):
-        theirs = {ours: name for name, ours in study.names.items()}
-        return [theirs.get(key, key) for key in parts.values()]
-    lasts = [
+        logged_names = {minrl_name: name for name, minrl_name in study.names.items()}
+        return [logged_names.get(key, key) for key in parts.values()]
+    last_values = [
         {key: (steps[-1:], values[-1:]) for key, (steps, values) in cell.run.metrics.items()} for cell in study.cells
     ]
-    cells = [replace(cell, run=replace(cell.run, metrics=last)) for cell, last in zip(study.cells, lasts, strict=True)]
-    chosen = headlines(replace(study, cells=cells).runs())
-    logged = dict.fromkeys(key for last in lasts for key in last)
-    return [key for key in logged if is_shown_by(study.names.get(key, key), chosen)]
+    cells = [
+        replace(cell, run=replace(cell.run, metrics=last)) for cell, last in zip(study.cells, last_values, strict=True)
+    ]
+    main_metrics = headlines(replace(study, cells=cells).runs())
+    logged = dict.fromkeys(key for last in last_values for key in last)
+    return [key for key in logged if is_shown_by(study.names.get(key, key), main_metrics)]
 
 
 def _source_line(families: Sequence[Family]) -> str:
@@ -118,7 +130,7 @@ def _files(family: Family) -> list[Path]:
 
 
 def _file_summary(family: Family) -> str:
-    """``logs/*/metrics.csv (6 files)``"""
+    """Names the files of a family: ``logs/*/metrics.csv (6 files)``."""
     files, title = _files(family), _title(family)
     if not files:
         return public(family.placed[0].piece.run.source)
@@ -139,28 +151,29 @@ def _wildcard(names: Sequence[str]) -> str:
     if len(set(names)) == 1:
         return names[0]
     start = names[0][: shared_length(names)]
-    end = names[0][len(names[0]) - shared_length(name[len(start) :][::-1] for name in names) :]
+    suffix_length = shared_length(name.removeprefix(start)[::-1] for name in names)
+    end = names[0][len(names[0]) - suffix_length :]
     start, end = start.rstrip(ascii_letters + digits), end.lstrip(ascii_letters + digits)
     return f"{glob.escape(start)}*{glob.escape(end)}"
 
 
-def _skipped_notes(contents: SourceContents, choice: Choice, is_complete: bool) -> Iterator[Note]:
+def _skipped_notes(contents: SourceContents, selection: Choice, is_complete: bool) -> Iterator[Note]:
     """All files that are not in the study. Those that could be a study of their own come with their command.
 
     is_complete: lists every file. Otherwise long lists are cut.
     """
     by_reason: dict[str, list[str]] = defaultdict(list)
-    alternatives = [family for family, _ in choice.left_out if len(family.variants) > 1][:MOST_OTHERS]
-    for family, why in choice.left_out:
+    alternatives = [family for family, _ in selection.left_out if len(family.variants) > 1][:MOST_OTHERS]
+    for family, reason in selection.left_out:
         if any(family is other for other in alternatives):
             files, title = _files(family), _title(family)
             sources = (
                 [f"{shown(file)}{title}" for file in files] if len(files) <= MOST_FILES else [_pattern(files) + title]
             )
-            text = f"skipped {_file_summary(family)}: {why} ({few(family.variants, 3)})"
+            text = f"skipped {_file_summary(family)}: {reason} ({few(family.variants, 3)})"
             yield Note(text, "For these", sources=tuple(sources))
         else:
-            by_reason[why].append(_file_summary(family))
+            by_reason[reason].append(_file_summary(family))
     for kind, count in Counter(contents.other_kinds.values()).items():
         text = f"skipped {plural(count, 'file')} of the kind {kind}, as another tool has the runs"
         yield Note(text, "For these", ("--kind", kind))
@@ -169,13 +182,13 @@ def _skipped_notes(contents: SourceContents, choice: Choice, is_complete: bool) 
             by_reason[Skip.NO_NUMBERS].append(shown(file))
         else:
             by_reason["cannot be read"].append(str(error).replace(f"{Path.cwd()}{os.sep}", "").partition(". ")[0])
-    for file, why in contents.skipped.items():
-        by_reason[why].append(f"*{file.suffix}" if why == Skip.OTHER_FILES and file.suffix else shown(file))
-    for why, names in by_reason.items():
+    for file, reason in contents.skipped.items():
+        by_reason[reason].append(f"*{file.suffix}" if reason == Skip.OTHER_FILES and file.suffix else shown(file))
+    for reason, names in by_reason.items():
         names = list(dict.fromkeys(names))
-        lists_all = (is_complete and why != Skip.SETTINGS_READ) or why == Skip.OTHER_FILES
+        lists_all = (is_complete and reason != Skip.SETTINGS_READ) or reason == Skip.OTHER_FILES
         listed = few(names, len(names) if lists_all else MOST_FILES)
-        yield Note(f"{why}: {listed}" if why == Skip.SETTINGS_READ else f"skipped ({why}): {listed}")
+        yield Note(f"{reason}: {listed}" if reason == Skip.SETTINGS_READ else f"skipped ({reason}): {listed}")
 
 
 def _with_command(note: Note, command: Sequence[str], options: ReadOptions) -> str:
@@ -184,8 +197,8 @@ def _with_command(note: Note, command: Sequence[str], options: ReadOptions) -> s
         return note.text
     user_options = options.arguments()
     if note.options and note.options[0] in user_options and len(note.options) > 1:
-        at = user_options.index(note.options[0])
-        del user_options[at : at + 2]
+        index = user_options.index(note.options[0])
+        del user_options[index : index + 2]
     if note.sources:
         arguments = [*note.sources, *note.options]
     else:

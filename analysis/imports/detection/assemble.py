@@ -83,8 +83,8 @@ def _without_empty(runs: Sequence[Joined], study_warnings: list[str]) -> list[Jo
     """Leaves out runs without a seed whose variant has no values. Raises `ConfigError` if no run has any."""
     measured = {entry.variant for entry in runs if entry.keys}
     if not measured:
-        where = f"{runs[0].run.source}: the run {runs[0].run.name!r} has" if len(runs) == 1 else "all runs have"
-        raise ConfigError(f"{where} no metric: there is nothing to compare")
+        subject = f"{runs[0].run.source}: the run {runs[0].run.name!r} has" if len(runs) == 1 else "all runs have"
+        raise ConfigError(f"{subject} no metric: there is nothing to compare")
     empty = [entry for entry in runs if entry.variant not in measured and entry.seed is None and not entry.run.unused]
     if empty:
         study_warnings.append(f"left out runs without any metric: {few([entry.run.name for entry in empty], 12)}")
@@ -101,10 +101,14 @@ def _minor_metrics(cells: Sequence[StudyCell], names: Mapping[str, str], side_no
     """The accuracies and rewards that must not be the main result: side notes, and those that few variants have."""
     results = ((key, cell.variant) for cell in cells for key in filter(is_result, cell.run.metrics))
     variants_by_key = sets_by_key((names.get(key, key), variant) for key, variant in results)
-    aside = {names.get(key, key) for key in side_notes}
-    most = max((len(variants) for key, variants in variants_by_key.items() if key not in aside), default=0)
-    least = max(min(2, most), _HEADLINE_SHARE * most)
-    return sorted(key for key, variants in variants_by_key.items() if len(variants) < least or (key in aside and most))
+    side_keys = {names.get(key, key) for key in side_notes}
+    max_variants = max((len(variants) for key, variants in variants_by_key.items() if key not in side_keys), default=0)
+    min_variants = max(min(2, max_variants), _HEADLINE_SHARE * max_variants)
+    return sorted(
+        key
+        for key, variants in variants_by_key.items()
+        if len(variants) < min_variants or (key in side_keys and max_variants)
+    )
 
 
 def _cut_at(entry: Joined, until: int, notes: list[Note]) -> Joined:
@@ -162,8 +166,8 @@ def _reference(runs: Sequence[Joined]) -> str | None:
     variants = {entry.variant for entry in runs}
     shared = shared_words(variants)
     for name in sorted(name for name in variants if distinct_words(name, shared) in _REFERENCES):
-        of_variant = [entry for entry in runs if entry.variant == name]
-        if all(entry.seed is None and entry.keys and not entry.run.last_step for entry in of_variant):
+        variant_runs = [entry for entry in runs if entry.variant == name]
+        if all(entry.seed is None and entry.keys and not entry.run.last_step for entry in variant_runs):
             return name
     return None
 
@@ -173,11 +177,11 @@ def _check_steps(cells: Sequence[StudyCell]) -> None:
 
     Such runs have equally many points, but very different last steps.
     """
-    for points, equally_long in lists_by_key((_point_count(cell.run), cell) for cell in cells).items():
+    for length, equally_long in lists_by_key((_point_count(cell.run), cell) for cell in cells).items():
         low, high = (pick(equally_long, key=lambda cell: cell.run.last_step) for pick in (min, max))
-        if points >= _MIN_POINTS and high.run.last_step >= _UNIT_FACTOR * max(low.run.last_step, 1):
+        if length >= _MIN_POINTS and high.run.last_step >= _UNIT_FACTOR * max(low.run.last_step, 1):
             raise ConfigError(
-                f"the runs count steps in different units: {low.label} has {points} points up to step "
+                f"the runs count steps in different units: {low.label} has {length} points up to step "
                 f"{low.run.last_step}, {high.label} as many up to step {high.run.last_step}. Log both by the same "
                 "counter, or count the rows with `--step row`"
             )
@@ -197,16 +201,16 @@ _OUR_ACCURACY = re.compile(rf"val/[^/]+/{keys.AVERAGE_AT}\d+")
 
 
 def _without_training_accuracy(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
-    """``accuracy`` must not get the name of the held-out accuracy if a run logs it at all steps of ``val_accuracy``."""
-    of_training = set()
+    """Drops ``accuracy`` if it is logged at all steps of ``val_accuracy``, so that it is not named as held out."""
+    training_keys = set()
     for run in runs:
         for key in (key for key in run.metrics if key.lower() in ("acc", "accuracy")):
             held_out = prefer_held_out(key, run.metrics)
             steps = run.metrics[held_out][0]
             if held_out != key and np.isin(steps[steps > 0], run.metrics[key][0]).all():
-                of_training.add(key)
+                training_keys.add(key)
     return [
-        replace(run, metrics={key: series for key, series in run.metrics.items() if key not in of_training})
+        replace(run, metrics={key: series for key, series in run.metrics.items() if key not in training_keys})
         for run in runs
     ]
 
@@ -225,9 +229,9 @@ def _names_and_benchmarks(
     main_keys = _main_per_benchmark({key: parts for key, parts in measured.items() if key in counts}, counts, True)
     names = dict(names)
     for benchmark, key in main_keys.items():
-        ours = keys.val(keys.own_set(benchmark.replace("/", "_")), keys.average_at(1))
-        if _is_accuracy(runs, key, measured[key][1]) and ours not in (*logged, *names.values()):
-            names[key] = ours
+        minrl_name = keys.val(keys.own_set(benchmark.replace("/", "_")), keys.average_at(1))
+        if _is_accuracy(runs, key, measured[key][1]) and minrl_name not in (*logged, *names.values()):
+            names[key] = minrl_name
     if not any(_OUR_ACCURACY.fullmatch(names.get(key, key)) for key in logged):
         main_keys = main_keys or _main_per_benchmark(_benchmarks_in_names(logged), counts, False)
         accuracies = [key for key in logged if _is_accuracy(runs, key, key)]
@@ -263,16 +267,22 @@ def _main_per_benchmark(
     for key, (benchmark, metric) in measured.items():
         by_metric[metric].setdefault(benchmark, key)
     for metric, by_benchmark in by_metric.items():
-        most = max(counts[key] for key in by_benchmark.values())
-        by_metric[metric] = {benchmark: key for benchmark, key in by_benchmark.items() if 2 * counts[key] > most}
+        max_variants = max(counts[key] for key in by_benchmark.values())
+        by_metric[metric] = {
+            benchmark: key for benchmark, key in by_benchmark.items() if 2 * counts[key] > max_variants
+        }
 
-    def merit(metric: str) -> tuple[object, ...]:
+    def sort_key(metric: str) -> tuple[object, ...]:
         meaning = Meaning.held_out_reward if _PLAIN.fullmatch(metric) else rank(metric)
         return meaning, -len(by_metric[metric]), not _ACCURACY.fullmatch(metric), len(metric), metric
 
-    several = sorted((metric for metric, by_benchmark in by_metric.items() if len(by_benchmark) > 1), key=merit)
-    is_main = several and (merit(several[0])[0] != Meaning.unknown or (is_named and len(several) == 1))
-    return by_metric[several[0]] if is_main else {}
+    shared_metrics = sorted(
+        (metric for metric, by_benchmark in by_metric.items() if len(by_benchmark) > 1), key=sort_key
+    )
+    is_main = shared_metrics and (
+        sort_key(shared_metrics[0])[0] != Meaning.unknown or (is_named and len(shared_metrics) == 1)
+    )
+    return by_metric[shared_metrics[0]] if is_main else {}
 
 
 def _is_accuracy(runs: Sequence[LoggedRun], key: str, metric: str) -> bool:

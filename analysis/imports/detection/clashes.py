@@ -34,7 +34,7 @@ PER_RUN_SETTING = re.compile(
 
 
 def use_dimensions(family: Family, is_named: bool) -> None:
-    """Makes each dimension (a column that separates rows of one run and step) part of the pieces' places.
+    """Makes each dimension (a column that separates rows of one run and step) an axis or a part of names.
 
     is_named: the pieces already have different variants.
     """
@@ -44,19 +44,19 @@ def use_dimensions(family: Family, is_named: bool) -> None:
     for position, name in enumerate(names):
         values = [entry.piece.dimensions.get(name, "") for entry in family.placed]
         _use_dimension(family, name, values, is_named or position > 0)
-    for at, entry in enumerate(family.placed):
+    for index, entry in enumerate(family.placed):
         if entry.piece.benchmark and any(entry.piece.benchmark == value for value in entry.axes.values()):
-            family.placed[at] = replace(entry, benchmark="")
+            family.placed[index] = replace(entry, benchmark="")
 
 
 def _use_dimension(family: Family, name: str, values: Sequence[str], is_named: bool) -> None:
     """Makes it an axis if all variants have the same values, and otherwise a part of the variants or metrics."""
     pairs = list(zip(family.placed, values, strict=True))
     has_methods = any(map(names_method, set(values)))
-    is_of_files = is_named and not any(part.names_runs for part in family.parts)
+    is_named_by_path = is_named and not any(part.names_runs for part in family.parts)
     if is_named and are_benchmarks(filter(None, set(values))) and not any(entry.benchmark for entry in family.placed):
         family.placed = [replace(entry, benchmark=value) for entry, value in pairs]
-    elif is_of_files and not SETTING.search(name) and not has_methods:
+    elif is_named_by_path and not SETTING.search(name) and not has_methods:
         family.placed = [
             replace(entry, prefix=join_names(entry.prefix, _value_label(name, value))) for entry, value in pairs
         ]
@@ -73,15 +73,17 @@ def _is_crossed(pairs: Sequence[tuple[Placed, str]]) -> bool:
     """Whether several variants have the same values, and no value is empty."""
     by_variant = sets_by_key((entry.variant, value) for entry, value in pairs)
     values = {value for _, value in pairs}
-    return len(by_variant) > 1 and all(values) and all(of_variant == values for of_variant in by_variant.values())
+    return (
+        len(by_variant) > 1 and all(values) and all(variant_values == values for variant_values in by_variant.values())
+    )
 
 
 def _with_values_in_variants(pairs: Sequence[tuple[Placed, str]], name: str, is_named: bool) -> list[Placed]:
     """The values become the variants. Named variants get them at their end, if they need them."""
     if not is_named:
         return [replace(entry, variant=_value_label(name, value) or entry.variant) for entry, value in pairs]
-    by_slot = sets_by_key((slot(entry), value) for entry, value in pairs)
-    needed = {entry.variant for entry, _ in pairs if len(by_slot[slot(entry)]) > 1 or SETTING.search(name)}
+    by_key = sets_by_key((slot(entry), value) for entry, value in pairs)
+    needed = {entry.variant for entry, _ in pairs if len(by_key[slot(entry)]) > 1 or SETTING.search(name)}
     return [
         replace(entry, variant=_with_suffix(entry.variant, _value_label(name, value)))
         if entry.variant in needed
@@ -95,30 +97,32 @@ def _with_suffix(variant: str, text: str) -> str:
 
 
 def _value_label(name: str, value: str) -> str:
-    """A number or a truth value needs the name of its column: ``lr=0.1``."""
+    """Adds the name of the column to a number or a truth value: ``lr=0.1``."""
     return f"{name}={value}" if re.fullmatch(r"[-+]?[\d.]+(e[-+]?\d+)?|true|false", value, re.IGNORECASE) else value
 
 
 def slot(entry: Placed) -> tuple[object, ...]:
-    """Pieces with the same slot hold values of the same run and metrics."""
+    """A key that is equal for pieces with values of the same run and metrics."""
     run = entry.variant, entry.seed, *entry.axes.items()
     return *run, entry.prefix, entry.split, entry.benchmark, entry.step, entry.has_steps
 
 
 def differ(first: Mapping[str, Series], second: Mapping[str, Series]) -> bool:
-    """Whether they have different values for a metric and step, beyond rounding."""
+    """Whether two runs have different values for the same metric and step, beyond rounding."""
     for key in first.keys() & second.keys():
-        _, one, other = np.intersect1d(first[key][0], second[key][0], assume_unique=True, return_indices=True)
-        if not agree(first[key][1][one], second[key][1][other]):
+        _, first_indices, second_indices = np.intersect1d(
+            first[key][0], second[key][0], assume_unique=True, return_indices=True
+        )
+        if not agree(first[key][1][first_indices], second[key][1][second_indices]):
             return True
     return False
 
 
 def _clashes(placed: Sequence[Placed], extra: Sequence[str] | None = None) -> list[list[int]]:
-    """Groups of pieces that have one slot and different values. extra: a further part of the slot of each piece."""
-    groups = lists_by_key(((slot(entry), extra and extra[at]), at) for at, entry in enumerate(placed))
+    """Groups the indices of pieces with one collision key and different values. `extra` extends each key."""
+    groups = lists_by_key(((slot(entry), extra and extra[index]), index) for index, entry in enumerate(placed))
     metrics = [entry.run.metrics for entry in placed]
-    return [group for group in groups.values() if any(differ(metrics[group[0]], metrics[at]) for at in group[1:])]
+    return [group for group in groups.values() if any(differ(metrics[group[0]], metrics[index]) for index in group[1:])]
 
 
 def resolve_clashes(family: Family, names: Sequence[str], paths: Sequence[str], newest: bool) -> None:
@@ -148,7 +152,7 @@ def _use_setting(family: Family) -> None:
 def _use_labels(family: Family) -> None:
     """Gives clashing runs of equal length their full names from the files, which makes them separate variants."""
     placed, clashes = family.placed, _clashes(family.placed)
-    tied = {placed[group[0]].variant for group in clashes if _are_equally_long([placed[at] for at in group])}
+    tied = {placed[group[0]].variant for group in clashes if _are_equally_long([placed[index] for index in group])}
     family.placed = [
         replace(entry, variant=entry.label or entry.variant) if entry.variant in tied else entry for entry in placed
     ]
@@ -156,10 +160,10 @@ def _use_labels(family: Family) -> None:
         family.notes.append(Note("runs of one name and length count as variants", "For the newest", ("--newest",)))
 
 
-def _are_equally_long(rivals: Sequence[Placed]) -> bool:
+def _are_equally_long(attempts: Sequence[Placed]) -> bool:
     """Whether runs without repeats have the same length, so that none is a failed attempt."""
-    lengths = sorted(entry.run.last_step for entry in rivals)
-    has_seed = re.search(SEED_MARK, rivals[0].label, re.IGNORECASE) or rivals[0].piece.seed is not None
+    lengths = sorted(entry.run.last_step for entry in attempts)
+    has_seed = re.search(SEED_MARK, attempts[0].label, re.IGNORECASE) or attempts[0].piece.seed is not None
     return lengths[-1] == lengths[-2] and not has_seed
 
 
@@ -180,10 +184,10 @@ def _lengthen(family: Family, texts: Sequence[str], in_front: bool) -> None:
         family.notes.append(Note("names that several files share count as benchmarks"))
         return
     clashing = {placed[group[0]].variant for group in before}
-    for at, (entry, text) in enumerate(pairs):
+    for index, (entry, text) in enumerate(pairs):
         is_base = entry.variant not in clashing and has_word(entry.variant, BASELINES)
         if text and text != entry.variant and not is_base:
-            placed[at] = replace(entry, variant=f"{text}/{entry.variant}" if in_front else text)
+            placed[index] = replace(entry, variant=f"{text}/{entry.variant}" if in_front else text)
 
 
 def _may_name_benchmark(entry: Placed) -> bool:
@@ -192,17 +196,17 @@ def _may_name_benchmark(entry: Placed) -> bool:
 
 
 def only_real_benchmarks(families: Sequence[Family]) -> None:
-    """Forgets benchmarks unless a run has several. A data set that differs between runs is then a setting."""
+    """Clears the benchmarks unless a run has several. A dataset that differs between runs is then a setting."""
     by_run: dict[object, set[str]] = defaultdict(set)
     by_family: dict[object, set[str]] = defaultdict(set)
-    for at, family in enumerate(families):
+    for index, family in enumerate(families):
         for entry in family.placed:
             by_run[entry.variant, entry.seed, *entry.axes.items()] |= {entry.benchmark} - {""}
-            by_family[at, entry.variant, entry.seed, *entry.axes.items()].add(entry.benchmark)
+            by_family[index, entry.variant, entry.seed, *entry.axes.items()].add(entry.benchmark)
     if all(len(benchmarks) < 2 for benchmarks in (*by_run.values(), *by_family.values())):
         for family in families:
-            is_of_tool = family.parts[0].kind in _EVALUATION_TOOLS
-            evaluations = [entry for entry in family.placed if entry.piece.problems or is_of_tool]
+            is_from_tool = family.parts[0].kind in _EVALUATION_TOOLS
+            evaluations = [entry for entry in family.placed if entry.piece.problems or is_from_tool]
             sets = {entry.benchmark or "none": entry.variant for entry in evaluations}
             if len(sets) == 1:
                 family.only_benchmark = evaluations[0].benchmark

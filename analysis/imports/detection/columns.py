@@ -58,9 +58,9 @@ class Frame:
     def listed(self) -> str:
         return few(self.names, MOST_LISTED)
 
-    def row(self, place: int) -> str:
+    def row(self, index: int) -> str:
         """``row 12`` of the file, for messages."""
-        return f"{self.source}: row {self.table.index[place]}"
+        return f"{self.source}: row {self.table.index[index]}"
 
     def numbers(self, name: str) -> Floats | None:
         """The column as numbers, with NaN for missing values; None if a cell is not a number."""
@@ -93,9 +93,9 @@ class Frame:
     def first_text(self, name: str) -> str:
         """Names the first cell that is not a number, in a column that has one."""
         cells = self.table[name].reset_index(drop=True).drop_duplicates()
-        place = next((at for at in cells.index if numbers(cells.loc[[at]]) is None), cells.index[0])
-        cause = "may have a thousands separator" if may_group_thousands(cells[place]) else "is not a number"
-        return f"{self.row(place)} has {name} {cells[place]!r}, which {cause}"
+        index = next((row for row in cells.index if numbers(cells.loc[[row]]) is None), cells.index[0])
+        cause = "may have a thousands separator" if may_group_thousands(cells[index]) else "is not a number"
+        return f"{self.row(index)} has {name} {cells[index]!r}, which {cause}"
 
     def has_unclear_thousands(self, name: str) -> bool:
         """Whether cells like ``6,000`` keep the column from being read. They may mean 6 or 6000."""
@@ -115,7 +115,9 @@ class Frame:
             exact = name_key(name) in VARIANTS
             texts = [_text(value, exact) for value in values]
             if any(text is not None and not is_number(text) for text in texts):  # among names, this word is one
-                texts = [str(it).strip() if _is_none(it) else text for it, text in zip(values, texts, strict=True)]
+                texts = [
+                    str(value).strip() if _is_none(value) else text for value, text in zip(values, texts, strict=True)
+                ]
             self._cells[name] = TextColumn.of(codes, texts)
         return self._cells[name]
 
@@ -135,7 +137,7 @@ def _plain(frame: pd.DataFrame) -> pd.DataFrame:
     if unnamed and unnamed[0] == frame.columns[0] and numbers(frame[unnamed[0]]) is None and "name" not in frame:
         frame = frame.rename(columns={unnamed.pop(0): "name"})
     frame = frame.drop(columns=unnamed) if unnamed else frame
-    mixed = [name for name, kind in frame.dtypes.items() if kind == np.dtype(object)]
+    mixed = [name for name, dtype in frame.dtypes.items() if dtype == np.dtype(object)]
     return frame.assign(**{str(name): _with_lists_as_text(frame[name]) for name in mixed}) if mixed else frame
 
 
@@ -164,12 +166,12 @@ def _text(value: Any, exact: bool) -> str | None:
 def verdicts(column: pd.Series[Any]) -> Floats | None:
     """A column of results such as ``yes``, ``wrong`` or ``40/100`` as shares; None if it has other cells."""
     shares = np.full(len(column), np.nan)
-    for place, cell in enumerate(column):
+    for index, cell in enumerate(column):
         text = str(cell).strip().lower()
         if text in _VERDICTS:
-            shares[place] = _VERDICTS[text]
+            shares[index] = _VERDICTS[text]
         elif (match := _FRACTION.fullmatch(text)) and int(match[1]) <= int(match[2]):
-            shares[place] = int(match[1]) / int(match[2])
+            shares[index] = int(match[1]) / int(match[2])
         elif not is_missing(cell):
             return None
     return shares

@@ -32,10 +32,10 @@ def read_study(
 ) -> Reading:
     """All of these sources as one study. Advice names `command`. Raises `ConfigError` if they form no study."""
     contents = read_sources(sources, options, progress)
-    choice = choose(contents, options)
-    _check_options(contents, choice, options)
-    split_by = _runs_in_one_file(choice) if options.variant is None and options.seed is None else None
-    if split_by is not None and len(choice.used[0].variants) == 1:
+    selection = choose(contents, options)
+    _check_options(contents, selection, options)
+    split_by = _runs_in_one_file(selection) if options.variant is None and options.seed is None else None
+    if split_by is not None and len(selection.used[0].variants) == 1:
         retried = read_study(sources, replace(options, variant=split_by), name, command, progress)
         if len({cell.variant for cell in retried.study.cells}) > 1:
             line = f"  the file has several runs, one for each of its {split_by.removesuffix('s')}s"
@@ -43,40 +43,44 @@ def read_study(
             if split_by == ATTEMPT:  # the files do not name these variants
                 doubts.append(ReadingDoubt(_ATTEMPTS_AS_VARIANTS))
             return replace(retried, lines=[*retried.lines, line], doubts=doubts)
-    study, warnings, notes = assemble(name, join(choice.used, options.newest), options.until, options.axes)
+    study, warnings, notes = assemble(name, join(selection.used, options.newest), options.until, options.axes)
     if split_by == ATTEMPT:
         question = "" if options.newest else "the step counter starts again in one file. Is each attempt its own run?"
         notes.append(Note("attempts may also be runs of their own", "As seeds", ("--seed", ATTEMPT), question=question))
-    warnings += dict.fromkeys(line for family in choice.used for part in family.parts for line in part.warnings)
-    notes = all_notes(choice, notes)
-    if choices := as_choices(notes, choice):
+    warnings += dict.fromkeys(line for family in selection.used for part in family.parts for line in part.warnings)
+    notes = all_notes(selection, notes)
+    if choices := as_choices(notes, selection):
         study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "choices": choices}})
-    if benchmark := next((family.only_benchmark for family in choice.used if family.only_benchmark), None):
+    if benchmark := next((family.only_benchmark for family in selection.used if family.only_benchmark), None):
         study = replace(study, plan={IMPORTED: {**study.plan[IMPORTED], "only_benchmark": benchmark}})
-    lines = account(study, contents, choice, notes, [command, *sources], options)
-    doubts = doubts_of(study, contents, choice, notes, options)
-    return Reading(study, lines, warnings, doubts, choice.used, contents.root)
+    lines = account(study, contents, selection, notes, [command, *sources], options)
+    doubts = doubts_of(study, contents, selection, notes, options)
+    return Reading(study, lines, warnings, doubts, selection.used, contents.root)
 
 
-def _runs_in_one_file(choice: Choice) -> str | None:
+def _runs_in_one_file(selection: Choice) -> str | None:
     """`ATTEMPT` or `COLUMNS` if one file may hold several runs: one after the other, or one in each column."""
-    main = choice.used[0]
+    main = selection.used[0]
     if any(Repair.RESTARTED in part.notes for part in main.parts):
         return ATTEMPT
-    is_one = len(main.parts) == 1 == len(main.placed) and main.parts[0].kind in GENERAL
-    is_one = is_one and main.parts[0].counter is not None and main.placed[0].piece.run.has_curves
-    return COLUMNS if is_one and len(main.metrics) > 1 and not any(map(names_measure, main.metrics)) else None
+    is_single_curve = len(main.parts) == 1 == len(main.placed) and main.parts[0].kind in GENERAL
+    is_single_curve = is_single_curve and main.parts[0].counter is not None and main.placed[0].piece.run.has_curves
+    return COLUMNS if is_single_curve and len(main.metrics) > 1 and not any(map(names_measure, main.metrics)) else None
 
 
-def _check_options(contents: SourceContents, choice: Choice, options: ReadOptions) -> None:
+def _check_options(contents: SourceContents, selection: Choice, options: ReadOptions) -> None:
     """Raises `ConfigError` for an option that has had no effect."""
-    used = {option for family in choice.used for option in family.used_options}
+    used = {option for family in selection.used for option in family.used_options}
     if options.pattern and "--pattern" not in used:
-        raise pattern_error(choice.used[0].placed[0].label, options.pattern)
-    naming = [("--variant", options.variant), ("--seed", options.seed), *(("--axis", axis) for axis in options.axes)]
+        raise pattern_error(selection.used[0].placed[0].label, options.pattern)
+    column_options = [
+        ("--variant", options.variant),
+        ("--seed", options.seed),
+        *(("--axis", axis) for axis in options.axes),
+    ]
     runs = [piece.run for part in contents.parts for piece in part.pieces]
     used |= {f"--step {part.counter}".lower() for part in contents.parts} | {f"--step {ROW}"}
-    for option, name in (*naming, ("--step", options.step)):
+    for option, name in (*column_options, ("--step", options.step)):
         if name is not None and not {f"{option} {name}", f"{option} {name}".lower()} & used:
             names = list(dict.fromkeys(key for run in runs for key in (*run.settings, *run.tags, *run.metrics)))
             hint = f"; there are {few(names, 12)}" if names else ""

@@ -53,8 +53,8 @@ class Roles:
     @property
     def identity(self) -> list[str]:
         """The columns in which all rows of a piece agree."""
-        named = (self.variant, self.seed, self.run, self.split, self.benchmark, *self.dimensions)
-        return list(dict.fromkeys(filter(None, named)))
+        columns = (self.variant, self.seed, self.run, self.split, self.benchmark, *self.dimensions)
+        return list(dict.fromkeys(filter(None, columns)))
 
     @property
     def used(self) -> set[str]:
@@ -62,22 +62,22 @@ class Roles:
 
 
 def count(groups: Ints) -> int:
-    """The number of groups in the result of `Frame.groups`."""
+    """The number of groups, given the group id of each row, [num_rows]."""
     return int(groups.max(initial=-1)) + 1
 
 
-def _row_keys(frame: Frame, roles: Roles, more: Sequence[str] = ()) -> Ints:
-    """A number for each row, equal for rows with the same run, step, problem and columns `more`."""
+def _row_keys(frame: Frame, roles: Roles, extra_columns: Sequence[str] = ()) -> Ints:
+    """An id for each row, [num_rows]. It is equal for the same run, step, problem and `extra_columns`."""
     steps = None if roles.steps is None else pd.factorize(roles.steps, use_na_sentinel=False)[0]
-    return frame.groups((*roles.identity, roles.key, roles.problem, *more), steps)
+    return frame.groups((*roles.identity, roles.key, roles.problem, *extra_columns), steps)
 
 
-def conflicts(frame: Frame, roles: Roles, more: Sequence[str] = ()) -> int:
+def conflicts(frame: Frame, roles: Roles, extra_columns: Sequence[str] = ()) -> int:
     """The number of rows with a value for a run, step and metric that an earlier row has, too."""
-    keys = _row_keys(frame, roles, more)
+    keys = _row_keys(frame, roles, extra_columns)
     if count(keys) == len(frame):
         return 0
-    filled = (keys[~np.isnan(frame.floats(name))] for name in roles.metrics if name not in more)
+    filled = (keys[~np.isnan(frame.floats(name))] for name in roles.metrics if name not in extra_columns)
     return max((len(row_keys) - len(np.unique(row_keys)) for row_keys in filled), default=0)
 
 
@@ -97,13 +97,13 @@ def _separates(frame: Frame, roles: Roles, name: str) -> bool:
 
 def find_dimensions(frame: Frame, roles: Roles) -> None:
     """Adds the fewest columns that tell conflicting rows apart."""
-    if (roles.has_problems and roles.problem is None) or not (before := conflicts(frame, roles)):
+    if (roles.has_problems and roles.problem is None) or not (initial_conflicts := conflicts(frame, roles)):
         return
-    chosen, left = _fewest_columns(frame, roles, before)
-    is_certain = roles.has_problems or any(frame.numbers(name) is not None for name in chosen)
-    if left > (0 if is_certain else before / 2):
+    columns, num_conflicts = _fewest_columns(frame, roles, initial_conflicts)
+    is_certain = roles.has_problems or any(frame.numbers(name) is not None for name in columns)
+    if num_conflicts > (0 if is_certain else initial_conflicts / 2):
         return
-    for name in chosen:
+    for name in columns:
         values = frame.distinct(name)
         if roles.benchmark is None and are_benchmarks(values):
             roles.benchmark = name
@@ -125,10 +125,10 @@ def ask_about_switches(frame: Frame, roles: Roles) -> None:
     switches = [name for name in unused if names_measure(name) and _may_be_switch(frame, name, keys)]
     if not switches or set(roles.metrics) <= set(switches):
         return
-    others, left = _fewest_columns(
+    others, num_conflicts = _fewest_columns(
         frame, replace(roles, dimensions=[*roles.dimensions, *switches]), conflicts(frame, roles, switches)
     )
-    if left:
+    if num_conflicts:
         return
     roles.dimensions += [*switches, *others]
     roles.has_problems = roles.problem is not None
@@ -140,28 +140,28 @@ def _may_be_switch(frame: Frame, name: str, keys: Ints) -> bool:
     numbers = frame.numbers(name)
     if numbers is None or np.isnan(numbers).any() or is_accuracy(name):
         return False
-    values = len(np.unique(numbers))
-    if not 1 < values <= _MOST_SWITCH_VALUES:
+    num_values = len(np.unique(numbers))
+    if not 1 < num_values <= _MOST_SWITCH_VALUES:
         return False
     values_by_key = pd.Series(numbers).groupby(keys).agg(["size", "nunique"])
     in_conflicts = values_by_key["nunique"][values_by_key["size"] > 1]
-    return len(in_conflicts) > 1 and bool((in_conflicts == values).all())
+    return len(in_conflicts) > 1 and bool((in_conflicts == num_values).all())
 
 
-def _fewest_columns(frame: Frame, roles: Roles, left: int) -> tuple[list[str], int]:
-    """Chooses columns greedily while they reduce the number of conflicts, `left`. Also returns the final number."""
+def _fewest_columns(frame: Frame, roles: Roles, num_conflicts: int) -> tuple[list[str], int]:
+    """Chooses columns greedily while they reduce `num_conflicts`. Returns them, and the remaining number."""
     candidates = [name for name in frame.names if name not in roles.used and _may_be_dimension(frame, roles, name)]
     candidates.sort(key=lambda name: (names_measure(name), frame.numbers(name) is not None, len(frame.distinct(name))))
-    chosen: list[str] = []
-    while left and candidates:
-        after = {name: conflicts(frame, roles, (*chosen, name)) for name in candidates}
-        best = min(candidates, key=after.__getitem__)
-        if after[best] == left:
+    columns: list[str] = []
+    while num_conflicts and candidates:
+        conflicts_after = {name: conflicts(frame, roles, (*columns, name)) for name in candidates}
+        best = min(candidates, key=conflicts_after.__getitem__)
+        if conflicts_after[best] == num_conflicts:
             break
-        chosen.append(best)
+        columns.append(best)
         candidates.remove(best)
-        left = after[best]
-    return chosen, left
+        num_conflicts = conflicts_after[best]
+    return columns, num_conflicts
 
 
 def _may_be_dimension(frame: Frame, roles: Roles, name: str) -> bool:
@@ -175,8 +175,8 @@ def _may_be_dimension(frame: Frame, roles: Roles, name: str) -> bool:
     is_repeated = len(values) <= len(frame) / 2
     if is_number:
         return _may_be_setting(frame, roles, name, is_repeated)
-    most = MOST_VALUES if roles.variant or roles.run else 10 * MOST_VALUES
-    return is_repeated or (roles.steps is None and len(frame) <= most and not is_result(name))
+    max_rows = MOST_VALUES if roles.variant or roles.run else 10 * MOST_VALUES
+    return is_repeated or (roles.steps is None and len(frame) <= max_rows and not is_result(name))
 
 
 def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) -> bool:
@@ -185,8 +185,8 @@ def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) ->
     if len(values) > MOST_VALUES or (names_measure(name) and not has_setting_name):
         return False
     if roles.steps is not None:  # a setting has about as many steps with each value; a metric has not
-        times = np.bincount(frame.cells(name).codes + 1)[1:]
-        return is_repeated and (has_setting_name or 5 * int(times.min()) >= int(times.max()) > 2)
+        value_counts = np.bincount(frame.cells(name).codes + 1)[1:]
+        return is_repeated and (has_setting_name or 5 * int(value_counts.min()) >= int(value_counts.max()) > 2)
     counts_rows = values[:3] in (["0", "1", "2"], ["1", "2", "3"]) and len(values) == len(frame)
     return is_repeated or (not counts_rows and (name == frame.names[0] or has_setting_name))
 

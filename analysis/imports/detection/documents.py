@@ -82,23 +82,23 @@ class _Fields:
         if not prefix and _is_flat(content) and self.row.keys().isdisjoint(content):
             self.row.update(content)
             return
-        alike = {} if SETTING.search(prefix) or _BREAKDOWN.search(prefix) else _similar_entries(content)
-        if alike and (column := _column_of(name, list(alike))) and column not in self.above:
-            self.keyed.append((name, column, alike))
+        similar = {} if SETTING.search(prefix) or _BREAKDOWN.search(prefix) else _similar_entries(content)
+        if similar and (column := _column_of(name, list(similar))) and column not in self.above:
+            self.keyed.append((name, column, similar))
         else:
-            alike = {}
+            similar = {}
         for key, value in content.items():
-            if key in alike:
+            if key in similar:
                 continue
             path = f"{prefix}{key}"
             if isinstance(value, dict):
-                self.add(value, self._prefix_below(content, prefix, key), key)
+                self.add(value, self._make_child_prefix(content, prefix, key), key)
             elif not isinstance(value, list):
                 self.row[path if path not in self.row else f"{name}/{key}"] = value
             elif value and not SETTING.search(prefix):
                 self.lists[path] = value
 
-    def _prefix_below(self, content: Row, prefix: str, key: str) -> str:
+    def _make_child_prefix(self, content: Row, prefix: str, key: str) -> str:
         """The prefix for the object at this key. Words such as ``metrics`` are left out if no names then collide."""
         path, wrapper = f"{prefix}{key}", _WRAPPER.fullmatch(key)
         if wrapper and has_word(key, SPLITS):
@@ -135,47 +135,49 @@ class _Tables:
         self.rows: dict[str, list[Row]] = defaultdict(list)
         self.notes: list[str] = []
 
-    def add(self, content: Any, table: str, above: Row) -> None:
+    def add(self, content: Any, table: str, inherited: Row) -> None:
         if isinstance(content, dict):
-            self._add_object(content, table, above)
+            self._add_object(content, table, inherited)
         elif isinstance(content, list):
             for record in content:
                 if isinstance(record, dict):
                     if (row := record if _is_flat(record) else _unwrapped(record)) is not None:
-                        self.rows[table].append(above | row if above else row)
+                        self.rows[table].append(inherited | row if inherited else row)
                     else:
-                        self._add_object(record, table, above)
+                        self._add_object(record, table, inherited)
 
-    def _add_object(self, content: Row, table: str, above: Row) -> None:
-        fields = _Fields(above)
+    def _add_object(self, content: Row, table: str, inherited: Row) -> None:
+        fields = _Fields(inherited)
         fields.add(content)
         if not fields.lists and not fields.keyed:
-            self.rows[table].append(above | fields.row)
+            self.rows[table].append(inherited | fields.row)
             return
         arrays = fields.take_arrays()
         if not all(isinstance(value, str) for value in fields.row.values()):
-            self.rows[table].append(above | fields.row)
-        naming = {key: value for key, value in fields.row.items() if isinstance(value, str) or key in _INHERITED}
-        naming.pop("steps", None)
-        naming = above | naming
+            self.rows[table].append(inherited | fields.row)
+        identifiers = {key: value for key, value in fields.row.items() if isinstance(value, str) or key in _INHERITED}
+        identifiers.pop("steps", None)
+        identifiers = inherited | identifiers
         for columns in arrays:
             rows = (dict(zip(columns, cells, strict=True)) for cells in zip(*columns.values(), strict=True))
-            self.rows[_table_name(table, next(iter(columns)))] += [naming | row for row in rows]
+            self.rows[_table_name(table, next(iter(columns)))] += [identifiers | row for row in rows]
         for name, values in fields.lists.items():
-            self._add_list(name, values, table, naming)
+            self._add_list(name, values, table, identifiers)
         for name, column, children in fields.keyed:
-            self._add_keyed(column, children, _table_name(table, name or column), naming)
+            self._add_keyed_objects(column, children, _table_name(table, name or column), identifiers)
 
-    def _add_list(self, name: str, values: list[Any], table: str, above: Row) -> None:
+    def _add_list(self, name: str, values: list[Any], table: str, inherited: Row) -> None:
         """Adds a list of objects, or of pairs of a step and a value."""
         if isinstance(values[0], dict):
-            self.add(_with_clear_keys(name, values), _table_name(table, name), above)
+            self.add(_with_clear_keys(name, values), _table_name(table, name), inherited)
         elif all(isinstance(pair, list) and len(pair) == 2 and type(pair[0]) is int for pair in values):
-            self.rows[_table_name(table, "curves")] += [above | {"step": step, name: value} for step, value in values]
+            self.rows[_table_name(table, "curves")] += [
+                inherited | {"step": step, name: value} for step, value in values
+            ]
 
-    def _add_keyed(self, column: str, children: Row, table: str, above: Row) -> None:
+    def _add_keyed_objects(self, column: str, children: Row, table: str, inherited: Row) -> None:
         for key, child in children.items():
-            self.add(child, table, above | {column: key})
+            self.add(child, table, inherited | {column: key})
         if column == "step" and len(children) > 1 and all(len(key) == 1 for key in children):
             self.notes = ["keys such as 1 and 2 count as steps: if they are seeds, add `--seed step`"]
 
@@ -185,7 +187,7 @@ def _is_flat(content: Row) -> bool:
 
 
 def _unwrapped(content: Row) -> Row | None:
-    """A quick way for lines such as verl's ``{"step": 1, "data": {...}}``; None for other forms."""
+    """Flattens a line such as verl's ``{"step": 1, "data": {...}}``, as a fast path. None for other forms."""
     name = "data" if "data" in content else "metrics"
     if type(inner := content.get(name)) is not dict:
         return None
@@ -194,7 +196,7 @@ def _unwrapped(content: Row) -> Row | None:
 
 
 def _with_clear_keys(name: str, records: list[Any]) -> list[Any]:
-    """Names ``value`` after its list, such as ``reward``. In a list of data sets or categories, ``name`` is no run."""
+    """Names ``value`` after its list, such as ``reward``. In a list of datasets or categories, ``name`` is no run."""
     last = name.rpartition("/")[2]
     if "value" in records[0] and names_measure(name):
         records = _renamed(records, "value", name)
@@ -210,8 +212,8 @@ def _renamed(records: list[Any], old: str, new: str) -> list[Row]:
 def _of_numbers(content: Row, prefix: str) -> str | None:
     """The column for the keys of ``{"100": 0.3, "200": 0.4}``, if they are steps or seeds."""
     is_curve = len(content) > 1 and all(_STEP.fullmatch(key) and type(value) is float for key, value in content.items())
-    is_of_metric = not prefix or (names_measure(prefix) and not re.search(r"pass|maj|@|(^|_)k\b|level", prefix))
-    return _column_of("", list(content)) if is_curve and is_of_metric and not _BREAKDOWN.search(prefix) else None
+    is_metric = not prefix or (names_measure(prefix) and not re.search(r"pass|maj|@|(^|_)k\b|level", prefix))
+    return _column_of("", list(content)) if is_curve and is_metric and not _BREAKDOWN.search(prefix) else None
 
 
 def _table_name(table: str, name: str) -> str:
@@ -220,10 +222,14 @@ def _table_name(table: str, name: str) -> str:
 
 def _similar_entries(content: Mapping[str, Any]) -> Row:
     """The largest group of entries with the same form, if it has several."""
-    forms = {key: form for key, value in content.items() if (form := _form(value)) and not SETTING.search(f"{key}/")}
+    signatures = {
+        key: signature
+        for key, value in content.items()
+        if (signature := _form(value)) and not SETTING.search(f"{key}/")
+    }
     groups = [
-        [key for key, form in forms.items() if 2 * len(form & first) >= min(len(form), len(first))]
-        for first in list(forms.values())[:5]
+        [key for key, signature in signatures.items() if 2 * len(signature & first) >= min(len(signature), len(first))]
+        for first in list(signatures.values())[:5]
     ]
     largest = max(groups, key=len, default=[])
     is_one_step = len(content) == 1 == len(largest) and _STEP.fullmatch(largest[0])

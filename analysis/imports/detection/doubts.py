@@ -1,4 +1,4 @@
-"""Decides whether a detected reading is sure. It needs four reasons, and each that it lacks gives a question.
+"""Decides whether a detected layout is certain. Each of four conditions that fails gives a question.
 
 1. Every result is used, and only problems and responses are averaged.
 2. Variants and seeds have one source: a format, columns, or a pattern that fits all names.
@@ -40,44 +40,44 @@ _ABOUT_THE_SAME_RUNS = (Mismatch.DIFFERENCES, Mismatch.EXAMPLES)
 
 
 def doubts_of(
-    study: Imported, contents: SourceContents, choice: Choice, notes: Sequence[Note], options: ReadOptions
+    study: Imported, contents: SourceContents, selection: Choice, notes: Sequence[Note], options: ReadOptions
 ) -> list[ReadingDoubt]:
     """All open questions, first those that came up while the files were read. Options answer some in advance."""
     doubts = [ReadingDoubt(note.question) for note in notes if note.question]
-    for family in choice.used:
+    for family in selection.used:
         doubts += [*family.doubts, *(doubt for part in family.parts for doubt in part.doubts)]
-    doubts += _unused_results(study, choice)
+    doubts += _unused_results(study, selection)
     doubts += _unreadable_results(contents)
     if options.variant is None and options.pattern is None:
-        doubts += _of_names(study, choice.used[0])
+        doubts += _of_names(study, selection.used[0])
     if options.pattern is None:
         doubts += _of_second_logs(study)
     if not options.metrics:
-        doubts += _of_headline(study, choice.used[0])
+        doubts += _of_headline(study, selection.used[0])
     for axis in study.plan[IMPORTED].get("guessed_axes", ()):
         question = f"each run has results for several values of {axis}. Does one count (--at), or their mean (--axis)?"
         doubts.append(ReadingDoubt(question, axis=axis))
     return list(dict.fromkeys(doubts))
 
 
-def _unused_results(study: Imported, choice: Choice) -> Iterator[ReadingDoubt]:
+def _unused_results(study: Imported, selection: Choice) -> Iterator[ReadingDoubt]:
     """Asks about skipped files with results that the study does not have."""
-    main = choice.used[0].parts[0]
-    best = min(rank(key) for family in choice.used for key in family.metrics)
-    for family, why in choice.left_out:
+    main = selection.used[0].parts[0]
+    best = min(rank(key) for family in selection.used for key in family.metrics)
+    for family, reason in selection.left_out:
         first, results = family.parts[0], list(filter(is_result, family.metrics))
-        if not results or why in _ABOUT_THE_SAME_RUNS or _repeats_study(family, study):
+        if not results or reason in _ABOUT_THE_SAME_RUNS or _repeats_study(family, study):
             continue
         if first.kind == "markdown" and main.kind != "markdown":  # a report about the data
             continue
-        is_lesser = why in (Mismatch.FEWER_SEEDS, Mismatch.NO_STEPS) or (
+        is_lesser = reason in (Mismatch.FEWER_SEEDS, Mismatch.NO_STEPS) or (
             first.kind in GENERAL and main.kind not in GENERAL
         )
         if is_lesser and min(map(rank, results)) >= best:
             continue
         question = f"{_source(first)} has results of other runs ({few(family.variants, 3)}) than {_source(main)}."
-        concerned = tuple(family.variants) if len(family.variants) == 1 else ()
-        yield ReadingDoubt(f"{question} Which files are the study?", concerned, is_of_headline=is_lesser)
+        affected = tuple(family.variants) if len(family.variants) == 1 else ()
+        yield ReadingDoubt(f"{question} Which files are the study?", affected, is_of_headline=is_lesser)
 
 
 def _unreadable_results(contents: SourceContents) -> Iterator[ReadingDoubt]:
@@ -91,15 +91,17 @@ def _unreadable_results(contents: SourceContents) -> Iterator[ReadingDoubt]:
 
 def _repeats_study(family: Family, study: Imported) -> bool:
     """Whether each of its results is the last value of a run, or a variant's mean of these."""
-    lasts = lists_by_key(
+    last_values = lists_by_key(
         ((cell.point, key), values[-1])
         for cell in study.cells
         for key, (_, values) in cell.run.metrics.items()
         if is_result(key) and len(values)
     )
-    known = np.array([value for values in lasts.values() for value in (*values, np.mean(values))])
-    own = (values[-1] for entry in family.placed for key, (_, values) in entry.run.metrics.items() if is_result(key))
-    return all(np.isclose(known, value, rtol=0, atol=5e-5).any() for value in own)
+    known = np.array([value for values in last_values.values() for value in (*values, np.mean(values))])
+    family_values = (
+        values[-1] for entry in family.placed for key, (_, values) in entry.run.metrics.items() if is_result(key)
+    )
+    return all(np.isclose(known, value, rtol=0, atol=5e-5).any() for value in family_values)
 
 
 def _of_names(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
@@ -115,12 +117,16 @@ def _of_names(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
         yield ReadingDoubt(f"is {calculated[0]} a variant, or calculated from others?", calculated)
     if main.parts[0].columns.get("variant") == "variant":
         return
-    if mixed := tuple(name for name, its in seeds.items() if None in its and len(its) > 1):
+    if mixed := tuple(
+        name for name, variant_seeds in seeds.items() if None in variant_seeds and len(variant_seeds) > 1
+    ):
         yield ReadingDoubt(f"one result of {mixed[0]} has no seed. Is it another run, or a summary?", mixed)
     depths = Counter(name.count("/") for name in seeds)
     if len(depths) > 1 and not any(part.names_runs for part in main.parts):
-        odd = tuple(name for name in seeds if name.count("/") != depths.most_common(1)[0][0])
-        yield ReadingDoubt(f"the path of {odd[0]} has another form than the others. Is it a variant like them?", odd)
+        irregular = tuple(name for name in seeds if name.count("/") != depths.most_common(1)[0][0])
+        yield ReadingDoubt(
+            f"the path of {irregular[0]} has another form than the others. Is it a variant like them?", irregular
+        )
     if doubt := other_split(seeds):
         yield doubt
 
@@ -134,8 +140,8 @@ def _of_second_logs(study: Imported) -> Iterator[ReadingDoubt]:
         if len(first_logs) == len(cells):
             first = first_logs[0]
             question = f"{first.label if first.has_seed else first.point} ends at step {first.run.last_step}."
-            concerned = tuple(dict.fromkeys([variant, *(cell.variant for cell in first_logs)]))
-            yield ReadingDoubt(f"{question} Does {variant} resume this run, or is it another variant?", concerned)
+            affected = tuple(dict.fromkeys([variant, *(cell.variant for cell in first_logs)]))
+            yield ReadingDoubt(f"{question} Does {variant} resume this run, or is it another variant?", affected)
 
 
 def _find_first_log(
@@ -169,9 +175,11 @@ def _of_headline(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
         yield ReadingDoubt(f"{question} Which --metric is the result?", is_of_headline=True)
         return
     variants = {cell.variant for cell in study.cells if cell.state == "done" and not cell.is_reference}
-    having = sets_by_key((study.names.get(key, key), name) for key, its in variants_by_key.items() for name in its)
-    rarest = min(keys, key=lambda key: len(having[study.names.get(key, key)]))
-    if lacking := variants - having[study.names.get(rarest, rarest)]:
+    variants_by_name = sets_by_key(
+        (study.names.get(key, key), name) for key, key_variants in variants_by_key.items() for name in key_variants
+    )
+    rarest = min(keys, key=lambda key: len(variants_by_name[study.names.get(key, key)]))
+    if lacking := variants - variants_by_name[study.names.get(rarest, rarest)]:
         question = f"only {len(variants - lacking)} of {len(variants)} variants have {rarest}."
         yield ReadingDoubt(f"{question} Is another --metric the result?", tuple(sorted(lacking)), is_of_headline=True)
     if main.parts[0].kind not in GENERAL or has_benchmarks:  # a format defines its metrics
@@ -189,8 +197,8 @@ def _of_headline(study: Imported, main: Family) -> Iterator[ReadingDoubt]:
 def _differ(study: Imported, first: str, second: str) -> bool:
     """Whether a run ends with other values of these metrics, also if one is in percent."""
     metrics = [cell.run.metrics for cell in study.cells if {first, second} <= cell.run.metrics.keys()]
-    one, other = (np.array([run[key][1][-1] for run in metrics]) for key in (first, second))
-    return not any(agree(one * unit, other) for unit in (1, 100, 0.01))
+    first_values, second_values = (np.array([run[key][1][-1] for run in metrics]) for key in (first, second))
+    return not any(agree(first_values * unit, second_values) for unit in (1, 100, 0.01))
 
 
 def _source(part: Part) -> str:

@@ -57,14 +57,17 @@ class Mismatch(StrEnum):
 
 @dataclass
 class Choice:
-    """used: the families of the study, the main one first. left_out: the others, each with the reason."""
+    """The families that form the study (`used`, the main one first), and the others with a reason (`left_out`)."""
 
     used: list[Family] = field(default_factory=list)
     left_out: list[tuple[Family, str]] = field(default_factory=list)
 
 
 def choose(contents: SourceContents, options: ReadOptions) -> Choice:
-    """Raises `ConfigError` if a file of the main family cannot be read, or if no family fits the options."""
+    """Groups the files into families, and selects the main family and those that fit it.
+
+    Raises `ConfigError` if a file of the main family cannot be read, or if no family fits the options.
+    """
     families, errors = [], []
     for parts in _grouped(contents.parts):
         try:
@@ -77,15 +80,15 @@ def choose(contents: SourceContents, options: ReadOptions) -> Choice:
             raise failure
         contents.errors |= {part.file: failure for part in parts if part.file is not None}
     _check_members(families[0], contents.errors)
-    choice = Choice(families[:1])
+    selection = Choice(families[:1])
     for family in families[1:]:
-        is_new_source = family.parts[0].source not in {part.source for used in choice.used for part in used.parts}
-        if (why := _match(family, choice.used, is_new_source)) is None:
-            choice.used.append(family)
+        is_new_source = family.parts[0].source not in {part.source for used in selection.used for part in used.parts}
+        if (reason := _match(family, selection.used, is_new_source)) is None:
+            selection.used.append(family)
         else:
-            choice.left_out.append((family, why))
-    only_real_benchmarks(choice.used)
-    return choice
+            selection.left_out.append((family, reason))
+    only_real_benchmarks(selection.used)
+    return selection
 
 
 def _grouped(parts: Sequence[Part]) -> list[list[Part]]:
@@ -93,19 +96,19 @@ def _grouped(parts: Sequence[Part]) -> list[list[Part]]:
     groups: dict[tuple[object, ...], list[tuple[frozenset[str], list[Part]]]] = defaultdict(list)
     for part in parts:
         if part.metrics or part.named_by is None or part.pieces[0].run.unused:
-            metrics, of_form = part.metrics, groups[_form(part)]
-            group = next((group for keys, group in of_form if _are_alike(part, metrics, group[0], keys)), None)
+            metrics, same_structure = part.metrics, groups[_form(part)]
+            group = next((group for keys, group in same_structure if _are_alike(part, metrics, group[0], keys)), None)
             if group is None:
-                of_form.append((metrics, [part]))
+                same_structure.append((metrics, [part]))
             else:
                 group.append(part)
-    families = [group for of_form in groups.values() for _, group in of_form]
+    families = [group for same_structure in groups.values() for _, group in same_structure]
     grouped = {id(part) for group in families for part in group}
     for part in parts:
         if id(part) not in grouped:
-            fitting = [group for group in families if group[0].kind == part.kind and _is_member(part.file, group)]
-            if fitting:
-                max(fitting, key=len).append(part)
+            candidates = [group for group in families if group[0].kind == part.kind and _is_member(part.file, group)]
+            if candidates:
+                max(candidates, key=len).append(part)
             else:
                 families.append([part])
     return families
@@ -160,13 +163,13 @@ def is_evaluation(family: Family) -> bool:
 
 
 def _merit(family: Family, options: ReadOptions) -> tuple[object, ...]:
-    """Orders families by how well they answer which variant is better. No single sign decides, so the signs add up."""
+    """A sort key for how well a family shows which variant is better. It ends in a weighted sum of features."""
     metrics, first, placed = family.metrics, family.parts[0], family.placed
     are_methods = 2 * sum(map(names_method, family.variants)) >= len(family.variants)
     values = [name for name in family.variants if names_measure(name) or SETTING.search(name)]
     is_plain = len(metrics) == 1 and min(metrics).lower() == VALUE  # the columns or keys were the variants
     results = [key for key in metrics if is_result(key) or (is_plain and are_methods and len(family.variants) <= 12)]
-    signs = (
+    features = (
         (3, bool(results)),
         (2, _are_held_out(family, results)),
         (2, len({(entry.variant, entry.seed) for entry in placed}) >= 1.5 * len(family.variants)),
@@ -183,7 +186,7 @@ def _merit(family: Family, options: ReadOptions) -> tuple[object, ...]:
         (-3, is_plain and (3 * len(values) > len(family.variants) or not results)),
     )
     user_metrics = sum(name in metrics for name in options.metrics)
-    score = sum(weight * sign for weight, sign in signs)
+    score = sum(weight * feature for weight, feature in features)
     return bool(metrics), len(family.used_options), len(family.variants) > 1, user_metrics, score
 
 
@@ -227,8 +230,8 @@ def _match(family: Family, used: Sequence[Family], is_new_source: bool) -> Misma
     study_variants = list(dict.fromkeys(variant for other in used for variant in other.variants))
     main = used[0]
     names, placed = _renamed(family, study_variants)
-    if not is_new_source and (why := _mismatch_of_files(family, used, names, study_variants)):
-        return why
+    if not is_new_source and (reason := _mismatch_of_files(family, used, names, study_variants)):
+        return reason
     is_better = min(map(rank, family.metrics)) < min(map(rank, main.metrics))
     if not (is_new_source or is_better or family.metrics & _results(main)):  # other runs would have nothing to compare
         unmatched = [name for name in family.variants if name not in names]
@@ -242,8 +245,8 @@ def _match(family: Family, used: Sequence[Family], is_new_source: bool) -> Misma
             if any(map(is_result, family.metrics)):
                 family.doubts.append(ReadingDoubt(question, tuple(unmatched)))
     in_order = {names.get(name, name) for other in (family, *used) for name in map(label_of, other.in_order)}
-    if why := _mismatch_of_runs(placed, used, in_order):
-        return why
+    if reason := _mismatch_of_runs(placed, used, in_order):
+        return reason
     family.placed = _with_study_seeds(placed, used, is_new_source)
     return None
 
@@ -310,8 +313,11 @@ def _with_study_seeds(placed: Sequence[Placed], used: Sequence[Family], is_new_s
     seeds, study_seeds = _seeds(placed), _seeds(*(family.placed for family in used))
     single = [variant for variant in seeds if len(seeds[variant]) == 1 == len(study_seeds[variant])]
     single = [name for name in single if not is_new_source or None in seeds[name] | study_seeds[name]]
-    seed_of = {name: next(iter(study_seeds[name])) for name in single}
-    return [replace(entry, seed=seed_of[entry.variant]) if entry.variant in seed_of else entry for entry in placed]
+    seed_by_variant = {name: next(iter(study_seeds[name])) for name in single}
+    return [
+        replace(entry, seed=seed_by_variant[entry.variant]) if entry.variant in seed_by_variant else entry
+        for entry in placed
+    ]
 
 
 def _seeds(*placed: Sequence[Placed]) -> dict[str, set[int | None]]:
@@ -328,9 +334,9 @@ def _same_variants(variants: Sequence[str], study_variants: Sequence[str]) -> di
     matched = {name: name for name in variants if name in study_variants}
     family_words = shared_words(variants)
     study_words = shared_words(study_variants)
-    one, other = map(_without_benchmarks, (family_words, study_words))
+    family_core, study_core = map(_without_benchmarks, (family_words, study_words))
     ignored_words = [frozenset[str]()]
-    if one <= other or other <= one:
+    if family_core <= study_core or study_core <= family_core:
         ignored_words.append(family_words | study_words)
     for shared in ignored_words:
         new = _by_words((name for name in variants if name not in matched), shared)

@@ -45,7 +45,7 @@ class JoinedRuns:
 
 
 def join(families: Sequence[Family], newest: bool) -> JoinedRuns:
-    """Raises `ConfigError` if two complete attempts at one run contradict each other."""
+    """Joins the pieces of each run. Raises `ConfigError` if two complete attempts at a run contradict each other."""
     study = JoinedRuns()
     seeds = dict.fromkeys((entry.variant, entry.seed) for family in families for entry in family.placed)
     merged, study.study_warnings = spellings(list(seeds))
@@ -60,10 +60,10 @@ def join(families: Sequence[Family], newest: bool) -> JoinedRuns:
         family_runs = _of_family(attempts, study.measured, False)
         if evaluated and not is_evaluation(family) and not _repeats_accuracies(study, family_runs):
             family_runs = _of_family(attempts, study.measured, True)
-        before = study.keys
+        earlier_keys = study.keys
         _add_family(study, family_runs, family)
         if family is not families[0] and is_side_note(family):
-            study.side_notes |= {key for key in study.keys - before if not has_word(key, HELD_OUT | {"final"})}
+            study.side_notes |= {key for key in study.keys - earlier_keys if not has_word(key, HELD_OUT | {"final"})}
     return study
 
 
@@ -72,10 +72,10 @@ def _repeats_accuracies(study: JoinedRuns, log_runs: Mapping[Key, Joined]) -> bo
 
     Then their ``accuracy`` is a held-out result, too, and must not be renamed to ``train/accuracy``.
     """
-    shared = [(study.runs[place], entry) for place, entry in log_runs.items() if place in study.runs]
-    both = [(first, second, key) for first, second in shared for key in second.run.metrics if key in first.keys]
-    both = [pair for pair in both if is_accuracy(pair[2])]
-    return bool(both) and not any(_clash(*pair) for pair in both)
+    shared = [(study.runs[run_key], entry) for run_key, entry in log_runs.items() if run_key in study.runs]
+    overlaps = [(first, second, key) for first, second in shared for key in second.run.metrics if key in first.keys]
+    overlaps = [overlap for overlap in overlaps if is_accuracy(overlap[2])]
+    return bool(overlaps) and not any(_clash(*overlap) for overlap in overlaps)
 
 
 def _label(entry: Placed) -> str:
@@ -90,33 +90,35 @@ def _one_attempt(placed: Sequence[Placed], newest: bool, warnings: list[str]) ->
     """
     chosen: list[Placed] = []
     copied: list[str] = []
-    for of_slot in lists_by_key((slot(entry), entry) for entry in placed).values():
-        of_slot = [entry for entry in of_slot if entry.run.metrics] or of_slot[:1]
-        of_slot.sort(key=lambda entry: _first_step(entry.run))
-        rivals = [entry for entry in of_slot if _first_step(entry.run) == _first_step(of_slot[0].run)]
-        if any(differ(rivals[0].run.metrics, entry.run.metrics) for entry in rivals[1:]):
-            chosen += [_best_attempt(rivals, newest, warnings), *of_slot[len(rivals) :]]
+    for pieces in lists_by_key((slot(entry), entry) for entry in placed).values():
+        pieces = [entry for entry in pieces if entry.run.metrics] or pieces[:1]
+        pieces.sort(key=lambda entry: _first_step(entry.run))
+        attempts = [entry for entry in pieces if _first_step(entry.run) == _first_step(pieces[0].run)]
+        if any(differ(attempts[0].run.metrics, entry.run.metrics) for entry in attempts[1:]):
+            chosen += [_best_attempt(attempts, newest, warnings), *pieces[len(attempts) :]]
         else:
-            chosen += of_slot
-            if sum(entry.run.has_curves for entry in rivals) > 1:
-                copied.append(_label(of_slot[0]))
+            chosen += pieces
+            if sum(entry.run.has_curves for entry in attempts) > 1:
+                copied.append(_label(pieces[0]))
     if copied:
         warnings.append(f"logs that agree in every shared value count as one run: {few(copied, 4, '; ')}")
     return chosen
 
 
-def _best_attempt(rivals: Sequence[Placed], newest: bool, warnings: list[str]) -> Placed:
+def _best_attempt(attempts: Sequence[Placed], newest: bool, warnings: list[str]) -> Placed:
     """The longest or the newest. Raises `ConfigError` if several are the longest."""
-    longest = max(entry.run.last_step for entry in rivals)
-    best = [entry for entry in rivals if entry.run.last_step == longest]
-    best = [max(rivals, key=lambda entry: (entry.run.started_ms, entry.label))] if newest else best
+    longest = max(entry.run.last_step for entry in attempts)
+    best = [entry for entry in attempts if entry.run.last_step == longest]
+    best = [max(attempts, key=lambda entry: (entry.run.started_ms, entry.label))] if newest else best
     if len(best) > 1:
-        two = " and ".join(f"{entry.label!r} ({entry.run.source})" for entry in best[:2])
-        raise ConfigError(f"{len(best)} runs are {_label(best[0])}: {two}. {_duplicate_hint(best[0].run, best[1].run)}")
-    why = "is newer" if newest else f"reached step {longest}"
+        examples = " and ".join(f"{entry.label!r} ({entry.run.source})" for entry in best[:2])
+        raise ConfigError(
+            f"{len(best)} runs are {_label(best[0])}: {examples}. {_duplicate_hint(best[0].run, best[1].run)}"
+        )
+    reason = "is newer" if newest else f"reached step {longest}"
     warnings += [
-        f"left out a run of {_label(entry)} that ended at step {entry.run.last_step}: another one {why}"
-        for entry in rivals
+        f"left out a run of {_label(entry)} that ended at step {entry.run.last_step}: another one {reason}"
+        for entry in attempts
         if entry is not best[0]
     ]
     return best[0]
@@ -129,8 +131,10 @@ def _first_step(run: LoggedRun) -> int:
 
 def _duplicate_hint(first: LoggedRun, second: LoggedRun) -> str:
     """A hint for two runs with the same variant and seed."""
-    one, other = ({**run.tags, **run.settings} for run in (first, second))
-    differing = [key for key in one if one[key] != other.get(key) and key not in _PER_RUN]
+    first_settings, second_settings = ({**run.tags, **run.settings} for run in (first, second))
+    differing = [
+        key for key in first_settings if first_settings[key] != second_settings.get(key) and key not in _PER_RUN
+    ]
     if not differing:
         return "Take the newest with `--newest`, or remove the others"
     return f"They differ in {few(differing, 5)}: name one with --variant or --axis, or take the newest with `--newest`"
@@ -148,14 +152,14 @@ def _of_family(placed: Sequence[Placed], measured: dict[str, tuple[str, str]], i
     }
     runs: dict[Key, Joined] = {}
     for entry in placed:
-        place = entry.variant, entry.seed, tuple(entry.axes.items())
-        if place not in runs:
+        run_key = entry.variant, entry.seed, tuple(entry.axes.items())
+        if run_key not in runs:
             empty = replace(entry.run, name=entry.label, metrics={})
-            runs[place] = Joined(entry.variant, entry.seed, entry.axes, empty, is_numbered=entry.is_numbered)
-        runs[place].run = _with_settings(runs[place].run, entry.run)
-        of_training = entry.split.lower() in TRAINING or (is_training and not has_word(entry.split, HELD_OUT))
+            runs[run_key] = Joined(entry.variant, entry.seed, entry.axes, empty, is_numbered=entry.is_numbered)
+        runs[run_key].run = _with_settings(runs[run_key].run, entry.run)
+        is_train_split = entry.split.lower() in TRAINING or (is_training and not has_word(entry.split, HELD_OUT))
         for metric in entry.run.metrics:
-            if of_training and metric in bare:
+            if is_train_split and metric in bare:
                 split = "train"
             elif metric in ambiguous:
                 split = entry.split
@@ -164,7 +168,7 @@ def _of_family(placed: Sequence[Placed], measured: dict[str, tuple[str, str]], i
             key = escape_all(join_names(entry.prefix, split, entry.benchmark, metric))
             if entry.benchmark:
                 measured[key] = escape_all(entry.benchmark), escape_all(join_names(entry.prefix, split, metric))
-            _add_metric(runs[place], key, entry, metric)
+            _add_metric(runs[run_key], key, entry, metric)
     return runs
 
 
@@ -179,8 +183,8 @@ def _add_metric(joined: Joined, key: str, entry: Placed, metric: str) -> None:
     if piece.problems:
         joined.problems[key] = piece.problems
     if (scores := piece.scores.get(metric)) and entry.split.lower() not in TRAINING:
-        at_step = scores if piece.has_steps else dict.fromkeys([entry.step], *scores.values())
-        joined.scores[key] = {**joined.scores.get(key, {}), **at_step}
+        by_step = scores if piece.has_steps else dict.fromkeys([entry.step], *scores.values())
+        joined.scores[key] = {**joined.scores.get(key, {}), **by_step}
     if entry.has_steps:
         steps = steps if piece.has_steps else np.array([entry.step])
         joined.run.metrics[key] = _continued(joined.run.metrics.get(key), (steps, values))
@@ -196,21 +200,21 @@ def _has_both(placed: Sequence[Placed], metric: str) -> bool:
 
 
 def _continued(first: Series | None, second: Series) -> Series:
-    """The values of both. For steps that both have, `second` has resumed `first`."""
+    """Merges two series by step. At a step that both have, the value of `second` counts."""
     if first is None:
         return second
     only_first = ~np.isin(first[0], second[0])
-    steps, values = (np.concatenate([one[only_first], other]) for one, other in zip(first, second, strict=True))
+    steps, values = (np.concatenate([old[only_first], new]) for old, new in zip(first, second, strict=True))
     order = np.argsort(steps)
     return steps[order], values[order]
 
 
 def _with_settings(run: LoggedRun, other: LoggedRun) -> LoggedRun:
     """Adds the settings of another piece. One in which the pieces differ describes no run, and becomes empty."""
-    both = {key: value if run.settings.get(key, value) == value else "" for key, value in other.settings.items()}
+    merged = {key: value if run.settings.get(key, value) == value else "" for key, value in other.settings.items()}
     repeated, unused = max(run.repeated, other.repeated), {**run.unused, **other.unused}
     is_averaged = run.is_averaged or other.is_averaged
-    return replace(run, settings=run.settings | both, repeated=repeated, unused=unused, is_averaged=is_averaged)
+    return replace(run, settings=run.settings | merged, repeated=repeated, unused=unused, is_averaged=is_averaged)
 
 
 def _add_family(study: JoinedRuns, family_runs: Mapping[Key, Joined], family: Family) -> None:
@@ -223,10 +227,10 @@ def _add_family(study: JoinedRuns, family_runs: Mapping[Key, Joined], family: Fa
     if clashing:
         listed = few(sorted(clashing), 3)
         study.warnings.append(f"two files have different values of {listed}: those of {prefix} begin with {prefix}/")
-    for place, entry in family_runs.items():
+    for run_key, entry in family_runs.items():
         names = {key: f"{prefix}/{key}" if key in clashing else key for key in entry.keys}
         empty = replace(entry, run=replace(entry.run, metrics={}), finals={}, problems={}, scores={})
-        joined = study.runs.setdefault(place, empty)
+        joined = study.runs.setdefault(run_key, empty)
         joined.run = replace(_with_settings(joined.run, entry.run), settings=entry.run.settings | joined.run.settings)
         for key, series in entry.run.metrics.items():
             existing = joined.run.metrics.get(names[key])
@@ -244,8 +248,10 @@ def _clash(first: Joined, second: Joined, key: str) -> bool:
     if key in first.run.metrics and key in second.run.metrics:
         shared = np.intersect1d(first.run.metrics[key][0], second.run.metrics[key][0])
         return not len(shared) or differ({key: first.run.metrics[key]}, {key: second.run.metrics[key]})
-    one, other = (side.finals[key] if key in side.finals else side.run.metrics[key][1][-1] for side in (first, second))
-    return not agree(one, other)
+    first_value, second_value = (
+        side.finals[key] if key in side.finals else side.run.metrics[key][1][-1] for side in (first, second)
+    )
+    return not agree(first_value, second_value)
 
 
 def _family_prefix(family: Family) -> str:

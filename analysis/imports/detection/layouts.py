@@ -40,23 +40,23 @@ def long_form(frame: Frame, by_columns: bool = False) -> tuple[Frame, Moved]:
     """
     if by_columns:
         numeric = [name for name in filter(frame.holds_numbers, frame.names) if name_key(name) not in (*STEPS, "epoch")]
-        moved: Moved = {name: (name, VALUE) for name in numeric}
-    elif frame.first(("seed",)) is None and (moved := _of_seeds(frame)):
-        return _melted(frame, "seed", moved), moved
+        melted: Moved = {name: (name, VALUE) for name in numeric}
+    elif frame.first(("seed",)) is None and (melted := _of_seeds(frame)):
+        return _melted(frame, "seed", melted), melted
     elif frame.first((*VARIANTS, "name", "run", "run_name")) is None:
-        moved = _of_chart(frame) or _of_variants(frame)
+        melted = _of_chart(frame) or _of_variants(frame)
     else:
-        moved = {}
-    return _melted(frame, "name", moved) if moved else frame, moved
+        melted = {}
+    return _melted(frame, "name", melted) if melted else frame, melted
 
 
 def _of_seeds(frame: Frame) -> Moved:
     """Columns such as ``seed 0`` in a table with a row for each variant."""
     others = [name for name in frame.names[1:] if not _SUMMARY.fullmatch(name) and name_key(name) not in VARIANTS]
-    moved = {name: (match[1], VALUE) for name in others if (match := _SEED_COLUMN.fullmatch(name.strip()))}
-    say_seed = all(name.lower().startswith("seed") for name in moved)
-    is_small = len(moved) == len(others) and any(int(seed) % 5 for seed, _ in moved.values())
-    return moved if len(moved) > 1 and (say_seed or is_small) else {}
+    melted = {name: (match[1], VALUE) for name in others if (match := _SEED_COLUMN.fullmatch(name.strip()))}
+    have_seed_prefix = all(name.lower().startswith("seed") for name in melted)
+    is_small = len(melted) == len(others) and any(int(seed) % 5 for seed, _ in melted.values())
+    return melted if len(melted) > 1 and (have_seed_prefix or is_small) else {}
 
 
 def _of_chart(frame: Frame) -> Moved:
@@ -71,12 +71,12 @@ def _of_chart(frame: Frame) -> Moved:
     if not all(map(_names_run, numeric)):
         return {}
     _reject_grouped_runs(frame, columns)
-    moved = {name: name.rpartition(" - ")[::2] if " - " in name else (name, VALUE) for name in numeric}
-    if step is None and not any(metric in STEPS for _, metric in moved.values()):
+    melted = {name: name.rpartition(" - ")[::2] if " - " in name else (name, VALUE) for name in numeric}
+    if step is None and not any(metric in STEPS for _, metric in melted.values()):
         raise ConfigError(
             f"{frame.source} is a chart over {axis!r}, without steps. Set its x axis to Step in W&B and export it again"
         )
-    return moved
+    return melted
 
 
 def _names_run(column: str) -> bool:
@@ -103,11 +103,11 @@ def _of_variants(frame: Frame) -> Moved:
     numeric = [name for name in numeric if not _SUMMARY.fullmatch(name) and not name.startswith("_")]
     if _is_transposed(frame, numeric):
         return {name: (name, VALUE) for name in numeric}
-    moved = {name: _variant_and_metric(name) for name in numeric}
-    metrics = {metric for variant, metric in moved.values() if names_method(variant)}
-    moved = {name: target for name, target in moved.items() if target[0] and target[1] in metrics}
-    moved = {name: target for name, target in moved.items() if target[1] != VALUE or names_method(target[0])}
-    return moved if _compare_methods(moved, numeric) else {}
+    melted = {name: _variant_and_metric(name) for name in numeric}
+    metrics = {metric for variant, metric in melted.values() if names_method(variant)}
+    melted = {name: target for name, target in melted.items() if target[0] and target[1] in metrics}
+    melted = {name: target for name, target in melted.items() if target[1] != VALUE or names_method(target[0])}
+    return melted if _compare_methods(melted, numeric) else {}
 
 
 def _is_transposed(frame: Frame, numeric: Sequence[str]) -> bool:
@@ -122,34 +122,38 @@ def _is_transposed(frame: Frame, numeric: Sequence[str]) -> bool:
     return frame.first((VALUE,)) is None and max(map(len, labels)) < 100 and are_variants
 
 
-def _compare_methods(moved: Moved, numeric: Sequence[str]) -> bool:
+def _compare_methods(melted: Moved, numeric: Sequence[str]) -> bool:
     """Whether these columns give one metric for several variants, and the other numeric columns matter little."""
-    metrics, others = [metric for _, metric in moved.values()], set(numeric) - set(moved)
-    methods = {variant for variant, metric in moved.values() if metrics.count(metric) > 1 and names_method(variant)}
-    is_most = 2 * len(moved) >= len(numeric) or (len(methods) > 1 and not any(map(names_measure, others)))
-    is_of_loss = all("loss" in metric.lower() for metric in metrics)  # parts of one loss, such as sft_loss and ppo_loss
+    metrics, others = [metric for _, metric in melted.values()], set(numeric) - set(melted)
+    methods = {variant for variant, metric in melted.values() if metrics.count(metric) > 1 and names_method(variant)}
+    is_majority = 2 * len(melted) >= len(numeric) or (len(methods) > 1 and not any(map(names_measure, others)))
+    are_loss_terms = all(
+        "loss" in metric.lower() for metric in metrics
+    )  # parts of one loss, such as sft_loss and ppo_loss
     loses_result = any(map(is_result, others))  # it would belong to no variant
-    return bool(methods) and is_most and not is_of_loss and not loses_result
+    return bool(methods) and is_majority and not are_loss_terms and not loses_result
 
 
 def _variant_and_metric(column: str) -> tuple[str, str]:
     """The variant and the metric in the name of a column."""
     parts = re.split(r"([-_/ .]+)", column)
-    of_metric = [at for at in range(0, len(parts), 2) if is_measure(parts[at]) or parts[at].lower() in GENERIC]
-    if not any(is_measure(parts[at]) for at in of_metric):
+    metric_indices = [
+        index for index in range(0, len(parts), 2) if is_measure(parts[index]) or parts[index].lower() in GENERIC
+    ]
+    if not any(is_measure(parts[index]) for index in metric_indices):
         return column, VALUE
-    if of_metric[0]:
-        return "".join(parts[: of_metric[0] - 1]), "".join(parts[of_metric[0] :])
-    end = next((at for at in range(0, len(parts), 2) if at not in of_metric), len(parts) + 1)
+    if metric_indices[0]:
+        return "".join(parts[: metric_indices[0] - 1]), "".join(parts[metric_indices[0] :])
+    end = next((index for index in range(0, len(parts), 2) if index not in metric_indices), len(parts) + 1)
     return "".join(parts[end:]), "".join(parts[: end - 1])
 
 
-def _melted(frame: Frame, column: str, moved: Moved) -> Frame:
-    remaining = [name for name in frame.names if name not in moved and not _EXTREMES.search(name)]
+def _melted(frame: Frame, column: str, melted: Moved) -> Frame:
+    remaining = [name for name in frame.names if name not in melted and not _EXTREMES.search(name)]
     shared = [name for name in remaining if frame.numbers(name) is None or not _is_of_all(name)]
     by_value: dict[str, dict[str, str]] = {}
     has_steps = frame.first(STEPS) is not None  # otherwise each run may have its own column of steps
-    for name, (value, metric) in moved.items():
+    for name, (value, metric) in melted.items():
         if not has_steps or name_key(metric) not in map(name_key, STEPS):
             by_value.setdefault(value, {})[name] = metric
     tables = [_rows_of_run(frame, shared, names).assign(**{column: value}) for value, names in by_value.items()]

@@ -54,7 +54,7 @@ AS_WRITTEN = ("--pattern", "{variant}")
 
 @dataclass
 class Name:
-    """A name while it is taken apart. parts: its folders and its own name.
+    """The name of a run during parsing. `parts` are its folders and its base name.
 
     Seed, step and benchmark may come from the content. is_numbered: `seed` only numbers repeats, as in ``run2``.
     """
@@ -74,18 +74,20 @@ class Name:
     def text(self) -> str:
         return join_names(*self.parts)
 
-    def take(self, pattern: re.Pattern[str], joint: str | None = None) -> str | None:
+    def take(self, pattern: re.Pattern[str], separator: str | None = None) -> str | None:
         """Removes the last match and those like it from the parts, and returns its number or its text."""
-        matches = [(at, match) for at, part in enumerate(self.parts) for match in pattern.finditer(part)]
+        matches = [(index, match) for index, part in enumerate(self.parts) for match in pattern.finditer(part)]
         values = [next(filter(None, match.groups()), match[0]) for _, match in matches]
-        last_of_part = {at: match for (at, match), value in zip(matches, values, strict=True) if value == values[-1]}
-        for at, match in last_of_part.items():
-            before = self.parts[at][: match.start()]
-            after = self.parts[at][match.end() :].lstrip(_ENDS)
-            mark = joint or before[len(before.rstrip(_ENDS)) :][:1]
+        last_of_part = {
+            index: match for (index, match), value in zip(matches, values, strict=True) if value == values[-1]
+        }
+        for index, match in last_of_part.items():
+            before = self.parts[index][: match.start()]
+            after = self.parts[index][match.end() :].lstrip(_ENDS)
+            joiner = separator or before[len(before.rstrip(_ENDS)) :][:1]
             if before.endswith(("(", "[")) and after.startswith((")", "]")):
                 before, after = before[:-1], after[1:].lstrip(_ENDS)
-            self.parts[at] = mark.join(filter(None, (before.rstrip(_ENDS), after)))
+            self.parts[index] = joiner.join(filter(None, (before.rstrip(_ENDS), after)))
         return values[-1] if values else None
 
 
@@ -159,9 +161,9 @@ def _by_stem(names: Sequence[Name], split: Callable[[Name], tuple[str, int] | No
     return {stem: sorted(numbers) for stem, numbers in sets_by_key(filter(None, map(split, names))).items()}
 
 
-def _are_steps(by_stem: dict[str, list[int]], least: int) -> bool:
+def _are_steps(by_stem: dict[str, list[int]], min_count: int) -> bool:
     """Whether the numbers of each name are evenly spaced, and too far apart for seeds."""
-    series = [numbers for numbers in by_stem.values() if len(numbers) >= least]
+    series = [numbers for numbers in by_stem.values() if len(numbers) >= min_count]
     gaps = [{second - first for first, second in pairwise(numbers)} for numbers in series]
     are_even = all(
         len(gap) == 1 and min(gap) > 1 and numbers[0] % min(gap) == 0 for gap, numbers in zip(gaps, series, strict=True)
@@ -186,31 +188,31 @@ def _short_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
             name.parts, name.step = copy.parts, int(number)
         elif name.seed is None or not any(map(_SEED.search, name.raw)):
             name.parts, name.seed = copy.parts, int(number)
-    shown = few([f"s{number}" for number in next(iter(by_stem.values()), [])], 4)
+    examples = few([f"s{number}" for number in next(iter(by_stem.values()), [])], 4)
     if as_steps:
         other = _pattern_option(names, _SHORT, "seed")
-        question = f"are {shown} in the names steps, or seeds?"
-        return [Note(f"{shown} in the names count as steps", "If they are seeds", other, question=question)]
+        question = f"are {examples} in the names steps, or seeds?"
+        return [Note(f"{examples} in the names count as steps", "If they are seeds", other, question=question)]
     if len(by_stem) == 1 and len({name.text for name in names}) == 1 < len(names):
-        return [Note(f"{shown} in the names count as seeds", "If they are variants", AS_WRITTEN)]
+        return [Note(f"{examples} in the names count as seeds", "If they are variants", AS_WRITTEN)]
     return []
 
 
 def _pattern_option(names: Sequence[Name], number: re.Pattern[str], field_name: str) -> tuple[str, ...]:
     """The option that reads the last number of this form in the names as this field."""
     for name in names:
-        for at in reversed(range(len(name.raw))):
-            if matches := list(number.finditer(name.raw[at])):
+        for index in reversed(range(len(name.raw))):
+            if matches := list(number.finditer(name.raw[index])):
                 match = matches[-1]
-                part = name.raw[at]
+                part = name.raw[index]
                 start = match.start()
                 if number is _SHORT:
                     start = max(0, start - 1)
-                mark = part[: match.end()].rstrip("0123456789")[start:]
-                if match.start() == 0 and mark[:1] not in tuple(_ENDS):
-                    mark = f"/{mark}"
-                rest = "{}" if at + 1 < len(name.raw) or match.end() < len(part) else ""
-                return "--pattern", f"{{variant}}{mark}{{{field_name}}}{rest}"
+                prefix = part[: match.end()].rstrip("0123456789")[start:]
+                if match.start() == 0 and prefix[:1] not in tuple(_ENDS):
+                    prefix = f"/{prefix}"
+                rest = "{}" if index + 1 < len(name.raw) or match.end() < len(part) else ""
+                return "--pattern", f"{{variant}}{prefix}{{{field_name}}}{rest}"
     return AS_WRITTEN
 
 
@@ -218,8 +220,8 @@ def _benchmarks(names: Sequence[Name]) -> None:
     """Moves benchmarks out of the names if a run then has several, as with ``grpo_gsm8k`` and ``grpo_math``."""
     copies = [Name(list(name.parts)) for name in names]
     for name, copy in zip(names, copies, strict=True):
-        of_content = re.compile(START + f"({re.escape(name.benchmark)})" + END, re.I) if name.benchmark else None
-        in_name = (of_content and copy.take(of_content)) or copy.take(BENCHMARK)
+        benchmark_regex = re.compile(START + f"({re.escape(name.benchmark)})" + END, re.I) if name.benchmark else None
+        in_name = (benchmark_regex and copy.take(benchmark_regex)) or copy.take(BENCHMARK)
         copy.benchmark = name.benchmark or (in_name or "").lower()
     runs = [(core_words(copy.text), name.seed) for name, copy in zip(names, copies, strict=True)]
     by_run = sets_by_key(zip(runs, (copy.benchmark for copy in copies), strict=True))
@@ -314,13 +316,13 @@ def _end_in_steps(names: Sequence[Name], by_stem: dict[str, list[int]]) -> bool:
 
 
 def _unused_numbers_note(names: Sequence[Name], numbers: Sequence[int]) -> Note:
-    shown = f"{few(list(map(str, numbers)), 4)} in the names"
+    examples = f"{few(list(map(str, numbers)), 4)} in the names"
     options = _pattern_option(names, _BARE, "seed")
-    return Note(f"{shown} count as parts of the variants", "If they are seeds", options)
+    return Note(f"{examples} count as parts of the variants", "If they are seeds", options)
 
 
 def _used_numbers_note(names: Sequence[Name], numbers: Sequence[int], as_seeds: bool) -> Note:
-    shown = f"{few(list(map(str, numbers)), 4)} in the names"
+    examples = f"{few(list(map(str, numbers)), 4)} in the names"
     are_repeats = any(name.is_numbered for name in names)
     if are_repeats:
         meaning = "repeats"
@@ -329,8 +331,10 @@ def _used_numbers_note(names: Sequence[Name], numbers: Sequence[int], as_seeds: 
     else:
         meaning = "steps"
     are_usual = numbers[-1] - numbers[0] < len(numbers) or set(numbers) <= {0, 1, *USUAL_SEEDS}
-    question = f"are {shown} seeds, or values of a setting?" if as_seeds and not are_repeats and not are_usual else ""
-    return Note(f"{shown} count as {meaning}", "If they are not", AS_WRITTEN, question=question)
+    question = (
+        f"are {examples} seeds, or values of a setting?" if as_seeds and not are_repeats and not are_usual else ""
+    )
+    return Note(f"{examples} count as {meaning}", "If they are not", AS_WRITTEN, question=question)
 
 
 def _some_repeats(names: Sequence[Name]) -> list[Note]:
@@ -338,7 +342,9 @@ def _some_repeats(names: Sequence[Name]) -> list[Note]:
     matches = [(name, match) for name in names if name.seed is None and (match := _REPEAT.fullmatch(name.text))]
     others = {name.text for name in names if name.seed is not None or not _REPEAT.fullmatch(name.text)}
     numbers = sets_by_key((match[1], int(match[2])) for _, match in matches)
-    stems = {stem for stem, of_stem in numbers.items() if len(of_stem) > 1 and min(of_stem) <= 1} - others
+    stems = {
+        stem for stem, stem_numbers in numbers.items() if len(stem_numbers) > 1 and min(stem_numbers) <= 1
+    } - others
     if not stems or len(numbers) + len(others) < 2:
         return []
     for name, match in (pair for pair in matches if pair[1][1] in stems):
@@ -376,7 +382,7 @@ def by_pattern(names: Sequence[Name], pattern: str) -> bool:
         raise ConfigError(f"--pattern {pattern!r} names a part twice: use each name once")
     groups = {name: f"(?P<{name}>{form})" for name, form in _FIELDS.items()} | {"": r"(?:\D.*)?"}
     expression = re.compile(
-        "".join(groups.get(part, ".*?") if at % 2 else re.escape(part) for at, part in enumerate(parts))
+        "".join(groups.get(part, ".*?") if index % 2 else re.escape(part) for index, part in enumerate(parts))
     )
     matches = [next(filter(None, map(expression.fullmatch, forms)), None) for forms in _spellings(names)]
     if not any(matches):

@@ -46,7 +46,7 @@ def sources(placed: Sequence[Placed], folder: Path, is_in_content: bool, last_st
         overlaps = [
             other["files"]
             for other, other_paths in others
-            if other_paths is not paths and any(form.match(p) is not None for p in other_paths)
+            if other_paths is not paths and any(form.match(other_path) is not None for other_path in other_paths)
         ]
         if overlaps:
             entry |= {"ignore": overlaps}
@@ -61,9 +61,9 @@ def list_single_files(placed: Sequence[Placed], folder: Path) -> list[dict[str, 
         if len({entry.variant for entry in pieces}) > 1:
             return []
         first, *others = (_stated_roles(entry, entry.variant in unpaired) for entry in pieces)
-        stated = {role: text for role, text in first.items() if all(other.get(role) == text for other in others)}
-        source: dict[str, Any] = {"files": os.path.relpath(str(file), folder), "set": stated}
-        if "repeat" in stated:
+        constants = {role: text for role, text in first.items() if all(other.get(role) == text for other in others)}
+        source: dict[str, Any] = {"files": os.path.relpath(str(file), folder), "set": constants}
+        if "repeat" in constants:
             source |= {"repeat": "repeat", "seed": None}
         if pieces[0].axes:
             source["axis"] = list(pieces[0].axes)
@@ -77,22 +77,22 @@ def _stated_roles(entry: Placed, is_unpaired: bool) -> dict[str, str]:
     return {role: str(value) for role, value in roles.items() if value is not None}
 
 
-def of_column(column: str, written: Sequence[tuple[str, Placed]], has_column: Collection[str]) -> dict[str, Any]:
+def of_column(column: str, raw_names: Sequence[tuple[str, Placed]], has_column: Collection[str]) -> dict[str, Any]:
     """The keys that take the variant from a column, and the seed or step unless these roles have their own column."""
-    templates = [[_with_roles(name, entry, has_column)] for name, entry in written]
+    templates = [[_with_roles(name, entry, has_column)] for name, entry in raw_names]
     template = merged(templates, False).replace("{name1}", "{variant}")
-    matches = [pattern(template, NAME).match(name) for name, _ in written]
+    matches = [pattern(template, NAME).match(name) for name, _ in raw_names]
     if template.count("{") > 1 and "{variant}" in template and all(matches):
         variants = (str(match and match["variant"]) for match in matches)
-        return {"parse": {column: template}} | renamed(zip(variants, (entry for _, entry in written), strict=True))
-    return {"variant": column} | renamed(written)
+        return {"parse": {column: template}} | renamed(zip(variants, (entry for _, entry in raw_names), strict=True))
+    return {"variant": column} | renamed(raw_names)
 
 
-def _with_roles(text: str, placed: Placed, without: Collection[str] = ()) -> str:
+def _with_roles(text: str, placed: Placed, skipped_roles: Collection[str] = ()) -> str:
     """Replaces the seed, the step and the benchmark by placeholders: ``grpo-s{seed}`` for ``grpo-s3``."""
     seed = None if placed.is_numbered else placed.seed
     for role, value in (("seed", seed), ("step", placed.step), ("benchmark", placed.benchmark or None)):
-        if value is not None and role not in without:
+        if value is not None and role not in skipped_roles:
             edges = (START, END) if role == "benchmark" else (r"(?<![\d.])0*", r"(?!\.?\d)")
             value_in_text = re.escape(str(value)).join(edges)
             labelled = rf"(.*(?:{role}|(?<![a-z])s)[-_=]?){value_in_text}"
@@ -108,23 +108,26 @@ def _source(by_path: Mapping[str, Placed]) -> dict[str, Any]:
     levels = list(dict.fromkeys(re.findall(r"\{name\d+\}", files)))
     if not levels:
         return {"files": files, "set": {"variant": min(variants)}}
-    files, variant = (files, "/".join(levels)) if len(levels) > 1 else (files.replace("{name1}", "{variant}"), "")
+    if len(levels) > 1:
+        variant = "/".join(levels)
+    else:
+        files, variant = files.replace("{name1}", "{variant}"), ""
     matches = ((pattern(files, PATH).match(path), entry) for path, entry in by_path.items())
-    written = [(filled(variant or "{variant}", match), entry) for match, entry in matches if match]
-    keys: dict[str, Any] = {"files": files} | ({"variant": variant} if variant else {}) | renamed(written)
-    seeds = {name: str(entry.seed) for name, entry in written if entry.seed is not None}
-    if "{seed}" in files or len(seeds) < len(written) or any(entry.piece.seed for _, entry in written):
+    raw_names = [(filled(variant or "{variant}", match), entry) for match, entry in matches if match]
+    keys: dict[str, Any] = {"files": files} | ({"variant": variant} if variant else {}) | renamed(raw_names)
+    seeds = {name: str(entry.seed) for name, entry in raw_names if entry.seed is not None}
+    if "{seed}" in files or len(seeds) < len(raw_names) or any(entry.piece.seed for _, entry in raw_names):
         return keys
-    if any(entry.is_numbered for _, entry in written):
+    if any(entry.is_numbered for _, entry in raw_names):
         return keys | dict.fromkeys(("variant", "repeat"), variant or "variant")
     # The seeds are from the settings of each run, so the description must list them.
     rename = {"rename": keys.get("rename", {}) | {"seed": seeds}}
     return keys | dict.fromkeys(("variant", "seed"), variant or "variant") | rename
 
 
-def renamed(written: Iterable[tuple[str, Placed]]) -> dict[str, Any]:
+def renamed(raw_names: Iterable[tuple[str, Placed]]) -> dict[str, Any]:
     """The key that gives variants the names of the detection, if they are written otherwise."""
-    pairs = {(name, entry.variant) for name, entry in written}
+    pairs = {(name, entry.variant) for name, entry in raw_names}
     names = {name: variant for name, variant in sorted(pairs) if name != variant}
     is_clear = len(pairs) == len({name for name, _ in pairs})
     return {"rename": {"variant": names}} if names and is_clear else {}
@@ -143,7 +146,7 @@ def merged(paths: Sequence[Sequence[str]], with_stars: bool) -> str:
             continue
         words = [_WORD.findall(text) for text in level]
         start = shared_length([name[:-1] for name in words])
-        end = shared_length([name[:start:-1] for name in words])
+        end = shared_length([list(reversed(name[start + 1 :])) for name in words])
         middles = ["".join(name[start : len(name) - end]) for name in words]
         parts.append("".join(words[0][:start]) + _middle(middles, names, with_stars))
         parts[-1] += "".join(words[0][len(words[0]) - end :])

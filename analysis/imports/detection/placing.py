@@ -49,8 +49,8 @@ class _Named:
     path: Name
     inner: Name
 
-    def placed(self, variant: str, seed: int | None, root: Path, has_splits: bool) -> Placed:
-        """has_splits: a word such as ``eval`` in the path is the split."""
+    def to_labelled_piece(self, variant: str, seed: int | None, root: Path, has_splits: bool) -> Placed:
+        """Labels the piece. With `has_splits`, a word such as ``eval`` in the path is the split."""
         piece = self.piece
         path = self.path
         inner = self.inner
@@ -75,22 +75,22 @@ class _Named:
 
 
 def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
-    """Raises `ConfigError` if only some pieces fit an option."""
+    """Builds a family with variants, seeds and axes. Raises `ConfigError` if only some pieces fit an option."""
     family = Family(parts)
     parts = _with_benchmarks(_without_shards(parts, family.notes))
     pieces = [(part, _without_training_set(part, piece)) for part in parts for piece in part.pieces]
     paths = _names(family, pieces, lambda part, _: _path(part, root), options, are_paths=True)
     inner = _names(family, pieces, _name_in_content, options, are_paths=False)
-    named = [_Named(part, piece, paths[at], inner[at]) for at, (part, piece) in enumerate(pieces)]
-    variants, prefixes = _without_subfolders(_variants(family, named, options))
-    seeds = _seeds(family, named, options)
-    seeds = seeds if options.seed else _with_shared_seeds(variants, seeds, named)
-    axes = {axis: values for axis in options.axes if (values := _user_setting(family, named, axis, "--axis"))}
+    named_pieces = [_Named(part, piece, paths[index], inner[index]) for index, (part, piece) in enumerate(pieces)]
+    variants, prefixes = _without_subfolders(_variants(family, named_pieces, options))
+    seeds = _seeds(family, named_pieces, options)
+    seeds = seeds if options.seed else _with_shared_seeds(variants, seeds, named_pieces)
+    axes = {axis: values for axis in options.axes if (values := _user_setting(family, named_pieces, axis, "--axis"))}
     splits = [path.split for path in paths]
     has_splits = all(splits) or len(set(zip(variants, splits, strict=True))) >= 1.5 * len(set(variants))
-    for at, entry in enumerate(named):
-        placed = entry.placed(variants[at], seeds[at], root, has_splits)
-        family.placed.append(replace(placed, prefix=prefixes[at], axes={axis: axes[axis][at] for axis in axes}))
+    for index, entry in enumerate(named_pieces):
+        placed = entry.to_labelled_piece(variants[index], seeds[index], root, has_splits)
+        family.placed.append(replace(placed, prefix=prefixes[index], axes={axis: axes[axis][index] for axis in axes}))
     before = list(family.placed)
     use_dimensions(family, is_named=len(set(variants)) > 1)
     if not options.newest and options.seed is None and options.pattern is None:
@@ -101,20 +101,24 @@ def place(parts: Sequence[Part], root: Path, options: ReadOptions) -> Family:
     return family
 
 
-def _check_names(family: Family, named: Sequence[Placed], options: ReadOptions) -> None:
+def _check_names(family: Family, original: Sequence[Placed], options: ReadOptions) -> None:
     """Adds a doubt if variants needed longer names to keep their results apart.
 
     Raises `ConfigError` instead if the user has chosen the names with `--variant`.
     """
     split: dict[str, dict[str, Placed]] = defaultdict(dict)
-    for before, after in zip(named, family.placed, strict=True):
+    for before, after in zip(original, family.placed, strict=True):
         split[before.variant].setdefault(after.variant, after)
-    several = {name: list(longer.values()) for name, longer in split.items() if len(longer) > 1 and len(split) > 1}
-    if not several:
+    split_variants = {
+        name: list(longer.values()) for name, longer in split.items() if len(longer) > 1 and len(split) > 1
+    }
+    if not split_variants:
         return
-    name, (first, second, *_) = next(iter(several.items()))
-    one, other = ({**entry.run.settings, **entry.piece.dimensions} for entry in (first, second))
-    differing = few([key for key in one if one[key] != other.get(key)], 3) or "their paths"
+    name, (first, second, *_) = next(iter(split_variants.items()))
+    first_settings, second_settings = ({**entry.run.settings, **entry.piece.dimensions} for entry in (first, second))
+    differing = (
+        few([key for key in first_settings if first_settings[key] != second_settings.get(key)], 3) or "their paths"
+    )
     if f"--variant {options.variant}" in family.used_options:
         raise ConfigError(
             f"--variant {options.variant}: several rows or runs are {name}, and differ in {differing}. Name that with "
@@ -124,7 +128,7 @@ def _check_names(family: Family, named: Sequence[Placed], options: ReadOptions) 
         f"several results are called {name}, and differ in {differing}. Are {first.variant!r} and {second.variant!r} "
         "different variants, or must --variant name another column?"
     )
-    affected = tuple(label_of(entry.variant) for longer in several.values() for entry in longer)
+    affected = tuple(label_of(entry.variant) for longer in split_variants.values() for entry in longer)
     family.doubts.append(ReadingDoubt(question, affected))
 
 
@@ -143,7 +147,7 @@ def _without_subfolders(variants: Sequence[str]) -> tuple[list[str], list[str]]:
 
 
 def _with_shared_seeds(
-    variants: Sequence[str], seeds: Sequence[int | None], named: Sequence[_Named]
+    variants: Sequence[str], seeds: Sequence[int | None], named_pieces: Sequence[_Named]
 ) -> list[int | None]:
     """Gives a file without a seed the seed of its variant, if the variant has only one, from its settings.
 
@@ -151,7 +155,7 @@ def _with_shared_seeds(
     """
     recorded = sets_by_key(
         (variant, seed if entry.piece.seed is None and seed == _recorded_seed(entry.piece) else None)
-        for variant, seed, entry in zip(variants, seeds, named, strict=True)
+        for variant, seed, entry in zip(variants, seeds, named_pieces, strict=True)
         if seed is not None
     )
     return [
@@ -161,7 +165,7 @@ def _with_shared_seeds(
 
 
 def _without_training_set(part: Part, piece: Piece) -> Piece:
-    """Clears the benchmark of a training log that names only one data set: the run has trained on it."""
+    """Clears the benchmark of a training log that names only one dataset: the run has trained on it."""
     is_trained_on = part.kind in GENERAL and piece.run.has_curves and not piece.problems
     if piece.benchmark and is_trained_on and len({other.benchmark for other in part.pieces}) == 1:
         return replace(piece, benchmark="")
@@ -189,14 +193,14 @@ def _is_name(piece: Piece) -> bool:
 def _names(
     family: Family,
     pieces: Sequence[tuple[Part, Piece]],
-    parts_of: Callable[[Part, Piece], tuple[str, ...]],
+    get_name_parts: Callable[[Part, Piece], tuple[str, ...]],
     options: ReadOptions,
     are_paths: bool,
 ) -> list[Name]:
     """The name of each piece, taken apart; an empty one if it has none."""
     keys: list[tuple[tuple[str, ...], int | None, int | None, str]] = []
     for part, piece in pieces:
-        name_parts = parts_of(part, piece)
+        name_parts = get_name_parts(part, piece)
         if are_paths and part.names_runs:
             keys.append((name_parts, None, None, ""))
         else:
@@ -250,9 +254,9 @@ def _setting(run: LoggedRun, names: Iterable[str]) -> str:
     return ""
 
 
-def _user_setting(family: Family, named: Sequence[_Named], name: str, option: str) -> list[str]:
+def _user_setting(family: Family, named_pieces: Sequence[_Named], name: str, option: str) -> list[str]:
     """The setting that the user named, for each run; nothing if no run has it."""
-    runs = [entry.piece.run for entry in named]
+    runs = [entry.piece.run for entry in named_pieces]
     alias = "model.path" if name.lower() in ("model", "model_name") else name.lower()
     values = [run.settings.get(name) or run.tags.get(name) or _setting(run, (name.lower(), alias)) for run in runs]
     if not any(values):
@@ -260,52 +264,54 @@ def _user_setting(family: Family, named: Sequence[_Named], name: str, option: st
     family.used_options.add(f"{option} {name}")
     lacking = [run for run, value in zip(runs, values, strict=True) if run.metrics and not value]
     if lacking and option != "--seed":
-        which = f"the run {lacking[0].name!r}" if lacking[0].name else "a run"
-        raise ConfigError(f"{lacking[0].source}: {which} has no {name!r} ({option})")
+        run_label = f"the run {lacking[0].name!r}" if lacking[0].name else "a run"
+        raise ConfigError(f"{lacking[0].source}: {run_label} has no {name!r} ({option})")
     return values
 
 
-def _variants(family: Family, named: Sequence[_Named], options: ReadOptions) -> list[str]:
+def _variants(family: Family, named_pieces: Sequence[_Named], options: ReadOptions) -> list[str]:
     """The variant of each piece, from the first source with different values: option, column, name or setting."""
-    if options.variant is not None and (user_variants := _user_variants(family, named, options.variant)):
+    if options.variant is not None and (user_variants := _user_variants(family, named_pieces, options.variant)):
         return user_variants
-    names = [entry.inner.text or entry.path.text for entry in named]
+    names = [entry.inner.text or entry.path.text for entry in named_pieces]
     if "--pattern" in family.used_options and "{variant}" in str(options.pattern):
         return names
-    of_column = [
+    from_column = [
         entry.inner.text if _is_name(entry.piece) else entry.piece.variant or _setting(entry.piece.run, VARIANTS[:1])
-        for entry in named
+        for entry in named_pieces
     ]
-    of_settings = _varying_settings(named, (*VARIANTS[1:], "group"))
-    if not all(of_column) and (setting := _naming_setting(named, names, of_settings)):
+    from_settings = _varying_settings(named_pieces, (*VARIANTS[1:], "group"))
+    if not all(from_column) and (setting := _naming_setting(named_pieces, names, from_settings)):
         family.notes.append(Note(f"variants are the values of {setting}", "For the runs' names", AS_WRITTEN))
-        return of_settings[setting]
-    of_runs = _varying_settings(named, (*RUNS, "model.path")) if len(set(names)) == 1 else {}
-    of_column = [value or name for value, name in zip(of_column, names, strict=True)]
-    choices = [of_column, names, *of_settings.values(), *of_runs.values()]
-    return next((variants for variants in choices if len(set(variants)) > 1), of_column)
+        return from_settings[setting]
+    from_run_names = _varying_settings(named_pieces, (*RUNS, "model.path")) if len(set(names)) == 1 else {}
+    from_column = [value or name for value, name in zip(from_column, names, strict=True)]
+    choices = [from_column, names, *from_settings.values(), *from_run_names.values()]
+    return next((variants for variants in choices if len(set(variants)) > 1), from_column)
 
 
-def _user_variants(family: Family, named: Sequence[_Named], name: str) -> list[str]:
+def _user_variants(family: Family, named_pieces: Sequence[_Named], name: str) -> list[str]:
     """The values of the column or setting that `--variant` names; nothing if no run has it."""
-    pieces = [entry.piece for entry in named]
+    pieces = [entry.piece for entry in named_pieces]
     column = "name" if name == COLUMNS else name.lower()
     if all(piece.variant is not None for piece in pieces) and any(_setting(piece.run, [column]) for piece in pieces):
         family.used_options.add(f"--variant {name}")
         return [str(piece.variant) for piece in pieces]
-    return _user_setting(family, named, name, "--variant")
+    return _user_setting(family, named_pieces, name, "--variant")
 
 
-def _varying_settings(named: Sequence[_Named], keys: Iterable[str]) -> dict[str, list[str]]:
+def _varying_settings(named_pieces: Sequence[_Named], keys: Iterable[str]) -> dict[str, list[str]]:
     """The value for each run, of those settings that all runs have and that differ."""
-    settings = {key: [_setting(entry.piece.run, (key,)) for entry in named] for key in keys}
+    settings = {key: [_setting(entry.piece.run, (key,)) for entry in named_pieces] for key in keys}
     return {key: values for key, values in settings.items() if all(values) and len(set(values)) > 1}
 
 
-def _naming_setting(named: Sequence[_Named], names: Sequence[str], settings: Mapping[str, Sequence[str]]) -> str | None:
+def _naming_setting(
+    named_pieces: Sequence[_Named], names: Sequence[str], settings: Mapping[str, Sequence[str]]
+) -> str | None:
     """The setting that names the variants if every run has a different name, such as those that W&B invents."""
-    seeds = [_recorded_seed(entry.piece) for entry in named]
-    in_names = [{entry.inner.seed, entry.path.seed} for entry in named]
+    seeds = [_recorded_seed(entry.piece) for entry in named_pieces]
+    in_names = [{entry.inner.seed, entry.path.seed} for entry in named_pieces]
     if None in seeds or any(in_name - {None, seed} for in_name, seed in zip(in_names, seeds, strict=True)):
         return None
     count = len(set(zip(names, seeds, strict=True)))
@@ -315,14 +321,14 @@ def _naming_setting(named: Sequence[_Named], names: Sequence[str], settings: Map
     return next(fitting, None) if len(set(names)) == count else None
 
 
-def _seeds(family: Family, named: Sequence[_Named], options: ReadOptions) -> list[int | None]:
-    pieces = [entry.piece for entry in named]
+def _seeds(family: Family, named_pieces: Sequence[_Named], options: ReadOptions) -> list[int | None]:
+    pieces = [entry.piece for entry in named_pieces]
     texts = [piece.seed or "" for piece in pieces]
     if options.seed is not None:
         if any(texts):
             family.used_options.add(f"--seed {options.seed}")
         else:
-            texts = _user_setting(family, named, options.seed, "--seed") or texts
+            texts = _user_setting(family, named_pieces, options.seed, "--seed") or texts
     for piece, text in zip(pieces, texts, strict=True):
         if text and _seed_in(text) is None:
             raise ConfigError(f"{piece.run.source}: the seed {text!r} must be a whole number")
@@ -332,7 +338,7 @@ def _seeds(family: Family, named: Sequence[_Named], options: ReadOptions) -> lis
         return seeds
     return [
         next((seed for seed in (entry.inner.seed, entry.path.seed) if seed not in (None, recorded)), recorded)
-        for entry, recorded in zip(named, seeds, strict=True)
+        for entry, recorded in zip(named_pieces, seeds, strict=True)
     ]
 
 
@@ -352,18 +358,26 @@ def _number_repeats(family: Family, paths: Sequence[str]) -> None:
 
     paths: of the file of each piece.
     """
-    by_variant = lists_by_key(((entry.variant, *entry.axes.items()), at) for at, entry in enumerate(family.placed))
-    alike = [places for places in by_variant.values() if len({_without_ids(paths[at]) for at in places}) == 1]
-    repeats = [(places, runs) for places in alike if (runs := _repeats([family.placed[at] for at in places]))]
-    pieces = [family.placed[at].piece for places, _ in repeats for at in places]
+    by_variant = lists_by_key(
+        ((entry.variant, *entry.axes.items()), index) for index, entry in enumerate(family.placed)
+    )
+    same_path_groups = [
+        indices for indices in by_variant.values() if len({_without_ids(paths[index]) for index in indices}) == 1
+    ]
+    repeats = [
+        (indices, runs)
+        for indices in same_path_groups
+        if (runs := _repeats([family.placed[index] for index in indices]))
+    ]
+    pieces = [family.placed[index].piece for indices, _ in repeats for index in indices]
     are_runs = any(piece.run.has_curves or piece.variant is not None for piece in pieces)
     if len(by_variant) < 2 or len(repeats) < (1 if are_runs else 2):
         return
-    for places, runs in repeats:
+    for indices, runs in repeats:
         numbers = {run: number for number, run in enumerate(sorted(set(runs)))}
-        for at, run in zip(places, runs, strict=True):
-            family.placed[at] = replace(family.placed[at], seed=numbers[run], is_numbered=True)
-        family.in_order.add(family.placed[places[0]].variant)
+        for index, run in zip(indices, runs, strict=True):
+            family.placed[index] = replace(family.placed[index], seed=numbers[run], is_numbered=True)
+        family.in_order.add(family.placed[indices[0]].variant)
     family.notes.append(Note("runs of one name without seeds count as repeats", "For the newest", ("--newest",)))
 
 
@@ -382,7 +396,7 @@ def _repeats(pieces: Sequence[Placed]) -> list[Run]:
 
 
 def _are_repeats(pieces: Sequence[Placed]) -> bool:
-    """Copies of a log, resumed runs and one complete run next to failed attempts are no repeats."""
+    """Whether these are independent runs, and not copies of a log, resumed runs or failed attempts."""
     runs = [entry.run for entry in pieces]
     lengths = sorted(run.last_step for run in runs)
     if len({max(1, run.first_step) for run in runs}) > 1 or lengths[-1] != lengths[-2]:
@@ -397,7 +411,7 @@ def _are_repeats(pieces: Sequence[Placed]) -> bool:
         for entry in pieces
     }
     is_alike = len(settings) == 1 and len({_without_ids(entry.label) for entry in pieces}) == 1
-    return is_alike and all(differ(one.metrics, other.metrics) for one, other in combinations(runs, 2))
+    return is_alike and all(differ(first.metrics, second.metrics) for first, second in combinations(runs, 2))
 
 
 def _without_ids(label: str) -> tuple[str, ...]:
@@ -441,12 +455,12 @@ def _with_benchmarks(parts: Sequence[Part]) -> list[Part]:
     for part, piece in pieces:
         name = piece.run.name or (part.named_by.with_suffix("") if part.named_by else "")
         groups[piece.problems].append(re.split(r"(?<=[-_/])", f"{name}_"))
-    for end in (1, -1):  # the names are read from their start, then from their end
-        in_all = shared_length(name[::end] for names in groups.values() for name in names)
+    for direction in (1, -1):  # the names are read from their start, then from their end
+        num_shared = shared_length(name[::direction] for names in groups.values() for name in names)
         titles = {}
         for problems, names in groups.items():
-            words = names[0][::end][in_all : shared_length(name[::end] for name in names)]
-            titles[problems] = "".join(words[::end]).strip("-_/")
+            words = names[0][::direction][num_shared : shared_length(name[::direction] for name in names)]
+            titles[problems] = "".join(words[::direction]).strip("-_/")
         are_titles = all(titles.values()) and len(set(titles.values())) == len(groups) > 1
         if are_titles and min(map(len, groups.values())) > 1:
             return [

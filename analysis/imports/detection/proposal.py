@@ -51,20 +51,20 @@ _MOST_LINES, _WIDEST = 8, 116  # of the description in a draft
 _LONGEST = 5_000  # bytes of a line that are searched
 
 
-def propose(reading: Reading, folder: Path) -> Keys:
+def propose(detected: Reading, folder: Path) -> Keys:
     """The content of a study file in `folder` for the files with the main result. Empty if they are on a server."""
-    family, metric, key = _headline(reading)
-    main = _all_benchmarks(reading) or [key]
+    family, metric, key = _headline(detected)
+    main = _all_benchmarks(detected) or [key]
     placed = _main_pieces(family, metric, key, main)
     if not placed:
         return {}
     files = {entry.file for entry in placed}
     parts = [part for part in family.parts if part.file in files and (metric in part.metrics or not part.metrics)]
     side_by_side = [name for name in main if name in parts[0].metrics]
-    content = _of_files(reading, parts, placed, side_by_side if len(side_by_side) > 1 else [metric], folder)
+    content = _of_files(detected, parts, placed, side_by_side if len(side_by_side) > 1 else [metric], folder)
 
-    ours = reading.study.names.get(key, "")
-    if ours.startswith("val/") and keys.AVERAGE_AT in ours:
+    minrl_name = detected.study.names.get(key, "")
+    if minrl_name.startswith("val/") and keys.AVERAGE_AT in minrl_name:
         content["metrics"] = {"accuracy": _with_unit(content["metrics"], placed, metric)}
     else:
         name = metric.rpartition("/")[2] if "rows" in content else metric
@@ -73,14 +73,14 @@ def propose(reading: Reading, folder: Path) -> Keys:
         content = _merged(content, {"format": parts[0].kind, "metrics": {"*": "*"}})
     elif others := _other_files(content, files, folder):
         content["ignore"] = others
-    base = reading.study.plan["imported"].get("base")
+    base = detected.study.plan["imported"].get("base")
     return content | ({"untrained": base} if any(entry.variant == base for entry in placed) else {})
 
 
-def list_alternatives(content: Keys, reading: Reading, folder: Path) -> list[Keys]:
+def list_alternatives(content: Keys, detected: Reading, folder: Path) -> list[Keys]:
     """Other forms of a proposal that does not load. Those that keep every row come first."""
-    family, metric, key = _headline(reading)
-    placed = _main_pieces(family, metric, key, main_keys(reading))
+    family, metric, key = _headline(detected)
+    placed = _main_pieces(family, metric, key, main_keys(detected))
     forms = [content]
     if sources := paths.list_single_files(placed, folder):
         shared = {name: value for name, value in content.items() if name not in _OF_PATHS}
@@ -89,18 +89,18 @@ def list_alternatives(content: Keys, reading: Reading, folder: Path) -> list[Key
     return [*forms[1:], *(_merged(form, remedy) for remedy in _REMEDIES for form in forms)]
 
 
-def main_keys(reading: Reading) -> list[str]:
+def main_keys(detected: Reading) -> list[str]:
     """The metric that a proposal describes, or that of each benchmark."""
-    return _all_benchmarks(reading) or [_headline(reading)[2]]
+    return _all_benchmarks(detected) or [_headline(detected)[2]]
 
 
-def _all_benchmarks(reading: Reading) -> list[str]:
+def _all_benchmarks(detected: Reading) -> list[str]:
     """The main metric of each benchmark; empty if the study has none."""
-    return headline_keys(reading.study) if "benchmarks" in reading.study.plan["imported"] else []
+    return headline_keys(detected.study) if "benchmarks" in detected.study.plan["imported"] else []
 
 
 def _of_files(
-    reading: Reading, parts: Sequence[Part], placed: Sequence[Placed], metrics: Sequence[str], folder: Path
+    detected: Reading, parts: Sequence[Part], placed: Sequence[Placed], metrics: Sequence[str], folder: Path
 ) -> Keys:
     """The keys that lead from the files to the values. ``metrics`` has the main metric, without a name."""
     part = next(other for other in parts if other.file == placed[0].file)
@@ -108,11 +108,11 @@ def _of_files(
     variants = {entry.variant for entry in placed}
     files = {entry.file for entry in placed}
     is_in_content = (part.names_runs or part.named_by is None or len(variants) > len(files)) and not names_benchmarks
-    content = paths.sources(placed, folder, is_in_content, max(cell.run.last_step for cell in reading.study.cells))
-    column, layout, spelled = _layout(part, placed, metrics)
+    content = paths.sources(placed, folder, is_in_content, max(cell.run.last_step for cell in detected.study.cells))
+    column, layout, aliases = _layout(part, placed, metrics)
     content = _merged(content, layout, _of_sheets(parts, placed))
-    columns = {role: spelled.get(name, name) for role, name in part.columns.items()}
-    columns |= {name: spelled[name] for name in spelled.keys() & part.pieces[0].dimensions.keys()}
+    columns = {role: aliases.get(name, name) for role, name in part.columns.items()}
+    columns |= {name: aliases[name] for name in aliases.keys() & part.pieces[0].dimensions.keys()}
     if names_benchmarks and "run" in columns:
         columns["benchmark"] = columns["run"]
     content = _merged(content, _role_keys(part, placed, columns, content, is_in_content), *map(_repairs, parts))
@@ -137,7 +137,7 @@ def _other_files(content: Keys, used: Collection[Path | None], folder: Path) -> 
 
 
 def _merged(first: Keys, *others: Keys) -> Keys:
-    """Later keys win. Those with an entry for each column, such as ``where``, get the entries of all."""
+    """Merges mappings recursively. Later values win."""
     content = dict(first)
     for other in others:
         for key, value in other.items():
@@ -145,18 +145,18 @@ def _merged(first: Keys, *others: Keys) -> Keys:
     return content
 
 
-def _headline(reading: Reading) -> tuple[Family, str, str]:
+def _headline(detected: Reading) -> tuple[Family, str, str]:
     """The family with the main result, the metric in its files, and the same metric in the study.
 
     If the study has curves of it, files with final results only repeat their ends.
     """
-    for key in headline_keys(reading.study):
-        is_curve = any(len(cell.run.metrics[key][0]) > 1 for cell in reading.study.cells if key in cell.run.metrics)
-        with_steps = [family for family in reading.families if is_curve and family.placed[0].has_steps]
-        for family in (*with_steps, *reading.families):
+    for key in headline_keys(detected.study):
+        is_curve = any(len(cell.run.metrics[key][0]) > 1 for cell in detected.study.cells if key in cell.run.metrics)
+        with_steps = [family for family in detected.families if is_curve and family.placed[0].has_steps]
+        for family in (*with_steps, *detected.families):
             if fitting := [name for name in sorted(family.metrics) if f"/{key}".endswith(f"/{name}")]:
                 return family, max(fitting, key=len), key
-    main = reading.families[0]
+    main = detected.families[0]
     metric = prefer_held_out(min(sorted(main.metrics), key=rank), main.metrics)
     return main, metric, metric
 
@@ -183,18 +183,18 @@ def _with_unit(accuracy: str | Keys, placed: Sequence[Placed], metric: str) -> s
 
 
 def as_yaml(content: Mapping[str, Any]) -> str:
-    """One line for each key."""
+    """Formats a study file as YAML, with one line for each key."""
     return "".join(f"{key}: {_yaml_flow(value)}\n" for key, value in content.items())
 
 
-def as_short_yaml(content: Mapping[str, Any], reading: Reading) -> str:
-    """`as_yaml` for a draft. Long lists would only repeat a doubtful reading, so they give way to lines to fill in."""
+def as_short_yaml(content: Mapping[str, Any], detected: Reading) -> str:
+    """Formats a draft's study file. A long one would only repeat a guess, so a template to fill in replaces it."""
     lines = as_yaml(content).splitlines()
     if len(lines) <= _MOST_LINES and all(len(line) <= _WIDEST for line in lines):
         return as_yaml(content)
-    family, metric, _ = _headline(reading)
+    family, metric, _ = _headline(detected)
     file = next(entry.file for entry in family.placed if entry.file)
-    example = _yaml_flow(os.path.relpath(file, reading.root))
+    example = _yaml_flow(os.path.relpath(file, detected.root))
     if len({part.file for part in family.parts}) > 1:
         start = (
             f"# Write {{variant}}, {{seed}}, {{step}} or * for the parts of this path that vary.\nfiles: {example}\n"
@@ -224,23 +224,23 @@ def _layout(part: Part, placed: Sequence[Placed], metrics: Sequence[str]) -> tup
     if part.kind == "console":
         return VALUE, _of_lines(part.file, metric, placed[0].run.has_curves), {}
     formula = part.edits.formulas.get(metric, metric)
-    moved = {name: value for name, (value, its_metric) in part.edits.moved.items() if its_metric == metric}
+    melted = {name: value for name, (value, column_metric) in part.edits.moved.items() if column_metric == metric}
     if "key" in part.columns:
-        moved = {name: value for name, (value, _) in part.edits.moved.items()}
-    role = "seed" if all(map(str.isdecimal, moved.values())) and "seed" in part.columns else "run"
+        melted = {name: value for name, (value, _) in part.edits.moved.items()}
+    role = "seed" if all(map(str.isdecimal, melted.values())) and "seed" in part.columns else "run"
     if len(metrics) > 1:
-        moved, role = {name: name for name in metrics}, "benchmark"
-    value_columns = list(moved) or (operands(formula) if formula != metric else [part.columns.get("value", metric)])
+        melted, role = {name: name for name in metrics}, "benchmark"
+    value_columns = list(melted) or (operands(formula) if formula != metric else [part.columns.get("value", metric)])
     layout: Keys = {}
-    spelled: dict[str, str] = {}
+    aliases: dict[str, str] = {}
     if "json" in part.kind:
         with suppress(ConfigError):  # the detection reads a few more forms
-            layout, spelled = _in_json(documents_in(part.file), placed, value_columns, part.columns)
+            layout, aliases = _in_json(documents_in(part.file), placed, value_columns, part.columns)
     if len(metrics) > 1 and "{benchmark}" in str(layout):  # keys of JSON name the benchmarks
-        moved, value_columns = {}, value_columns[:1]
-    if not moved:
-        return " / ".join(spelled.get(name, name) for name in value_columns), layout, spelled
-    return VALUE, layout | _of_columns([spelled.get(name, name) for name in moved], role), spelled | {"name": "run"}
+        melted, value_columns = {}, value_columns[:1]
+    if not melted:
+        return " / ".join(aliases.get(name, name) for name in value_columns), layout, aliases
+    return VALUE, layout | _of_columns([aliases.get(name, name) for name in melted], role), aliases | {"name": "run"}
 
 
 def _of_columns(names: Sequence[str], role: str) -> Keys:
@@ -260,7 +260,7 @@ def _of_sheets(parts: Sequence[Part], placed: Sequence[Placed]) -> Keys:
     content: Keys = {"where": {"part": list(by_title)}}
     for role in ("variant", "benchmark"):
         values = {title: {getattr(entry, role) for entry in entries} for title, entries in by_title.items()}
-        if all(len(of_title) == 1 for of_title in values.values()) and len(set().union(*values.values())) > 1:
+        if all(len(title_values) == 1 for title_values in values.values()) and len(set().union(*values.values())) > 1:
             names = {title: name for title, (name,) in values.items() if name != title}
             content = _merged(content, {role: "part"}, {"rename": {role: names}} if names else {})
     return content
@@ -300,21 +300,25 @@ def _variant_keys(part: Part, placed: Sequence[Placed], columns: Mapping[str, st
     by_axis = {axis_name(name): name for entry in placed for name in (*entry.run.settings, *entry.piece.dimensions)}
     axes = {name for axis, name in by_axis.items() if {name, axis} & named}
     dimensions = dict.fromkeys(name for piece in part.pieces for name in piece.dimensions if name not in axes)
-    naming = {part.columns[role]: columns[role]} if role in columns else {}
-    naming = naming | {name: columns.get(name, name) for name in dimensions} or {"run": "run"}
-    of_axes = {"axis": sorted(axes)} if axes else {}
+    name_columns = {part.columns[role]: columns[role]} if role in columns else {}
+    name_columns = name_columns | {name: columns.get(name, name) for name in dimensions} or {"run": "run"}
+    axis_keys = {"axis": sorted(axes)} if axes else {}
     cells = [({**entry.run.settings, **entry.piece.dimensions}, entry) for entry in placed]
-    written = [(" ".join(row.get(name, entry.run.name) for name in naming), entry) for row, entry in cells]
-    if len(naming) > 1:
-        return {"variant": " ".join(f"{{{name}}}" for name in naming.values())} | paths.renamed(written) | of_axes
-    return paths.of_column(min(naming.values()), written, columns.keys()) | of_axes
+    raw_names = [(" ".join(row.get(name, entry.run.name) for name in name_columns), entry) for row, entry in cells]
+    if len(name_columns) > 1:
+        return (
+            {"variant": " ".join(f"{{{name}}}" for name in name_columns.values())}
+            | paths.renamed(raw_names)
+            | axis_keys
+        )
+    return paths.of_column(min(name_columns.values()), raw_names, columns.keys()) | axis_keys
 
 
 # --- paths in JSON ----------------------------------------------------------------------------------------------------
 
 
 _MOST_SEARCHED = 50  # entries of each object
-_OTHER_KEYS = {"seed": ("seeds",), "step": ("steps", "checkpoints"), "benchmark": ("name",)}  # see `documents`
+_OTHER_KEYS = {"seed": ("seeds",), "step": ("steps", "checkpoints"), "benchmark": ("name",)}  # see `nested_json`
 
 
 def _in_json(
@@ -325,22 +329,22 @@ def _in_json(
     Detection and study files name nested columns differently: ``eval/acc`` may be ``acc`` with ``rows: eval``.
     """
     leaves = [path for document in documents[:_MOST_SEARCHED] for path in _leaves(document)]
-    way, is_bare = _keys_above(leaves, value_columns[0])
-    rows = _with_placeholders(way, placed, value_columns[0].split("/"))
-    spelled = {name: name.replace("/", ".") for role, name in columns.items() if role != "step"}
+    key_path, is_bare = _keys_above(leaves, value_columns[0])
+    rows = _with_placeholders(key_path, placed, value_columns[0].split("/"))
+    aliases = {name: name.replace("/", ".") for role, name in columns.items() if role != "step"}
     keys = {path[-1] for path in leaves}
     for role, name in columns.items():
         if name not in keys and (others := [key for key in _OTHER_KEYS.get(role, (f"{name}s",)) if key in keys]):
-            spelled[name] = others[0]
+            aliases[name] = others[0]
     if not is_bare:
-        spelled |= {name: name if name in keys else name.rpartition("/")[2] for name in value_columns}
+        aliases |= {name: name if name in keys else name.rpartition("/")[2] for name in value_columns}
     if "{run}" in rows:
-        spelled |= {"name": "run", "group": "run"}
+        aliases |= {"name": "run", "group": "run"}
     if not rows:
-        return {}, spelled
+        return {}, aliases
     if any("." in key for key in rows):
-        return {"rows": rows}, spelled
-    return {"rows": ".".join(rows)}, spelled
+        return {"rows": rows}, aliases
+    return {"rows": ".".join(rows)}, aliases
 
 
 def _keys_above(leaves: Sequence[list[str]], column: str) -> tuple[list[str], bool]:
@@ -351,19 +355,19 @@ def _keys_above(leaves: Sequence[list[str]], column: str) -> tuple[list[str], bo
     return leaves[0] if leaves and column == VALUE else [], True
 
 
-def _with_placeholders(way: Sequence[str], placed: Sequence[Placed], of_metric: Sequence[str]) -> list[str]:
+def _with_placeholders(key_path: Sequence[str], placed: Sequence[Placed], metric_parts: Sequence[str]) -> list[str]:
     """Replaces the keys that name a run, a benchmark, a seed or a step."""
     variants = {entry.variant for entry in placed}
     names = {name for entry in placed for name in (entry.run.name, *entry.piece.dimensions.values())}
     values = {
         "variant": variants if names <= variants | {""} else set(),
         "run": names | variants,
-        "benchmark": {*(entry.piece.benchmark for entry in placed), *filter(BENCHMARK.fullmatch, of_metric)},
+        "benchmark": {*(entry.piece.benchmark for entry in placed), *filter(BENCHMARK.fullmatch, metric_parts)},
     }
     rows: list[str] = []
-    for key in way:
+    for key in key_path:
         role = next((role for role in values if key in values[role] and f"{{{role}}}" not in rows), None)
-        number = re.fullmatch(r"(\D*)\d+", key) if role is None and key not in of_metric else None
+        number = re.fullmatch(r"(\D*)\d+", key) if role is None and key not in metric_parts else None
         counter = "seed" if "seed" in key.lower() or not any(entry.has_steps for entry in placed) else "step"
         if role:
             rows.append(f"{{{role}}}")

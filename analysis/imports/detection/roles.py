@@ -128,8 +128,8 @@ def _present(frame: Frame, names: Sequence[str], roles: Roles) -> list[str]:
 
 def _has_problems(frame: Frame, axes: Sequence[str]) -> bool:
     """Whether rows are problems or responses: they have such a text or id, or many results that are 0 or 1."""
-    named = [name for usual in (*_PROBLEMS, *_RESPONSES) if (name := frame.first((usual,)))]
-    if any(_names_problems(frame, name) for name in named):
+    columns = [name for alias in (*_PROBLEMS, *_RESPONSES) if (name := frame.first((alias,)))]
+    if any(_names_problems(frame, name) for name in columns):
         return True
     if len(frame) < 10 or (frame.first(STEPS) and not frame.first(NUMBERED)):
         return False
@@ -151,9 +151,9 @@ def _names_problems(frame: Frame, name: str) -> bool:
 
 def _has_ids(frame: Frame) -> bool:
     """Whether a column numbers many rows of each run, and the others are not those of a training log."""
-    naming = [name for usual in (*VARIANTS, *SEEDS, *RUNS[:-1]) if (name := frame.first((usual,)))]
+    run_columns = [name for alias in (*VARIANTS, *SEEDS, *RUNS[:-1]) if (name := frame.first((alias,)))]
     is_numbered = frame.first(NUMBERED) is not None
-    return is_numbered and not is_of_training(frame) and len(frame) >= 8 * count(frame.groups(naming))
+    return is_numbered and not is_of_training(frame) and len(frame) >= 8 * count(frame.groups(run_columns))
 
 
 def is_of_training(frame: Frame) -> bool:
@@ -163,22 +163,26 @@ def is_of_training(frame: Frame) -> bool:
 
 def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
     """Finds the columns with the seed, the variant and the name of the run."""
-    is_fit = partial(_has_few_values, frame, roles)
+    can_name_runs = partial(_has_few_values, frame, roles)
 
-    def varying(names: Sequence[str]) -> list[str]:
-        return [name for name in _present(frame, names, roles) if len(frame.distinct(name)) > 1 and is_fit(name)]
+    def select_varying(names: Sequence[str]) -> list[str]:
+        return [name for name in _present(frame, names, roles) if len(frame.distinct(name)) > 1 and can_name_runs(name)]
 
     roles.seed = (
-        frame.first((options.seed,)) if options.seed else next(filter(is_fit, _present(frame, SEEDS, roles)), None)
+        frame.first((options.seed,))
+        if options.seed
+        else next(filter(can_name_runs, _present(frame, SEEDS, roles)), None)
     )
     roles.is_numbered = options.seed == ATTEMPT
     if options.variant:
         roles.variant = frame.first((options.variant,))
-    elif variants := varying(VARIANTS) or _present(frame, VARIANTS[:1], roles):
+    elif variants := select_varying(VARIANTS) or _present(frame, VARIANTS[:1], roles):
         roles.variant = variants[0]
-    runs = varying(("run_name", "run", "model", "model_name", "model_id", "name") if roles.has_problems else RUNS)
-    if roles.seed is None and options.seed is None and (roles.variant or set(runs) - set(varying(_REPEATS))):
-        repeats = [name for name in varying(_REPEATS) if all(map(_REPEAT.fullmatch, frame.distinct(name)))]
+    runs = select_varying(
+        ("run_name", "run", "model", "model_name", "model_id", "name") if roles.has_problems else RUNS
+    )
+    if roles.seed is None and options.seed is None and (roles.variant or set(runs) - set(select_varying(_REPEATS))):
+        repeats = [name for name in select_varying(_REPEATS) if all(map(_REPEAT.fullmatch, frame.distinct(name)))]
         if repeats and len(frame.distinct(repeats[0])) < len(frame):
             roles.seed, roles.is_numbered = repeats[0], True
             roles.notes.append(f"the column {roles.seed} numbers repeated runs without seeds")
@@ -200,7 +204,7 @@ def _find_run_names(frame: Frame, roles: Roles, options: ReadOptions, columns: S
 
 
 def _has_few_values(frame: Frame, roles: Roles, name: str) -> bool:
-    """In a table of problems, a column that names runs has several rows for each value."""
+    """Whether a column has few enough values to name runs. In a table of problems, each needs several rows."""
     return not roles.has_problems or len(frame.distinct(name)) <= max(1, len(frame) // 4)
 
 
@@ -264,9 +268,11 @@ def _find_other_counter(frame: Frame, roles: Roles) -> None:
     runs = frame.groups(roles.identity)
     # An epoch is the coarsest counter, and a number that never changes within a run is a setting.
     for name in sorted(names, key=lambda name: "epoch" in name.lower()):
-        counts = re.search("check|ckpt|step", name.lower()) or (not roles.has_problems and _rises(frame, name, runs))
+        is_counter = re.search("check|ckpt|step", name.lower()) or (
+            not roles.has_problems and _rises(frame, name, runs)
+        )
         varies = count(frame.groups((name,), runs)) > count(runs)
-        if counts and varies and (steps := _steps(frame, name)) is not None:
+        if is_counter and varies and (steps := _steps(frame, name)) is not None:
             roles.step, roles.steps = name, steps
             roles.notes.append(f"steps are the column {name}")
             return
@@ -308,9 +314,9 @@ def describe_unread_steps(frame: Frame, roles: Roles) -> str | None:
     for name in _present(frame, STEPS, roles):
         if name_key(name) == "steps":  # it may be a setting or a mean
             continue
-        for place, cell in enumerate(frame.table[name]):
+        for index, cell in enumerate(frame.table[name]):
             if may_group_thousands(cell):
-                return f"{frame.row(place)} has {name} {cell!r}: write whole steps, without a thousands separator"
+                return f"{frame.row(index)} has {name} {cell!r}: write whole steps, without a thousands separator"
     return None
 
 
@@ -330,23 +336,21 @@ def _metrics(frame: Frame, roles: Roles, options: ReadOptions, is_log: bool) -> 
     """The columns with numbers, except those that name a run, count steps or are settings."""
     if roles.value is not None:
         return [roles.value]
-    never = {*map(name_key, (*SEEDS, *VARIANTS, *RUNS, *STEPS, "epoch")), *NOT_LOGGED}
-    free = [name for name in frame.names if name not in roles.used]
-    return [
-        name
-        for name in free
-        if name in options.metrics
-        or (
-            name_key(name) not in never
-            and not name.startswith("_")
-            and not (SETTING.search(name) and not _changes(frame, roles, name, is_log))
-            and not (roles.has_problems and (OF_ANSWER.match(name_key(name)) or name_key(name) in _NOT_OF_RESULTS))
-            and (
-                frame.numbers(name) is not None
-                or ((not roles.has_problems or is_result(name)) and frame.holds_numbers(name))
-            )
-        )
-    ]
+    excluded = {*map(name_key, (*SEEDS, *VARIANTS, *RUNS, *STEPS, "epoch")), *NOT_LOGGED}
+    unassigned = [name for name in frame.names if name not in roles.used]
+
+    def is_metric(name: str) -> bool:
+        if name_key(name) in excluded or name.startswith("_"):
+            return False
+        if SETTING.search(name) and not _changes(frame, roles, name, is_log):
+            return False
+        if roles.has_problems and (OF_ANSWER.match(name_key(name)) or name_key(name) in _NOT_OF_RESULTS):
+            return False
+        if frame.numbers(name) is not None:
+            return True
+        return (not roles.has_problems or is_result(name)) and frame.holds_numbers(name)
+
+    return [name for name in unassigned if name in options.metrics or is_metric(name)]
 
 
 def _leave_out_unclear_thousands(frame: Frame, roles: Roles, options: ReadOptions) -> None:

@@ -98,17 +98,17 @@ def read_sources(sources: Sequence[str], options: ReadOptions, progress: Progres
     if options.kind is not None and options.kind not in KINDS:
         raise ConfigError(f"--kind {options.kind} is unknown: choose one of {', '.join(KINDS)}")
     contents, folders = SourceContents(), []
-    for place, source in enumerate(sources):
-        before = len(contents.parts)
+    for index, source in enumerate(sources):
+        first_new = len(contents.parts)
         if (project := project_of(source)) is not None:
             contents.add(trackers.part_of("wandb", read_project(project, progress, options.step), None, options.step))
         elif source.startswith(("http://", "https://")):
             contents.add(trackers.part_of("mlflow", read_server(source, options.experiment)))
         else:
             folders.append(_read_path(source, options, contents, progress))
-        if not any(part.pieces for part in contents.parts[before:]):
+        if not any(part.pieces for part in contents.parts[first_new:]):
             raise ConfigError(f"{source} has no runs")
-        contents.parts[before:] = [replace(part, source=place) for part in contents.parts[before:]]
+        contents.parts[first_new:] = [replace(part, source=index) for part in contents.parts[first_new:]]
     contents.root = Path(os.path.commonpath(folders)) if folders else Path()
     return contents
 
@@ -133,14 +133,14 @@ def _read_path(source: str, options: ReadOptions, contents: SourceContents, prog
             files.extend(_files(match, contents.skipped))
         else:
             files.append(match)
-    before = len(contents.parts)
+    first_new = len(contents.parts)
     _Reader(contents, options, progress, is_named=path.is_file()).read(files, folder)
     if title is not None:
-        titles = [part.title for part in contents.parts[before:]]
+        titles = [part.title for part in contents.parts[first_new:]]
         if title not in titles:
             raise ConfigError(f"{source}: the file has no such part; it has {', '.join(map(repr, titles))}")
-        contents.parts[before:] = [part for part in contents.parts[before:] if part.title == title]
-    if not any(part.pieces for part in contents.parts[before:]):
+        contents.parts[first_new:] = [part for part in contents.parts[first_new:] if part.title == title]
+    if not any(part.pieces for part in contents.parts[first_new:]):
         raise _no_runs_error(source, files, contents)
     return folder
 
@@ -163,9 +163,9 @@ def _matches(path: Path) -> list[Path]:
 
 def _no_runs_error(source: str, files: Sequence[Path], contents: SourceContents) -> ConfigError:
     errors = [contents.errors[file] for file in files if file in contents.errors]
-    grave = [error for error in errors if len(files) == 1 or not isinstance(error, NoNumbersError)]
-    if grave:
-        return grave[0]
+    serious = [error for error in errors if len(files) == 1 or not isinstance(error, NoNumbersError)]
+    if serious:
+        return serious[0]
     if len(files) == 1 and contents.skipped.get(files[0], Skip.OTHER_FILES) != Skip.OTHER_FILES:
         return ConfigError(f"{source} has no runs: {contents.skipped[files[0]]}")
     return ConfigError(
@@ -179,25 +179,25 @@ def _files(folder: Path, skipped: dict[Path, str]) -> Iterator[Path]:
 
     Links to folders are not followed: W&B's ``latest-run`` repeats another run.
     """
-    for place, folders, names in os.walk(folder):
-        if Path(place) != folder and any(marks <= set(names) for marks in _SKIPPED_FOLDER_MARKS):
-            if "pyvenv.cfg" not in names and _OUR_FOLDERS.isdisjoint(Path(place).relative_to(folder).parts[:-1]):
-                skipped[Path(place)] = "folders with minrl's own results"
+    for directory, folders, names in os.walk(folder):
+        if Path(directory) != folder and any(marks <= set(names) for marks in _SKIPPED_FOLDER_MARKS):
+            if "pyvenv.cfg" not in names and _OUR_FOLDERS.isdisjoint(Path(directory).relative_to(folder).parts[:-1]):
+                skipped[Path(directory)] = "folders with minrl's own results"
             folders.clear()
             continue
         # lm-evaluation-harness writes the results of ./model to .__model.
         hidden = [name for name in folders if name.startswith(".") and "__" not in name]
-        skipped |= {Path(place, name): "hidden folders" for name in sorted(hidden) if name not in _OF_TOOLS}
+        skipped |= {Path(directory, name): "hidden folders" for name in sorted(hidden) if name not in _OF_TOOLS}
         folders[:] = sorted(set(folders) - {*hidden, *_OF_TOOLS})
-        skipped |= _links_and_hidden_tables(place, folders, names)
-        parent = Path(place)
-        listed = (name for name in sorted(names) if not name.startswith((".", "~$")))
-        yield from (parent / name for name in listed if os.path.isfile(f"{place}/{name}"))
+        skipped |= _links_and_hidden_tables(directory, folders, names)
+        parent = Path(directory)
+        visible = (name for name in sorted(names) if not name.startswith((".", "~$")))
+        yield from (parent / name for name in visible if os.path.isfile(f"{directory}/{name}"))
 
 
-def _links_and_hidden_tables(place: str, folders: Sequence[str], names: Sequence[str]) -> dict[Path, str]:
-    links = [Path(place, name) for name in folders if Path(place, name).is_symlink()]
-    hidden = (Path(place, name) for name in sorted(names) if name.startswith("."))
+def _links_and_hidden_tables(directory: str, folders: Sequence[str], names: Sequence[str]) -> dict[Path, str]:
+    links = [Path(directory, name) for name in folders if Path(directory, name).is_symlink()]
+    hidden = (Path(directory, name) for name in sorted(names) if name.startswith("."))
     tables = [file for file in hidden if file.suffix.lower() in _TABLES]
     return dict.fromkeys(links, "links to folders") | dict.fromkeys(tables, "hidden files")
 
@@ -215,10 +215,10 @@ class _Reader:
         self.done = self.total = 0
 
     def read(self, files: Sequence[Path], folder: Path) -> None:
-        by_reader: dict[str | Format, list[Path]] = lists_by_key((self._reader_of(file), file) for file in files)
+        by_reader: dict[str | Format, list[Path]] = lists_by_key((self._choose_reader(file), file) for file in files)
         for reason in Skip:
             self.contents.skipped |= dict.fromkeys(by_reader.pop(reason, ()), reason)
-        settings, before = by_reader.pop("settings", []), len(self.contents.parts)
+        settings, first_new = by_reader.pop("settings", []), len(self.contents.parts)
         kinds = {reader: reader if isinstance(reader, str) else reader.kind for reader in by_reader}
         kinds[_PACKED] = "console"
         if (user_kind := self.options.kind) is not None and not self.is_named:
@@ -227,21 +227,21 @@ class _Reader:
                 raise ConfigError(f"{folder} has no files of the kind {user_kind!r}, only {listed}")
             by_reader = {reader: paths for reader, paths in by_reader.items() if kinds[reader] == user_kind}
         self.total = sum(map(len, by_reader.values()))
-        has_runs = self._trackers(by_reader, folder)
+        has_runs = self._read_best_tracker(by_reader, folder)
         for reader, paths in by_reader.items():
             if has_runs and kinds[reader] == "console":
                 self.contents.other_kinds |= dict.fromkeys(paths, "console")
             elif reader == _PACKED:
-                for file in self._counted(paths):
-                    self._add("console", file, partial(_read_packed_log, file))
+                for file in self._with_progress(paths):
+                    self._add_file("console", file, partial(_read_packed_log, file))
             elif isinstance(reader, Format):
-                self._of_format(reader, paths)
+                self._read_with_format(reader, paths)
             else:
-                for file in self._counted(paths):
-                    self._add(reader, file, partial(READERS[reader], file, self.options))
-        self._add_settings(settings, before)
+                for file in self._with_progress(paths):
+                    self._add_file(reader, file, partial(READERS[reader], file, self.options))
+        self._add_settings(settings, first_new)
 
-    def _reader_of(self, file: Path) -> str | Format:
+    def _choose_reader(self, file: Path) -> str | Format:
         """A kind, a known format, or the reason to skip the file."""
         user_kind = self.options.kind if self.is_named else None
         tracker = trackers.kind_of(file)
@@ -249,12 +249,12 @@ class _Reader:
             return user_kind or str(tracker)
         if file.suffix == ".gz" and re.search(r"\.(log|out)\b", file.name):
             return _PACKED
-        kind = self._kind_by_name(file)
-        if (kind or file.suffix in (".eval", *console.SUFFIXES)) and (reader := self._reader_by_content(file, kind)):
+        kind = self._infer_kind_from_name(file)
+        if (kind or file.suffix in (".eval", *console.SUFFIXES)) and (reader := self._detect_format(file, kind)):
             return reader
         return str(user_kind) if user_kind in READERS else kind or Skip.OTHER_FILES
 
-    def _kind_by_name(self, file: Path) -> str:
+    def _infer_kind_from_name(self, file: Path) -> str:
         suffix = file.suffix
         if not self.is_named and suffix.lower() in (".json", ".yaml", ".yml") and _SETTINGS.search(file.name):
             return "settings"
@@ -262,7 +262,7 @@ class _Reader:
         ending = ".log" if suffix[1:].isdecimal() and file.stem.endswith(".log") else ending.lower()
         return _BY_ENDING.get(ending, "table" if self.is_named else "")
 
-    def _reader_by_content(self, file: Path, kind: str) -> Format | Skip | None:
+    def _detect_format(self, file: Path, kind: str) -> Format | Skip | None:
         start = start_of(file)
         if not self.is_named and len(start) < START_BYTES and kind in _ONLY_TEXT and _ONLY_TEXT[kind].fullmatch(start):
             return Skip.NO_TABLE if kind == "markdown" else Skip.NO_NUMBERS
@@ -274,7 +274,7 @@ class _Reader:
             return None if self.is_named or file.name == "config.json" else Skip.SIDECAR
         return tool
 
-    def _trackers(self, by_reader: dict[str | Format, list[Path]], folder: Path) -> bool:
+    def _read_best_tracker(self, by_reader: dict[str | Format, list[Path]], folder: Path) -> bool:
         """Reads only the first tracker with several runs, because trainers log to several. False if there is none."""
         best: list[Part] = []
         has_other_files = len(by_reader) > 1
@@ -283,7 +283,7 @@ class _Reader:
             if sum(len(part.pieces) for part in best) > 1:
                 break
             try:
-                parts = trackers.read(kind, files, folder, self.options, self._counted)
+                parts = trackers.read(kind, files, folder, self.options, self._with_progress)
             except NoStoreError as error:
                 if not has_other_files:
                     raise
@@ -299,34 +299,34 @@ class _Reader:
                 }
         return sum(len(part.pieces) for part in best) > 1
 
-    def _of_format(self, tool: Format, files: Sequence[Path]) -> None:
+    def _read_with_format(self, tool: Format, files: Sequence[Path]) -> None:
         batches: list[Sequence[Path]] = [files]
         if tool is console.FORMAT:
             batches = [[file] for file in files]
-        for together in batches:
-            sheets, unused = tool.read(together)
+        for batch in batches:
+            sheets, unused = tool.read(batch)
             self.contents.skipped |= unused
-            for sheet in self._counted(sheets):
-                self._add(tool.kind, sheet.file, partial(list, [sheet]))
+            for sheet in self._with_progress(sheets):
+                self._add_file(tool.kind, sheet.file, partial(list, [sheet]))
             if tool is console.FORMAT:
-                self._add(tool.kind, together[0], partial(read_printed, together[0], only_results=bool(sheets)))
+                self._add_file(tool.kind, batch[0], partial(read_printed, batch[0], only_results=bool(sheets)))
 
-    def _add(self, kind: str, file: Path, read: Callable[[], Sequence[Sheet]]) -> None:
+    def _add_file(self, kind: str, file: Path, read: Callable[[], Sequence[Sheet]]) -> None:
         """Adds the parts of a file, or why it has none. An empty log is a run that has failed."""
         contents = self.contents
         try:
             if kind == "jsonl" and not self.is_named and not file.stat().st_size:
                 contents.add(Part(kind, [Piece(LoggedRun("", str(file), {}, {}))], file, file))
                 return
-            problems = [problem for sheet in read() if (problem := self._add_sheet(kind, sheet))]
+            errors = [sheet_error for sheet in read() if (sheet_error := self._add_sheet(kind, sheet))]
         except LimitError:
             raise
         except ConfigError as error:
-            problems = [error]
+            errors = [error]
         is_used = bool(contents.parts) and contents.parts[-1].file == file
-        grave = [error for error in problems if not isinstance(error, NoNumbersError)]
-        if grave or (problems and not is_used):
-            contents.errors[file] = (grave or problems)[0]
+        serious = [error for error in errors if not isinstance(error, NoNumbersError)]
+        if serious or (errors and not is_used):
+            contents.errors[file] = (serious or errors)[0]
         elif is_used and contents.skipped.get(file) == Skip.NO_METRICS:
             del contents.skipped[file]
         elif not is_used:
@@ -340,23 +340,23 @@ class _Reader:
         self.contents.add(part)
         return None
 
-    def _add_settings(self, files: Sequence[Path], before: int) -> None:
+    def _add_settings(self, files: Sequence[Path], first_new: int) -> None:
         """Gives runs the settings that lie in their own folder."""
         parts = self.contents.parts
         by_folder: dict[Path, list[int]] = defaultdict(list)
-        for place in range(before, len(parts)):
-            if (file := parts[place].file) is not None and not parts[place].names_runs:
-                by_folder[file.parent].append(place)
+        for index in range(first_new, len(parts)):
+            if (file := parts[index].file) is not None and not parts[index].names_runs:
+                by_folder[file.parent].append(index)
         for file in files:
             settings = read_settings(file) if file.parent in by_folder else {}
             self.contents.skipped[file] = Skip.SETTINGS_READ if settings else "settings of no run"
-            for place in by_folder.get(file.parent, ()):
-                part = parts[place]
+            for index in by_folder.get(file.parent, ()):
+                part = parts[index]
                 runs = (replace(piece.run, settings=with_model(settings) | piece.run.settings) for piece in part.pieces)
                 pieces = [replace(piece, run=_escaped(run, part)) for piece, run in zip(part.pieces, runs, strict=True)]
-                parts[place] = replace(part, pieces=pieces)
+                parts[index] = replace(part, pieces=pieces)
 
-    def _counted(self, items: Iterable[Item]) -> Iterator[Item]:
+    def _with_progress(self, items: Iterable[Item]) -> Iterator[Item]:
         for item in items:
             yield item
             self.done += 1
@@ -411,8 +411,8 @@ def _read_packed_log(file: Path) -> list[Sheet]:
             raise LimitError(f"{file}: {error}") from None
         except (OSError, EOFError, zlib.error) as error:
             raise ConfigError(f"{file} cannot be unpacked: {error}") from error
-        of_trainer = console.FORMAT.read([plain])[0]
-        sheets = [*of_trainer, *read_printed(plain, only_results=bool(of_trainer))]
+        trainer_sheets = console.FORMAT.read([plain])[0]
+        sheets = [*trainer_sheets, *read_printed(plain, only_results=bool(trainer_sheets))]
     return [replace(sheet, file=file) for sheet in sheets]
 
 

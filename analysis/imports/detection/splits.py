@@ -28,9 +28,9 @@ _OF_EVALUATION = re.compile(
 
 
 def other_split(seeds: Seeds) -> ReadingDoubt | None:
-    """The question that the first such split raises; None if the names allow none."""
+    """Returns a question if another split of the names gives a more regular table of runs; otherwise None."""
     variants = sorted(seeds)
-    are_single = all(len(of_variant) == 1 for of_variant in seeds.values())
+    are_single = all(len(variant_seeds) == 1 for variant_seeds in seeds.values())
     if are_single and len(variants) > _MANY:
         return ReadingDoubt(
             f"are there {len(variants)} variants with one run each, or do their names include seeds or steps?"
@@ -55,16 +55,16 @@ def other_split(seeds: Seeds) -> ReadingDoubt | None:
 
 def _splits(variants: Sequence[str]) -> Iterator[Split]:
     """Takes out the folder or the word at one position, counted from the start or from the end."""
-    for cut in (re.compile("/"), _WORDS):
-        words = {name: cut.split(name) for name in variants}
-        longest = max(map(len, words.values()), default=0)
-        whole = {name: (" ".join(its), "") for name, its in words.items()}
-        stems = {stem for stem, _ in whole.values()}
-        for position in range(-longest, longest):
-            split = {name: _without(its, position) for name, its in words.items()}
+    for separator in (re.compile("/"), _WORDS):
+        words = {name: separator.split(name) for name in variants}
+        max_words = max(map(len, words.values()), default=0)
+        unsplit = {name: (" ".join(name_words), "") for name, name_words in words.items()}
+        stems = {stem for stem, _ in unsplit.values()}
+        for position in range(-max_words, max_words):
+            split = {name: _without(name_words, position) for name, name_words in words.items()}
             yield split
             # Only some names may have the part, as in `grpo` and `grpo_rerun`.
-            yield {name: pair if pair[0] in stems else whole[name] for name, pair in split.items()}
+            yield {name: pair if pair[0] in stems else unsplit[name] for name, pair in split.items()}
 
 
 def _without(words: Sequence[str], position: int) -> tuple[str, str]:
@@ -75,7 +75,7 @@ def _without(words: Sequence[str], position: int) -> tuple[str, str]:
 
 def _fills_seeds(split: Split, seeds: Seeds) -> bool:
     """Whether the merged variants have no seed twice, and most of their seeds have a partner in another variant."""
-    runs = Counter((split[name][0], seed) for name, of_variant in seeds.items() for seed in of_variant)
+    runs = Counter((split[name][0], seed) for name, variant_seeds in seeds.items() for seed in variant_seeds)
     if max(runs.values()) > 1:
         return False
     variants_by_seed = Counter(seed for _, seed in runs)
@@ -87,8 +87,8 @@ def _fills_seeds(split: Split, seeds: Seeds) -> bool:
 def _is_grid(parts_by_stem: Mapping[str, set[str]]) -> bool:
     """Whether several stems come with the same two parts."""
     pairs = Counter(pair for parts in parts_by_stem.values() for pair in combinations(sorted(parts), 2))
-    enough = 2 if len(parts_by_stem) <= 4 else 3
-    crossed = {part for pair, stems in pairs.items() if stems >= enough for part in pair}
+    min_stems = 2 if len(parts_by_stem) <= 4 else 3
+    crossed = {part for pair, stems in pairs.items() if stems >= min_stems for part in pair}
     if not crossed:
         return False
     # The same grid can be read in both directions.

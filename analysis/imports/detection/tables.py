@@ -76,7 +76,7 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
     _count_through_epochs(frame, roles)
     if frame.left_out:
         roles.notes.append(f"left out columns that belong to no single run: {few(frame.left_out, 6)}")
-    pieces = list(_Splitter(sheet, frame, roles).pieces())
+    pieces = list(_Splitter(sheet, frame, roles).iter_pieces())
     notes = list(sheet.notes) if roles.step else []
     notes += roles.notes
     if sheet.is_counted:
@@ -94,12 +94,13 @@ def _copies(frame: Frame, roles: Roles) -> list[str]:
     text = frame.first(_TEXTS) if roles.problem else None
     if text is None or text == roles.problem or not any(map(is_problem_text, frame.distinct(text))):
         return []
-    texts, ids = (count(frame.groups((roles.benchmark, text, *more))) for more in ((), (roles.problem,)))
-    if not 1 < texts < min(ids, count(frame.groups((roles.benchmark, roles.problem)))):
+    num_texts = count(frame.groups((roles.benchmark, text)))
+    num_ids = count(frame.groups((roles.benchmark, text, roles.problem)))
+    if not 1 < num_texts < min(num_ids, count(frame.groups((roles.benchmark, roles.problem)))):
         return []
     return [
-        f"{ids} problems have only {texts} different texts. If these are copies, intervals over problems are too "
-        f"narrow: write `problem: {text}` in a study file"
+        f"{num_ids} problems have only {num_texts} different texts. If these are copies, intervals over problems are "
+        f"too narrow: write `problem: {text}` in a study file"
     ]
 
 
@@ -149,7 +150,7 @@ def _with_attempts(frame: Frame, roles: Roles) -> Frame:
 
 
 def _record_attempts(frame: Frame, options: ReadOptions, edits: Edits) -> None:
-    """A study file has no column of attempts. It numbers the rows of each step instead."""
+    """Records the study file keys that number the rows of each step, since it has no column of attempts."""
     if options.variant != ATTEMPT:
         edits.keys["repeat"] = ROW
     elif ATTEMPT in frame.names:
@@ -170,16 +171,16 @@ def _without_headers(table: pd.DataFrame, edits: Edits) -> pd.DataFrame:
 
 def _without_summaries(frame: Frame, roles: Roles) -> Frame:
     """Leaves out rows such as "Average". Raises `ConfigError` for a row with numbers and without a variant."""
-    is_used, naming = np.ones(len(frame), np.bool_), roles.variant or roles.run
-    for name in filter(None, (naming, roles.seed, roles.benchmark)):
+    is_used, name_column = np.ones(len(frame), np.bool_), roles.variant or roles.run
+    for name in filter(None, (name_column, roles.seed, roles.benchmark)):
         if totals := _totals(frame, roles, name):
             is_used &= ~np.isin(frame.cells(name).codes, totals)
             roles.notes.append(f"left out rows that sum up others: {name} {frame.distinct(name)[totals[0]]!r}")
             roles.edits.add("exclude", name, [frame.distinct(name)[code] for code in totals])
-    if naming and (unnamed := is_used & (frame.cells(naming).codes < 0)).any():
+    if name_column and (unnamed := is_used & (frame.cells(name_column).codes < 0)).any():
         filled = unnamed & np.any([~np.isnan(frame.floats(name)) for name in roles.metrics], axis=0)
         if filled.any() and roles.variant is not None and roles.run is None:
-            raise ConfigError(f"{frame.row(int(filled.argmax()))} has no {naming}: fill it in")
+            raise ConfigError(f"{frame.row(int(filled.argmax()))} has no {name_column}: fill it in")
         is_used &= ~unnamed | filled
     if roles.problem and 0 < (others := frame.cells(roles.problem).codes < 0).mean() < 0.5:
         is_used &= ~others
@@ -194,10 +195,10 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
 def _totals(frame: Frame, roles: Roles, name: str) -> list[int]:
     """The codes of those values of a column that sum up its other values."""
     codes, texts = frame.cells(name)
-    totals = [at for at, text in enumerate(texts) if name_key(text).partition("_±")[0] in _TOTALS]
-    totals = [at for at in totals if name == roles.benchmark or name_key(texts[at]) != "overall"]
+    totals = [code for code, text in enumerate(texts) if name_key(text).partition("_±")[0] in _TOTALS]
+    totals = [code for code in totals if name == roles.benchmark or name_key(texts[code]) != "overall"]
     if name in (roles.variant, roles.run):
-        totals = [at for at in totals if _sums_up(frame, roles, codes == at, ~np.isin(codes, totals))]
+        totals = [code for code in totals if _sums_up(frame, roles, codes == code, ~np.isin(codes, totals))]
     return totals if len(totals) < len(texts) else []
 
 
@@ -240,9 +241,9 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
         roles.notes.append("of several rows for one run, the last one counts")
         roles.edits.keys["repeats"] = "last"
         return frame.with_table(frame.table[~pd.Series(runs).duplicated(keep="last").to_numpy()])
-    if options.step != ROW and (naming := roles.run or roles.variant):
+    if options.step != ROW and (name_column := roles.run or roles.variant):
         if not roles.seed and (position > 0).mean() < 0.2:
-            return _with_numbered_names(frame, roles, naming, position)
+            return _with_numbered_names(frame, roles, name_column, position)
         if position.max() + 1 < _MANY:
             raise _ambiguous_rows(frame, roles, position)
     if options.step != ROW and count(frame.groups((roles.variant, roles.seed, roles.run))) > 1:
@@ -254,12 +255,15 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
     return frame
 
 
-def _with_numbered_names(frame: Frame, roles: Roles, naming: str, position: Ints) -> Frame:
-    roles.notes.append(f"a {naming} that comes again counts as another variant, with a number")
-    twice = frame.table[naming].iloc[int(position.argmax())]
-    roles.doubts.append(f"{frame.source} has several rows for the {naming} {twice}. Which one counts?")
-    names = [f"{name} ({at + 1})" if at else name for name, at in zip(frame.table[naming], position, strict=True)]
-    return frame.with_table(frame.table.assign(**{naming: names}))
+def _with_numbered_names(frame: Frame, roles: Roles, name_column: str, position: Ints) -> Frame:
+    roles.notes.append(f"a {name_column} that comes again counts as another variant, with a number")
+    duplicate = frame.table[name_column].iloc[int(position.argmax())]
+    roles.doubts.append(f"{frame.source} has several rows for the {name_column} {duplicate}. Which one counts?")
+    names = [
+        f"{name} ({index + 1})" if index else name
+        for name, index in zip(frame.table[name_column], position, strict=True)
+    ]
+    return frame.with_table(frame.table.assign(**{name_column: names}))
 
 
 def _ambiguous_rows(frame: Frame, roles: Roles, position: Ints) -> ConfigError:
@@ -273,8 +277,8 @@ def _ambiguous_rows(frame: Frame, roles: Roles, position: Ints) -> ConfigError:
 
 def _are_repeats(frame: Frame, roles: Roles, position: Ints) -> bool:
     """Whether a few rows of a variant are its runs. A single second row among many variants may be a correction."""
-    naming = roles.variant or roles.run
-    if naming is None or roles.seed or len(frame.distinct(naming)) < 2 or is_of_training(frame):
+    name_column = roles.variant or roles.run
+    if name_column is None or roles.seed or len(frame.distinct(name_column)) < 2 or is_of_training(frame):
         return False
     return bool(position.max() + 1 < _MANY and (position.max() > 1 or (position > 0).mean() >= 0.2))
 
@@ -291,11 +295,11 @@ def _count_through_epochs(frame: Frame, roles: Roles) -> None:
     for rows in rows_by(frame.groups(roles.identity)):
         if (np.diff(epochs[rows]) < 0).any():  # several passes over the batch of one step
             return
-        for at in np.flatnonzero((np.diff(epochs[rows]) > 0) & (np.diff(roles.steps[rows]) < 0)) + 1:
-            earlier_steps = roles.steps[rows[at - 1]]
-            if roles.steps[rows[at]] == 0:
+        for index in np.flatnonzero((np.diff(epochs[rows]) > 0) & (np.diff(roles.steps[rows]) < 0)) + 1:
+            earlier_steps = roles.steps[rows[index - 1]]
+            if roles.steps[rows[index]] == 0:
                 earlier_steps += 1
-            steps[rows[at:]] += earlier_steps
+            steps[rows[index:]] += earlier_steps
     roles.steps = steps
     roles.notes.append(f"{roles.step} starts again in each {epoch}, so steps are counted through")
     roles.edits.keys["step"] = ROW
@@ -318,21 +322,24 @@ class _Splitter:
         self.settings = [name for name in frame.names if name not in skipped and name_key(name) not in NOT_LOGGED]
         self.settings = [name for name in self.settings if name not in self.values]
 
-    def pieces(self) -> Iterator[Piece]:
+    def iter_pieces(self) -> Iterator[Piece]:
         frame, roles = self.frame, self.roles
         stepless = np.ones(len(frame), np.bool_) if roles.steps is None else np.isnan(roles.steps)
         for rows in rows_by(frame.groups(roles.identity)):
-            stepped, others = rows[~stepless[rows]], rows[stepless[rows]]
-            first = self._piece(stepped, True) if len(stepped) else None
-            if first is not None and len(others):
-                others = self._final_rows(others, first)
-            final = self._piece(others, False) if len(others) else None
-            yield from filter(None, (first, final if first is None or (final and final.run.metrics) else None))
+            stepped, final_rows = rows[~stepless[rows]], rows[stepless[rows]]
+            curves = self._build_piece(stepped, True) if len(stepped) else None
+            if curves is not None and len(final_rows):
+                final_rows = self._select_final_rows(final_rows, curves)
+            final = self._build_piece(final_rows, False) if len(final_rows) else None
+            if curves is not None:
+                yield curves
+            if final is not None and (curves is None or final.run.metrics):
+                yield final
 
-    def _final_rows(self, rows: Ints, curves: Piece) -> Ints:
+    def _select_final_rows(self, rows: Ints, curves: Piece) -> Ints:
         """Those rows without a step that are the final result of a run that has steps."""
         filled = [rows[~np.isnan(column[rows])] for column in self.values.values()]
-        metrics, step = self._filled(rows), self.roles.step
+        metrics, step = self._list_filled_metrics(rows), self.roles.step
         has_step_name = step is not None and bool((self.frame.cells(step).codes[rows] >= 0).all())  # such as "final"
         is_new = curves.run.metrics.keys().isdisjoint(filter(is_result, metrics))
         is_final = max(map(len, filled)) <= 1 and (has_step_name or (is_new and any(map(is_result, metrics))))
@@ -342,78 +349,94 @@ class _Splitter:
             return rows
         if any(map(len, filled)):
             self.roles.notes.append("left out rows without a step")
-        if results := [name for name in metrics if is_result(name) and not self._repeats(name, rows, curves)]:
+        if results := [
+            name for name in metrics if is_result(name) and not self._duplicates_curve_values(name, rows, curves)
+        ]:
             self.roles.doubts.append(f"{self.frame.source} has {results[0]} in rows without a step. What are they?")
         return rows[:0]
 
-    def _repeats(self, name: str, rows: Ints, curves: Piece) -> bool:
+    def _duplicates_curve_values(self, name: str, rows: Ints, curves: Piece) -> bool:
         """Whether these rows only have values that the curve has, too."""
         values = self.values[name][rows]
         return name in curves.run.metrics and bool(
             np.isin(values[~np.isnan(values)], curves.run.metrics[name][1]).all()
         )
 
-    def _filled(self, rows: Ints) -> list[str]:
+    def _list_filled_metrics(self, rows: Ints) -> list[str]:
         return [name for name, column in self.values.items() if not np.isnan(column[rows]).all()]
 
-    def _piece(self, rows: Ints, has_steps: bool) -> Piece:
+    def _build_piece(self, rows: Ints, has_steps: bool) -> Piece:
         roles = self.roles
         steps = np.full(len(rows), NO_STEP)
         if has_steps and roles.steps is not None:
             steps = roles.steps[rows].astype(np.int64)
-        places = self._places(rows)
-        series = self._series(rows, steps, places)
+        rows_by_metric = self._group_rows_by_metric(rows)
+        series = self._build_series(rows, steps, rows_by_metric)
         scores: Mapping[str, ByStep] = {}
         if self.problems is not None:
-            series, scores = self.problems.means(series, {name: rows[places.get(name, ...)] for name in series})
-        fixed = {name: text for name in self.settings if (text := self._constant(name, rows)) is not None}
-        split = fixed.get(roles.split or "", "")
+            series, scores = self.problems.compute_means(
+                series, {name: rows[rows_by_metric.get(name, ...)] for name in series}
+            )
+        constants = {name: text for name in self.settings if (text := self._get_constant_value(name, rows)) is not None}
+        split = constants.get(roles.split or "", "")
         if roles.split is not None and self.frame.numbers(roles.split) is not None:  # such as is_eval
             split = "eval" if self.frame.floats(roles.split)[rows[0]] == 1 else "train"
-        variant, seed = fixed.get(roles.variant or ""), fixed.get(roles.seed or "")
-        dimensions = {name: fixed[name] for name in roles.dimensions if name in fixed}
-        piece = Piece(self._run(series, fixed), variant, seed, split, fixed.get(roles.benchmark or "", ""), dimensions)
-        problems = frozenset[str]() if self.problems is None else self.problems.ids(rows, steps)
+        variant, seed = constants.get(roles.variant or ""), constants.get(roles.seed or "")
+        dimensions = {name: constants[name] for name in roles.dimensions if name in constants}
+        piece = Piece(
+            self._build_run(series, constants),
+            variant,
+            seed,
+            split,
+            constants.get(roles.benchmark or "", ""),
+            dimensions,
+        )
+        problems = frozenset[str]() if self.problems is None else self.problems.get_last_step_ids(rows, steps)
         return replace(piece, has_steps=has_steps, problems=problems, scores=scores, is_numbered=roles.is_numbered)
 
-    def _run(self, series: Mapping[str, Series], fixed: Mapping[str, str]) -> LoggedRun:
-        """fixed: the columns that have one value in all of its rows."""
+    def _build_run(self, series: Mapping[str, Series], constants: Mapping[str, str]) -> LoggedRun:
+        """Builds the run of a piece. `constants` are the columns that have one value in all of its rows."""
         metrics, repeated = ordered(series, self.sheet.is_log)
         is_averaged = False
         if repeated:
-            self._note_repeats(series)
+            self._note_repeated_steps(series)
             is_averaged = any(_is_averaged(key, *curve, self.sheet.is_log) for key, curve in series.items())
-        name = fixed.get(self.roles.run or "", "")
-        settings = {**self.sheet.settings, **fixed}
+        name = constants.get(self.roles.run or "", "")
+        settings = {**self.sheet.settings, **constants}
         return LoggedRun(name, self.frame.source, settings, metrics, unused=self.unused, is_averaged=is_averaged)
 
-    def _places(self, rows: Ints) -> dict[str, Ints]:
+    def _group_rows_by_metric(self, rows: Ints) -> dict[str, Ints]:
         """In a table with a row for each value, the positions of each metric among these rows."""
         if self.roles.key is None or self.roles.value is None:
             return {}
         codes, names = self.frame.cells(self.roles.key)
-        named = [(codes[rows[at[0]]], at) for at in rows_by(codes[rows])]
-        return {names[code] if code >= 0 else self.roles.value: at for code, at in named}
+        coded = [(codes[rows[indices[0]]], indices) for indices in rows_by(codes[rows])]
+        return {names[code] if code >= 0 else self.roles.value: indices for code, indices in coded}
 
-    def _series(self, rows: Ints, steps: Ints, places: Mapping[str, Ints]) -> dict[str, Series]:
-        if places and self.roles.value is not None:
-            return {name: (steps[at], self.values[self.roles.value][rows[at]]) for name, at in places.items()}
+    def _build_series(self, rows: Ints, steps: Ints, rows_by_metric: Mapping[str, Ints]) -> dict[str, Series]:
+        if rows_by_metric and self.roles.value is not None:
+            return {
+                name: (steps[indices], self.values[self.roles.value][rows[indices]])
+                for name, indices in rows_by_metric.items()
+            }
         series = {}
         part = slice(rows[0], rows[-1] + 1) if rows[-1] - rows[0] == len(rows) - 1 else rows  # a slice needs no copy
         for name, column in self.values.items():
             values = column[part]
-            logged = self._logged(name, rows) if np.isnan(values).any() and not self.roles.has_problems else None
+            logged = (
+                self._mask_rows_with_key(name, rows) if np.isnan(values).any() and not self.roles.has_problems else None
+            )
             series[name] = (steps, values) if logged is None else (steps[logged], values[logged])
         return series
 
-    def _logged(self, name: str, rows: Ints) -> Mask | None:
+    def _mask_rows_with_key(self, name: str, rows: Ints) -> Mask | None:
         """Which rows of a log have this key. NaN in such a row may mean that training has broken down."""
         lines = self.sheet.rows
         if isinstance(lines, pd.DataFrame) or not self.sheet.is_log or not VITAL.fullmatch(name):
             return None
         return np.array([name in lines[number - 1] for number in self.frame.table.index[rows]])
 
-    def _note_repeats(self, series: Mapping[str, Series]) -> None:
+    def _note_repeated_steps(self, series: Mapping[str, Series]) -> None:
         for steps, values in series.values():
             logged = steps[~np.isnan(values)]
             if len(np.unique(logged)) < len(logged):
@@ -422,7 +445,7 @@ class _Splitter:
                 if (np.diff(logged) < 0).any() or not has_several_per_step(logged):
                     self.roles.notes.append(Repair.RESTARTED if _starts_again(logged) else Repair.RESUMED)
 
-    def _constant(self, name: str, rows: Ints) -> str | None:
+    def _get_constant_value(self, name: str, rows: Ints) -> str | None:
         """The value of a column if it is the same in all rows of a piece; otherwise None."""
         codes, texts = self.frame.cells(name)
         filled = codes[rows]
@@ -472,7 +495,7 @@ class _ProblemRows:
         self._ids = np.array(list(map(text_id, texts)) if is_text else texts, object)
         self._other_ids = _other_ids(frame, self._codes) if is_text else None
 
-    def means(
+    def compute_means(
         self, series: Mapping[str, Series], rows: Mapping[str, Ints]
     ) -> tuple[dict[str, Series], dict[str, ByStep]]:
         """For each metric and step, the mean over problems, and each problem's score: the mean over its responses.
@@ -481,13 +504,13 @@ class _ProblemRows:
         """
         roles, metrics, rows = self._roles, dict(series), dict(rows)
         counts = {name_key(name): name for name in series}
-        right = next((counts[key] for key in ("n_correct", "num_correct") if key in counts), None)
+        correct = next((counts[key] for key in ("n_correct", "num_correct") if key in counts), None)
         total = next((counts[key] for key in ("n_samples", "num_samples", "n", "k") if key in counts), None)
-        if right and total and "accuracy" not in counts:
+        if correct and total and "accuracy" not in counts:
             with np.errstate(invalid="ignore", divide="ignore"):
-                metrics["accuracy"] = series[right][0], series[right][1] / series[total][1]
-            rows["accuracy"] = rows[right]
-            roles.edits.formulas["accuracy"] = f"{right} / {total}"
+                metrics["accuracy"] = series[correct][0], series[correct][1] / series[total][1]
+            rows["accuracy"] = rows[correct]
+            roles.edits.formulas["accuracy"] = f"{correct} / {total}"
         is_long = roles.key is not None or roles.problem is None
         lacking = [name for name, (_, values) in series.items() if is_result(name) and 0 < np.isnan(values).mean() < 1]
         roles.notes.append(f"values are means over {'rows' if is_long else f'problems ({roles.problem})'}")
@@ -496,9 +519,9 @@ class _ProblemRows:
             name: _mean(steps, None if is_long else self._codes[rows[name]], values)
             for name, (steps, values) in metrics.items()
         }
-        return means, {name: self._scores(rows[name], *logged) for name, logged in metrics.items()}
+        return means, {name: self._compute_problem_scores(rows[name], *logged) for name, logged in metrics.items()}
 
-    def ids(self, rows: Ints, steps: Ints) -> frozenset[str]:
+    def get_last_step_ids(self, rows: Ints, steps: Ints) -> frozenset[str]:
         """The problems of the last step, to check that runs have the same ones."""
         last = rows[steps == steps.max()]
         if self._roles.problem is None:
@@ -506,22 +529,22 @@ class _ProblemRows:
         codes, texts = self._frame.cells(self._roles.problem)
         return frozenset(texts[code][-LONGEST:] for code in np.unique(codes[last]) if code >= 0)
 
-    def _scores(self, rows: Ints, steps: Ints, values: Floats) -> ByStep:
+    def _compute_problem_scores(self, rows: Ints, steps: Ints, values: Floats) -> ByStep:
         by_step: dict[int | None, Scores] = {}
-        for at in rows_by(steps):
-            step = int(steps[at[0]])
-            codes = self._codes[rows[at]]
-            has_value = ~np.isnan(values[at])
+        for indices in rows_by(steps):
+            step = int(steps[indices[0]])
+            codes = self._codes[rows[indices]]
+            has_value = ~np.isnan(values[indices])
             if not has_value.any():
                 continue
-            results = values[at][has_value]
+            results = values[indices][has_value]
             if (codes < 0).any():
-                by_step[step] = Scores(np.array(position_ids(len(at)), object)[has_value], results)
+                by_step[step] = Scores(np.array(position_ids(len(indices)), object)[has_value], results)
             else:
-                places, problems = pd.factorize(codes[has_value])
-                responses = np.bincount(places)
+                problem_codes, problems = pd.factorize(codes[has_value])
+                responses = np.bincount(problem_codes)
                 other_ids = None if self._other_ids is None else self._other_ids[problems]
-                means = np.bincount(places, results) / responses
+                means = np.bincount(problem_codes, results) / responses
                 by_step[step] = Scores(self._ids[problems], means, responses, other_ids)
         return by_step
 
@@ -535,7 +558,7 @@ def _can_name_problems(frame: Frame, name: str, form: re.Pattern[str]) -> bool:
 
 def _other_ids(frame: Frame, problems: Ints) -> Ids | None:
     """The id of each problem, if a column has exactly one for each."""
-    for name in filter(None, (frame.first((usual,)) for usual in NUMBERED)):
+    for name in filter(None, (frame.first((alias,)) for alias in NUMBERED)):
         codes, texts = frame.cells(name)
         is_complete = min(codes.min(), problems.min()) >= 0
         if is_complete and len(texts) == count(problems) == count(frame.groups([name], problems)):

@@ -37,7 +37,7 @@ def read_printed(file: Path, only_results: bool = False) -> list[Sheet]:
     if len(rows) > 1:
         return [Sheet(rows, file, is_log=True), *sheets]
     counted = [
-        Sheet([{"step": at, name: value} for at, value in enumerate(values, 1)], file, part=name, is_counted=True)
+        Sheet([{"step": step, name: value} for step, value in enumerate(values, 1)], file, part=name, is_counted=True)
         for name, values in results.items()
         if len(values) > 1
     ]
@@ -70,6 +70,6 @@ def _lines(file: Path) -> Iterator[str]:
 
 
 def _pairs(line: str) -> dict[str, float]:
-    """``acc: 25%`` and ``correct=1/4`` are both 0.25."""
+    """Parses the values of a line by name. ``acc: 25%`` and ``correct=1/4`` both give 0.25."""
     matches = _PAIR.findall(line)
     return {name: float(text) / (100 if unit == "%" else int(unit[1:] or 1)) for name, text, unit in matches}

@@ -31,7 +31,7 @@ _BLOCK, _OVERLAP = 2**22, 2**15
 
 
 def _encoding(start: bytes) -> str:
-    """PowerShell redirects output as UTF-16."""
+    """Detects UTF-16, which PowerShell uses for redirected output. Everything else is UTF-8."""
     return "utf-16" if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig"
 
 
@@ -81,8 +81,8 @@ def _sheet(file: Path) -> Sheet:
         elif "loss_agg_mode" in line and (match := _AGGREGATION.search(line)):
             settings.setdefault("loss_agg_mode", match[1])
         elif not logged:
-            printed.add(line)
-    logged, is_counted = (logged, False) if logged else printed.logged()
+            printed.parse_line(line)
+    logged, is_counted = (logged, False) if logged else printed.assign_steps()
     return Sheet(by_step(logged), file, settings=settings, is_log=True, is_counted=is_counted)
 
 

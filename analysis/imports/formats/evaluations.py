@@ -109,9 +109,9 @@ def _sheets(result: Evaluation, path: Path, accuracies: Sequence[str]) -> list[S
     values = dict(result.totals) or means
     by_problem = [key for key in values if key in means and math.isclose(means[key], values[key], abs_tol=1e-6)]
     main = next((key for key in ("accuracy", *accuracies) if 0 <= values.get(key, -1) <= 1), None)
-    named = {"accuracy": main} if main is not None and "accuracy" not in values else {}
-    settings = {f"{key}.{result.benchmark}": text for key, text in (named | dict(result.settings)).items()}
-    columns = named | {key: key for key in values}
+    aliases = {"accuracy": main} if main is not None and "accuracy" not in values else {}
+    settings = {f"{key}.{result.benchmark}": text for key, text in (aliases | dict(result.settings)).items()}
+    columns = aliases | {key: key for key in values}
     sheets = []
     if total := {name: values[key] for name, key in columns.items() if key not in by_problem}:
         row = {"benchmark": result.benchmark, **total}
@@ -139,18 +139,20 @@ def _means(responses: Sequence[Row]) -> dict[str, float]:
 def _run_paths(runs: Collection[tuple[Path, str]]) -> dict[tuple[Path, str], Path]:
     """The path that names each run. It has the model's name unless the places alone tell all models apart."""
     split = {model: _model_and_step(model) for _, model in runs}
-    places = {place for place, _ in runs}
-    is_needed = len(places) == 1 or len({(place, split[model][0]) for place, model in runs}) > len(places)
+    output_paths = {output_path for output_path, _ in runs}
+    needs_model_name = len(output_paths) == 1 or len(
+        {(output_path, split[model][0]) for output_path, model in runs}
+    ) > len(output_paths)
     names = _short_names({parts for parts, _ in split.values()})
     paths = {}
-    for place, model in runs:
+    for output_path, model in runs:
         parts, step = split[model]
-        path = place
-        if is_needed:
+        path = output_path
+        if needs_model_name:
             path = path.joinpath(*names[parts])
-        if step and step not in place.parts:
+        if step and step not in output_path.parts:
             path /= step
-        paths[place, model] = path
+        paths[output_path, model] = path
     return paths
 
 
@@ -170,7 +172,7 @@ def _short_names(models: Collection[tuple[str, ...]]) -> dict[tuple[str, ...], t
     for parts in models:
         neighbours = [other for other in models if other[:1] == parts[:1]]
         shared = shared_length(neighbours)
-        last = max((place for place, part in enumerate(parts) if not _SEED.fullmatch(part)), default=0)
+        last = max((index for index, part in enumerate(parts) if not _SEED.fullmatch(part)), default=0)
         names[parts] = parts[min(shared, last) :]
     counts = Counter(names.values())
     return {parts: name if counts[name] == 1 else parts for parts, name in names.items()}

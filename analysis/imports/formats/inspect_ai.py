@@ -75,7 +75,7 @@ def _member(file: Path, archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> by
 
 
 def _evaluation(file: Path, log: Row) -> Evaluation:
-    about, results = mapping(log.get("eval")), mapping(log.get("results"))
+    metadata, results = mapping(log.get("eval")), mapping(log.get("results"))
     totals: dict[str, float] = {}
     accuracies = []
     for score in _listed(results.get("scores")):
@@ -93,17 +93,17 @@ def _evaluation(file: Path, log: Row) -> Evaluation:
         for sample in _listed(log.get("samples"))
         if (values := _scores(mapping(sample.get("scores"))))
     ]
-    model = mapping(about.get("model_args")).get("model_path") or str(about.get("model", "")).partition("/")[2]
-    config = mapping(about.get("config"))
+    model = mapping(metadata.get("model_args")).get("model_path") or str(metadata.get("model", "")).partition("/")[2]
+    config = mapping(metadata.get("config"))
     settings = {key: str(config[key]) for key in ("epochs", "limit") if config.get(key) is not None}
-    benchmark = str(about.get("task")).rpartition("/")[2]
-    place, time = place_of(file, file.parent), _time(about, file)
-    return Evaluation(file, place, str(model), time, benchmark, totals, accuracies, rows, [file], settings)
+    benchmark = str(metadata.get("task")).rpartition("/")[2]
+    output_path, time = place_of(file, file.parent), _time(metadata, file)
+    return Evaluation(file, output_path, str(model), time, benchmark, totals, accuracies, rows, [file], settings)
 
 
-def _time(about: Row, file: Path) -> str:
+def _time(metadata: Row, file: Path) -> str:
     try:
-        return datetime.fromisoformat(str(about.get("created"))).astimezone(UTC).isoformat()
+        return datetime.fromisoformat(str(metadata.get("created"))).astimezone(UTC).isoformat()
     except (ValueError, OverflowError):
         return time_of(file)
 

@@ -14,14 +14,14 @@ Row = dict[str, Any]
 Unused = dict[Path, str]  # for each file that a format does not use, or uses only in part, the reason
 
 
-def json_of(content: bytes, where: object) -> Any:
-    """Parses JSON. Raises `ConfigError`, which names `where`."""
+def json_of(content: bytes, location: object) -> Any:
+    """Parses JSON. Raises `ConfigError`, which names `location`."""
     try:
         return parsed_json(content)
     except LimitError as error:
-        raise LimitError(f"{where}: {error}") from None
+        raise LimitError(f"{location}: {error}") from None
     except ValueError:
-        raise ConfigError(f"{where} is not valid JSON: copy the file again, or remove it") from None
+        raise ConfigError(f"{location} is not valid JSON: copy the file again, or remove it") from None
 
 
 def object_in(file: Path) -> Row:
@@ -34,19 +34,19 @@ def objects_in(file: Path) -> Iterator[Row]:
     for number, line in enumerate(lines_of(file), 1):
         if not line.strip():
             continue
-        where = f"{file}: line {number}"
+        location = f"{file}: line {number}"
         try:
-            content = json_of(line, where)
+            content = json_of(line, location)
         except ConfigError as error:
             if number == 1 or line.endswith(b"\n") or isinstance(error, LimitError):
                 raise
             return
-        yield _object(content, where)
+        yield _object(content, location)
 
 
-def _object(content: object, where: object) -> Row:
+def _object(content: object, location: object) -> Row:
     if not isinstance(content, dict):
-        raise ConfigError(f"{where} is not a JSON object: copy the file again, or remove it")
+        raise ConfigError(f"{location} is not a JSON object: copy the file again, or remove it")
     return content
 
 
@@ -98,10 +98,10 @@ def logs_of(
     sheets, unused = [], Unused()
     for file in files:
         logged = [(whole(row.get(step)), metrics(row)) for row in objects_in(file)]
-        if rows := by_step((at, values) for at, values in logged if at is not None):
+        if rows := by_step((row_step, values) for row_step, values in logged if row_step is not None):
             sheets.append(Sheet(rows, file, file.parent, settings(file.parent), is_log=True))
-        if stepless := sum(at is None for at, _ in logged):
-            unused[file] = f"lines without a step are left out: {stepless}"
+        if num_stepless := sum(row_step is None for row_step, _ in logged):
+            unused[file] = f"lines without a step are left out: {num_stepless}"
         elif not rows:
             unused[file] = Skip.NO_METRICS
     return sheets, unused

@@ -29,14 +29,14 @@ def _recognises(file: Path, start: bytes) -> bool:
 def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     details: dict[tuple[Path, str], dict[str, Path]] = defaultdict(dict)
     for file in files:
-        if named := _DETAILS.fullmatch(file.name):
-            details[_origin(file)[0], time_of(file)][named["task"]] = file
+        if match := _DETAILS.fullmatch(file.name):
+            details[_origin(file)[0], time_of(file)][match["task"]] = file
     result_files = [file for file in files if not _DETAILS.fullmatch(file.name)]
     evaluations = [result for file in result_files for result in _evaluations(file, details)]
-    taken = {file for result in evaluations for file in result.response_files}
+    used_files = {file for result in evaluations for file in result.response_files}
     for (_, time), tasks in details.items():
         for key, file in tasks.items():
-            if file not in taken:
+            if file not in used_files:
                 rows = _responses(file, "")
                 names = accuracies_in(dict.fromkeys(name for row in rows for name in row))
                 evaluations.append(Evaluation(file, *_origin(file), time, _task(key)[0], {}, names, rows, [file]))
@@ -46,7 +46,7 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
 def _origin(file: Path) -> tuple[Path, str]:
     """The output folder and the model of ``OUTPUT/details/MODEL/TIME/details_*.parquet``."""
     folder = file.parent.parent if re.fullmatch(TIME, file.parent.name) else file.parent
-    top = next((above for above in (folder, *folder.parents) if above.name == "details"), None)
+    top = next((parent for parent in (folder, *folder.parents) if parent.name == "details"), None)
     return (folder, "") if top is None else (top.parent, folder.relative_to(top).as_posix())
 
 
@@ -61,9 +61,9 @@ def _evaluations(file: Path, details: Mapping[tuple[Path, str], Mapping[str, Pat
     content = object_in(file)
     model = str(mapping(content.get("config_general")).get("model_name") or "")
     folder = file.parent
-    added = ("results", *Path(model.strip("/")).parts)
-    if folder.parts[-len(added) :] == added:
-        folder = folder.parents[len(added) - 1]
+    tool_folders = ("results", *Path(model.strip("/")).parts)
+    if folder.parts[-len(tool_folders) :] == tool_folders:
+        folder = folder.parents[len(tool_folders) - 1]
     results = {key: mapping(row) for key, row in mapping(content.get("results")).items() if key != "all"}
     members: dict[str, list[str]] = defaultdict(list)
     for key in results:
@@ -73,7 +73,7 @@ def _evaluations(file: Path, details: Mapping[tuple[Path, str], Mapping[str, Pat
             subtasks.append(key)
     names = {key: _task(key)[0].removesuffix(_AVERAGE) for key in members}
     counts = Counter(names.values())
-    place = place_of(file, folder)
+    output_path = place_of(file, folder)
     time = time_of(file)
     detail_files = details.get((folder, time), {})
     for key, tasks in members.items():
@@ -89,7 +89,7 @@ def _evaluations(file: Path, details: Mapping[tuple[Path, str], Mapping[str, Pat
         if _AVERAGE in key:
             settings["subtasks"] = str(len(tasks))
         accuracies = accuracies_in(totals)
-        yield Evaluation(file, place, model, time, name, totals, accuracies, rows, list(used.values()), settings)
+        yield Evaluation(file, output_path, model, time, name, totals, accuracies, rows, list(used.values()), settings)
 
 
 def _responses(file: Path, prefix: str) -> list[Row]:
@@ -97,16 +97,16 @@ def _responses(file: Path, prefix: str) -> list[Row]:
     try:
         opened = parquet.ParquetFile(file)
         columns = ["doc.id", "metric"] if "metric" in opened.schema_arrow.names else ["example", "metrics"]
-        about = opened.metadata
-        size = sum(about.row_group(group).total_byte_size for group in range(about.num_row_groups))
-        if size > limits.UNPACKED_BYTES or about.num_rows > limits.VALUES:
+        metadata = opened.metadata
+        size = sum(metadata.row_group(group).total_byte_size for group in range(metadata.num_row_groups))
+        if size > limits.UNPACKED_BYTES or metadata.num_rows > limits.VALUES:
             raise limits.LimitError(f"{file} unpacks to more than the limit of {limits.UNPACKED_BYTES >> 30} GiB")
         lines = opened.read(columns).to_pylist()
     except (pa.ArrowException, OSError):
         raise ConfigError(f"{file} is not a valid Parquet file: copy it again, or remove it") from None
     rows = []
-    for place, line in enumerate(lines):
-        problem = text_id(line["example"]) if "example" in line else mapping(line.get("doc")).get("id") or place
+    for index, line in enumerate(lines):
+        problem = text_id(line["example"]) if "example" in line else mapping(line.get("doc")).get("id") or index
         if values := numbers(mapping(line.get(columns[1]))):
             rows.append(values | {"problem": f"{prefix}{problem}"})
     return rows

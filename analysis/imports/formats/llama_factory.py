@@ -24,7 +24,7 @@ def _metrics(row: Row) -> dict[str, float]:
 
 
 def _settings(folder: Path) -> dict[str, str]:
-    """Only the web interface saves the arguments as text."""
+    """Reads the seed from ``training_args.yaml``, which only the web interface saves."""
     file = folder / "training_args.yaml"
     seed = _SEED.search(file.read_bytes()) if file.is_file() else None
     return {"seed": seed[1].decode()} if seed else {}

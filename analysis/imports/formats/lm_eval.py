@@ -32,23 +32,23 @@ def _recognises(file: Path, start: bytes) -> bool:
 def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     samples: dict[tuple[Path, str], dict[str, Path]] = defaultdict(dict)
     for file in files:
-        if named := _SAMPLES.fullmatch(file.name):
-            samples[file.parent, time_of(file)][named["task"]] = file
+        if match := _SAMPLES.fullmatch(file.name):
+            samples[file.parent, time_of(file)][match["task"]] = file
     evaluations: list[Evaluation] = []
     for file in files:
         if not _SAMPLES.fullmatch(file.name):
             evaluations += _evaluations(file, samples[file.parent, time_of(file)])
-    taken = {file for result in evaluations for file in result.response_files}
+    used_files = {file for result in evaluations for file in result.response_files}
     in_subfolders = [result for result in evaluations if result.place in result.file.parents[1:]]
     neighbours = {result.file.parent: (result.place, result.model) for result in in_subfolders}
     for (folder, time), tasks in samples.items():
         by_folder = (folder.parent, folder.name.replace("__", "/")) if "__" in folder.name else (folder, "")
         for task, file in tasks.items():
-            if file not in taken:
+            if file not in used_files:
                 rows = _responses(file, "", [])
                 names = accuracies_in(dict.fromkeys(key for row in rows for key in row))
-                place, model = neighbours.get(folder, by_folder)
-                evaluations.append(Evaluation(file, place, model, time, task, {}, names, rows, [file]))
+                output_path, model = neighbours.get(folder, by_folder)
+                evaluations.append(Evaluation(file, output_path, model, time, task, {}, names, rows, [file]))
     return sheets_of(evaluations, files)
 
 
@@ -56,15 +56,15 @@ def _evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Evaluation
     """One for each task or group. A group with its own result replaces its subtasks."""
     content = object_in(file)
     results = {task: _totals(mapping(row)) for task, row in mapping(content.get("results")).items()}
-    below = _subtasks(content, file)
-    covered = {task for group, tasks in below.items() if results.get(group) for task in tasks}
-    is_added = file.parent.name == content.get("model_name_sanitized")
-    place = place_of(file, file.parent.parent if is_added else file.parent)
+    subtasks = _subtasks(content, file)
+    covered = {task for group, tasks in subtasks.items() if results.get(group) for task in tasks}
+    has_model_folder = file.parent.name == content.get("model_name_sanitized")
+    output_path = place_of(file, file.parent.parent if has_model_folder else file.parent)
     model, time = _model(content), time_of(file)
     for name, totals in results.items():
         if name in covered or not totals:
             continue
-        tasks = [task for task in below.get(name) or [name] if not below.get(task)]
+        tasks = [task for task in subtasks.get(name) or [name] if not subtasks.get(task)]
         used = {task: samples[task] for task in tasks if task in samples}
         rows = [
             row
@@ -74,12 +74,12 @@ def _evaluations(file: Path, samples: Mapping[str, Path]) -> Iterator[Evaluation
         setup = {
             "shots": mapping(content.get("n-shot")).get(name),
             "limit": mapping(content.get("config")).get("limit"),
-            "subtasks": len(tasks) if below.get(name) else None,
+            "subtasks": len(tasks) if subtasks.get(name) else None,
             **_setup(content, name),
         }
         settings = {key: str(value) for key, value in setup.items() if value is not None}
         accuracies = accuracies_in(totals)
-        yield Evaluation(file, place, model, time, name, totals, accuracies, rows, list(used.values()), settings)
+        yield Evaluation(file, output_path, model, time, name, totals, accuracies, rows, list(used.values()), settings)
 
 
 def _setup(content: Row, task: str) -> dict[str, object]:
@@ -114,7 +114,7 @@ def _name(metric: str, answer_filter: str) -> str:
 def _subtasks(content: Row, file: Path) -> dict[str, list[str]]:
     """All tasks and groups below each group, at any depth."""
     groups = {name: tasks for name, tasks in mapping(content.get("group_subtasks")).items() if isinstance(tasks, list)}
-    below = {}
+    subtasks = {}
     for name, children in groups.items():
         visited, waiting = {}, [str(child) for child in children]
         for task in waiting:
@@ -123,8 +123,8 @@ def _subtasks(content: Row, file: Path) -> dict[str, list[str]]:
             if task not in visited:
                 visited[task] = True
                 waiting += map(str, groups.get(task, ()))
-        below[name] = list(visited)
-    return below
+        subtasks[name] = list(visited)
+    return subtasks
 
 
 def _model(content: Row) -> str:
@@ -135,8 +135,8 @@ def _model(content: Row) -> str:
 
 
 def _filters(content: Row, task: str) -> list[str]:
-    listed = mapping(mapping(content.get("configs")).get(task)).get("filter_list")
-    return [str(mapping(item).get("name")) for item in listed] if isinstance(listed, list) else []
+    filters = mapping(mapping(content.get("configs")).get(task)).get("filter_list")
+    return [str(mapping(item).get("name")) for item in filters] if isinstance(filters, list) else []
 
 
 def _responses(file: Path, prefix: str, filters: Sequence[str]) -> list[Row]:
@@ -145,17 +145,17 @@ def _responses(file: Path, prefix: str, filters: Sequence[str]) -> list[Row]:
     seen: Counter[str] = Counter()
     for line in objects_in(file):
         problem = f"{prefix}{line.get('doc_id')}"
-        place = seen[problem]
+        index = seen[problem]
         seen[problem] += 1
-        if place < len(filters):
-            by_order = filters[place]
-        elif place > 0:
-            by_order = f"filter_{place + 1}"
+        if index < len(filters):
+            default_filter = filters[index]
+        elif index > 0:
+            default_filter = f"filter_{index + 1}"
         else:
-            by_order = "none"
+            default_filter = "none"
         values = numbers(line, without=("doc_id", "target"))
         row = rows.setdefault(problem, {"problem": problem})
-        row |= {_name(key, str(line.get("filter", by_order))): value for key, value in values.items()}
+        row |= {_name(key, str(line.get("filter", default_filter))): value for key, value in values.items()}
     return list(rows.values())
 
 

@@ -27,19 +27,19 @@ def read_markdown(file: Path) -> list[Sheet]:
     blocks = [list(block) for is_row, block in groupby(lines, lambda line: "|" in line[1]) if is_row]
     headings = {number: text.strip("# *") for number, text in lines if text.startswith("#")}
     tables = [block for block in blocks if len(block) > 2 and _RULE.fullmatch(block[1][1])]
-    heads = [_cells(block[0][1]) for block in tables]
+    headers = [_cells(block[0][1]) for block in tables]
     sheets = []
-    for at, (block, head) in enumerate(zip(tables, heads, strict=True), 1):
-        above = [text for number, text in headings.items() if number < block[0][0]]
-        named_by = named_part(file, above[-1]) if above and heads.count(head) > 1 else None
-        sheets.append(Sheet(_frame(head, block[2:]), file, named_by, part=str(at) if len(tables) > 1 else ""))
+    for index, (block, header) in enumerate(zip(tables, headers, strict=True), 1):
+        earlier_headings = [text for number, text in headings.items() if number < block[0][0]]
+        named_by = named_part(file, earlier_headings[-1]) if earlier_headings and headers.count(header) > 1 else None
+        sheets.append(Sheet(_frame(header, block[2:]), file, named_by, part=str(index) if len(tables) > 1 else ""))
     return sheets
 
 
-def _frame(head: Sequence[str], lines: Sequence[tuple[int, str]]) -> pd.DataFrame:
-    """An empty first cell repeats the one above. A row with only a first cell is the title of the rows below."""
-    names = [name or "name" for name in head]
-    names = [name if name not in names[:at] else f"{name} {at + 1}" for at, name in enumerate(names)]
+def _frame(header: Sequence[str], lines: Sequence[tuple[int, str]]) -> pd.DataFrame:
+    """Parses a table. An empty first cell repeats the one above; a row with only a first cell is a section title."""
+    names = [name or "name" for name in header]
+    names = [name if name not in names[:index] else f"{name} {index + 1}" for index, name in enumerate(names)]
     rows: dict[int, dict[str, str | None]] = {}
     first, section = None, dict[str, str | None]()
     for number, text in lines:

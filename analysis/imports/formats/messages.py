@@ -69,13 +69,13 @@ def _message_class(root: str, name: str, messages: Mapping[str, Fields]) -> Any:
     package = f"{_PACKAGE}.{name}"
     file = descriptor_pb2.FileDescriptorProto(name=f"{package}.proto", package=package, syntax="proto2")
     for title, fields in messages.items():
-        described = file.message_type.add(name=title)
-        for field, (number, kind) in fields.items():
-            made = described.field.add(name=field, number=number, label=3 if kind.startswith("*") else 1)
-            kind = kind.removeprefix("*")
-            made.type = _KINDS.get(kind, descriptor_pb2.FieldDescriptorProto.TYPE_MESSAGE)
-            if kind not in _KINDS:
-                made.type_name = f".{package}.{kind}"
+        message = file.message_type.add(name=title)
+        for field, (number, type_name) in fields.items():
+            descriptor = message.field.add(name=field, number=number, label=3 if type_name.startswith("*") else 1)
+            type_name = type_name.removeprefix("*")
+            descriptor.type = _KINDS.get(type_name, descriptor_pb2.FieldDescriptorProto.TYPE_MESSAGE)
+            if type_name not in _KINDS:
+                descriptor.type_name = f".{package}.{type_name}"
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     return message_factory.GetMessageClass(pool.FindMessageTypeByName(f"{package}.{root}"))

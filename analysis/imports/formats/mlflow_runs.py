@@ -38,14 +38,18 @@ def read_database(file: Path, experiment: str | None) -> list[LoggedRun]:
     """The runs of an experiment in a SQLite file. Raises `ConfigError` if it is not a database of MLflow."""
     try:
         with closing(sqlite3.connect(f"{file.resolve().as_uri()}?mode=ro", uri=True)) as database:
-            ask = database.execute
-            ids = dict(ask("SELECT name, experiment_id FROM experiments WHERE lifecycle_stage = 'active'").fetchall())
-            filled = {number for (number,) in ask("SELECT DISTINCT experiment_id FROM runs")}
-            chosen = ids[_experiment([name for name in ids if ids[name] in filled], experiment, str(file))]
-            stored, runs = ask(_RUNS, (chosen,)).fetchall(), {}
-            params, tags = (_by_run(ask(f"SELECT run_uuid, key, value FROM {table}")) for table in ("params", "tags"))
+            execute = database.execute
+            ids = dict(
+                execute("SELECT name, experiment_id FROM experiments WHERE lifecycle_stage = 'active'").fetchall()
+            )
+            non_empty = {number for (number,) in execute("SELECT DISTINCT experiment_id FROM runs")}
+            experiment_id = ids[_experiment([name for name in ids if ids[name] in non_empty], experiment, str(file))]
+            stored, runs = execute(_RUNS, (experiment_id,)).fetchall(), {}
+            params, tags = (
+                _by_run(execute(f"SELECT run_uuid, key, value FROM {table}")) for table in ("params", "tags")
+            )
             for run_id, name, started in stored:
-                rows = ask(_POINTS, (run_id,))
+                rows = execute(_POINTS, (run_id,))
                 runs[run_id] = _run(str(name or run_id), params[run_id], tags[run_id], started, rows, str(file))
             return _with_parent_tag(runs)
     except sqlite3.DatabaseError as error:
@@ -55,10 +59,10 @@ def read_database(file: Path, experiment: str | None) -> list[LoggedRun]:
 def read_folder(folder: Path, experiment: str | None) -> list[LoggedRun]:
     """The runs of an experiment in an ``mlruns`` folder."""
     folders = {str(_meta(meta).get("name")): meta.parent for meta in sorted(folder.glob("*/meta.yaml"))}
-    filled = [name for name, place in folders.items() if any(place.glob("*/metrics"))]
-    place = folders[_experiment(filled, experiment, str(folder))]
+    non_empty = [name for name, experiment_dir in folders.items() if any(experiment_dir.glob("*/metrics"))]
+    experiment_dir = folders[_experiment(non_empty, experiment, str(folder))]
     runs = {}
-    for run in sorted(path.parent for path in place.glob("*/meta.yaml")):
+    for run in sorted(path.parent for path in experiment_dir.glob("*/meta.yaml")):
         meta = _meta(run / "meta.yaml")
         if meta.get("lifecycle_stage") == "deleted":
             continue
@@ -76,10 +80,10 @@ def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
         store = ServerStore(uri)
         store.experiment = _experiment(store.experiments(), experiment, public(uri))
         stored, runs = store.all_runs(), {}
-        for run, points in zip(stored, store.histories(stored, ("*",)), strict=True):
+        for run, history in zip(stored, store.histories(stored, ("*",)), strict=True):
             name = run.tags.get(_RUN_NAME) or run.run_id
             started = int(run.started_ms or 0)
-            runs[run.run_id] = LoggedRun(name, public(uri), dict(run.params), _series(points), started, tags=run.tags)
+            runs[run.run_id] = LoggedRun(name, public(uri), dict(run.params), _series(history), started, tags=run.tags)
         return _with_parent_tag(runs)
 
 
@@ -94,15 +98,15 @@ def _with_parent_tag(runs: Mapping[str, LoggedRun]) -> list[LoggedRun]:
     return marked
 
 
-def _experiment(experiments: Iterable[str], requested: str | None, where: str) -> str:
+def _experiment(experiments: Iterable[str], requested: str | None, source: str) -> str:
     names = sorted(experiments)
     if requested is not None and requested not in names:
         hint = f"{nearest(requested, names)}; it has {', '.join(names)}"
-        raise ConfigError(f"{where} has no experiment {requested!r}{hint}")
+        raise ConfigError(f"{source} has no experiment {requested!r}{hint}")
     if not names:
-        raise ConfigError(f"{where} has no experiment with runs")
+        raise ConfigError(f"{source} has no experiment with runs")
     if requested is None and len(names) > 1:
-        raise ConfigError(f"{where} has {len(names)} experiments: name one with --experiment ({', '.join(names)})")
+        raise ConfigError(f"{source} has {len(names)} experiments: name one with --experiment ({', '.join(names)})")
     return requested or names[0]
 
 
@@ -121,11 +125,11 @@ def _run(
     return LoggedRun(tags.get(_RUN_NAME) or name, source, dict(params), metrics, int(started or 0), repeated, tags)
 
 
-def _series(points: Points) -> dict[str, Series]:
+def _series(history: Points) -> dict[str, Series]:
     metrics = {}
-    for place, key in enumerate(points.keys):
-        chosen = points.key == place
-        metrics[key] = points.step[chosen], points.value[chosen]
+    for index, key in enumerate(history.keys):
+        mask = history.key == index
+        metrics[key] = history.step[mask], history.value[mask]
     return ordered(metrics, is_log=True)[0]
 
 

@@ -21,7 +21,7 @@ def _recognises(file: Path, start: bytes) -> bool:
 
 
 def _metrics(row: Row) -> dict[str, float]:
-    """Both processes log timings with equal names, so the trainer's get a prefix."""
+    """The numbers of a line. The trainer's timings get a prefix, because the orchestrator uses the same names."""
     values = numbers(row, without=("step", "time"))
     return {f"trainer/{key}": value for key, value in values.items()} if "time/forward_backward" in row else values
 

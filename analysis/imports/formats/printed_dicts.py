@@ -44,7 +44,7 @@ class _Bar:
 
 @dataclass(frozen=True)
 class _Dict:
-    """bars: how many came before it. has_erased: it is the first text after an erased bar."""
+    """A dict in a log. `bars` counts the bars before it; `has_erased` marks the first text after an erased bar."""
 
     row: Row
     size: int
@@ -76,7 +76,7 @@ class PrintedDicts:
         self._bars: list[_Bar] = []
         self._erased = self._is_fresh = False
 
-    def add(self, line: str) -> None:
+    def parse_line(self, line: str) -> None:
         if "{'" not in line and "%|" not in line and line.strip(" \r\n\x1b[A"):
             return
         for part in _PARTS.finditer(line):
@@ -91,15 +91,15 @@ class PrintedDicts:
                 self._dicts.append(_Dict(row, len(part["dict"]), len(self._bars), self._is_fresh))
                 self._is_fresh = False
 
-    def logged(self) -> tuple[list[tuple[int, dict[str, float]]], bool]:
+    def assign_steps(self) -> tuple[list[tuple[int, dict[str, float]]], bool]:
         """The metrics with their steps, and whether the dicts had to be counted for lack of steps."""
         if not self._dicts:
             return [], False
-        steps = self._printed_steps() or self._nearest_bars() or self._redrawn_bars()
+        steps = self._steps_from_dicts() or self._steps_from_nearest_bars() or self._steps_from_redrawn_bars()
         rows = [numbers(printed.row, without=BOOKKEEPING) for printed in self._dicts]
-        return list(zip(steps or self._counted(), rows, strict=True)), not steps
+        return list(zip(steps or self._steps_by_counting(), rows, strict=True)), not steps
 
-    def _printed_steps(self) -> list[int]:
+    def _steps_from_dicts(self) -> list[int]:
         """The steps in the dicts; empty if a training step lacks one. An evaluation may use the step before it."""
         steps, latest = [], None
         for printed in self._dicts:
@@ -110,17 +110,17 @@ class PrintedDicts:
             steps.append(latest or 0)
         return [] if latest is None else steps
 
-    def _nearest_bars(self) -> list[int]:
+    def _steps_from_nearest_bars(self) -> list[int]:
         """The steps of the bars next to the dicts. Empty if the output was buffered, or two steps share a bar."""
-        places = [printed.bars if printed.has_erased else printed.bars - 1 for printed in self._dicts]
-        totals = Counter(self._bars[place].total for place in places if 0 <= place < len(self._bars))
+        bar_indices = [printed.bars if printed.has_erased else printed.bars - 1 for printed in self._dicts]
+        totals = Counter(self._bars[bar_index].total for bar_index in bar_indices if 0 <= bar_index < len(self._bars))
         if not totals:
             return []
         total = totals.most_common(1)[0][0]
         steps = []
-        for printed, place in zip(self._dicts, places, strict=True):
-            earlier = range(min(place, len(self._bars) - 1), -1, -1)
-            steps.append(next((self._bars[at].step for at in earlier if self._bars[at].total == total), 0))
+        for printed, bar_index in zip(self._dicts, bar_indices, strict=True):
+            earlier = range(min(bar_index, len(self._bars) - 1), -1, -1)
+            steps.append(next((self._bars[index].step for index in earlier if self._bars[index].total == total), 0))
             if printed.is_training and not steps[-1]:
                 return []
         trained = [step for step, printed in zip(steps, self._dicts, strict=True) if printed.is_training]
@@ -128,15 +128,15 @@ class PrintedDicts:
         is_buffered = any(bar.is_redrawn for bar in self._bars) and not all_erased
         return [] if is_buffered or any(a == b for a, b in pairwise(trained)) else steps
 
-    def _redrawn_bars(self) -> list[int]:
+    def _steps_from_redrawn_bars(self) -> list[int]:
         """The steps at which tqdm wrote text, if each text is one of the dicts. A killed run lacks the last dicts."""
         steps = [bar.step for bar in self._bars if bar.is_redrawn]
         lost = len(steps) - len(self._dicts)
         is_complete = any("train_runtime" in printed.row for printed in self._dicts)
-        most = 0 if is_complete else _BUFFER // max(printed.size for printed in self._dicts)
-        return steps[: len(self._dicts)] if 0 <= lost <= most else []
+        max_lost = 0 if is_complete else _BUFFER // max(printed.size for printed in self._dicts)
+        return steps[: len(self._dicts)] if 0 <= lost <= max_lost else []
 
-    def _counted(self) -> list[int]:
+    def _steps_by_counting(self) -> list[int]:
         steps = []
         step = 0
         for printed in self._dicts:

@@ -39,12 +39,12 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
             sheets.append(Sheet(rows, file, file.parent, _settings(file), is_log=True))
         else:
             starts[file.parent.parent].append((int(version[2]), file, rows))
-    for folder, of_folder in starts.items():
-        runs = _runs([(file, rows) for _, file, rows in sorted(of_folder, key=lambda start: start[:2])], unused)
-        differ = len({_settings_key(run.file, run.settings, ("seed", "data_seed")) for run in runs}) > 1
+    for folder, folder_starts in starts.items():
+        runs = _runs([(file, rows) for _, file, rows in sorted(folder_starts, key=lambda start: start[:2])], unused)
+        settings_differ = len({_settings_key(run.file, run.settings, ("seed", "data_seed")) for run in runs}) > 1
         for run in runs:
             version = _VERSION.fullmatch(run.file.parent.name)
-            sheets.append(replace(run, named_by=folder / version[1] if differ and version else folder))
+            sheets.append(replace(run, named_by=folder / version[1] if settings_differ and version else folder))
     return sheets, unused
 
 
@@ -52,17 +52,17 @@ def _runs(starts: Sequence[tuple[Path, list[Row]]], unused: Unused) -> list[Shee
     """Joins a resumed run. Of attempts with equal arguments, the longest counts, and of those the newest."""
     attempts: dict[object, list[tuple[list[Path], list[Row]]]] = defaultdict(list)
     for file, rows in starts:
-        alike = attempts[_settings_key(file, _settings(file))]
-        if alike and _arguments(file).get("resume_from_checkpoint"):
-            alike[-1] = [*alike[-1][0], file], alike[-1][1] + rows
+        same_settings = attempts[_settings_key(file, _settings(file))]
+        if same_settings and _arguments(file).get("resume_from_checkpoint"):
+            same_settings[-1] = [*same_settings[-1][0], file], same_settings[-1][1] + rows
         else:
-            alike.append(([file], rows))
+            same_settings.append(([file], rows))
     runs = []
-    for alike in attempts.values():
-        files, rows = max(reversed(alike), key=lambda attempt: attempt[1][-1]["step"])
+    for same_settings in attempts.values():
+        files, rows = max(reversed(same_settings), key=lambda attempt: attempt[1][-1]["step"])
         runs.append(Sheet(rows, files[0], None, _settings(files[0]), is_log=True))
         reason = f"another attempt with the same arguments counts: {files[0].parent.name}"
-        unused |= {file: reason for others, _ in alike if others is not files for file in others}
+        unused |= {file: reason for others, _ in same_settings if others is not files for file in others}
     return runs
 
 

@@ -59,8 +59,8 @@ def _read_large(path: Path) -> pd.DataFrame | None:
             return None
     except (pa.ArrowException, OSError, LimitError):  # the other reader reports it with the file's name
         return None
-    numbers = sum(pa.types.is_floating(kind) or pa.types.is_integer(kind) for kind in table.schema.types)
-    if not numbers or "" in table.column_names or len(set(table.column_names)) < table.num_columns:
+    num_numeric = sum(pa.types.is_floating(dtype) or pa.types.is_integer(dtype) for dtype in table.schema.types)
+    if not num_numeric or "" in table.column_names or len(set(table.column_names)) < table.num_columns:
         return None
     frame: pd.DataFrame = table.to_pandas(self_destruct=True, split_blocks=True)
     frame.index = pd.RangeIndex(1, len(frame) + 1)
@@ -99,15 +99,15 @@ def _other_form(file: Path) -> Any:
 
 def _lines(file: Path) -> list[Any]:
     """The objects of all lines. An incomplete last line, as from a killed run, is skipped."""
-    if file.stat().st_size <= LINE_BYTES and (together := _parsed_together(file.read_bytes().splitlines())):
-        return together
+    if file.stat().st_size <= LINE_BYTES and (bulk_rows := _parsed_together(file.read_bytes().splitlines())):
+        return bulk_rows
     rows: list[Any] = []
-    broken = None
+    pending_error = None
     for number, line in enumerate(lines_of(file), 1):
         if line.isspace():
             continue
-        if broken is not None:
-            raise broken
+        if pending_error is not None:
+            raise pending_error
         try:
             rows.append(parsed_json(line))
         except LimitError as error:
@@ -115,7 +115,7 @@ def _lines(file: Path) -> list[Any]:
         except ValueError as error:
             if not rows or line.rstrip()[-1:] in b"}],":
                 raise
-            broken = error
+            pending_error = error
     if not all(isinstance(row, dict) for row in rows) or not rows:
         raise ConfigError(f"{file} has no object in each line")
     return rows

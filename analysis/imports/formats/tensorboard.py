@@ -37,12 +37,12 @@ def read_events(files: Sequence[Path], name: str, root: Path) -> LoggedRun:
         try:
             starts, sizes = _records(content)
             columns = list(scalars(content, starts, sizes))
-            others = np.ones(len(starts), np.bool_)
-            for _, places, _, _ in columns:
-                others[places] = False
+            is_undecoded = np.ones(len(starts), np.bool_)
+            for _, indices, _, _ in columns:
+                is_undecoded[indices] = False
             events = {
-                place: event().FromString(content[starts[place] : starts[place] + sizes[place]])
-                for place in np.flatnonzero(others).tolist()
+                index: event().FromString(content[starts[index] : starts[index] + sizes[index]])
+                for index in np.flatnonzero(is_undecoded).tolist()
             }
         except (ConfigError, DecodeError) as error:
             raise ConfigError(f"{file} cannot be read as an event file of TensorBoard: {error}") from error
@@ -58,17 +58,17 @@ def _records(content: bytes) -> tuple[Ints, Ints]:
 
     A file that was cut off ends with its last complete record. Raises `ConfigError` for an invalid length.
     """
-    at, starts = 0, []
-    length, end = struct.Struct("<Q").unpack_from, len(content)
-    while at + 12 <= end:
-        (size,) = length(content, at)
-        if at + 16 + size > end:
-            if _masked_crc32c(content[at : at + 8]) == struct.unpack_from("<I", content, at + 8)[0]:
+    offset, starts = 0, []
+    unpack_length, end = struct.Struct("<Q").unpack_from, len(content)
+    while offset + 12 <= end:
+        (size,) = unpack_length(content, offset)
+        if offset + 16 + size > end:
+            if _masked_crc32c(content[offset : offset + 8]) == struct.unpack_from("<I", content, offset + 8)[0]:
                 break  # the run was killed while writing this record
-            raise ConfigError(f"it is damaged at byte {at}")
-        starts.append(at + 12)
-        at += 16 + size
-    return np.array(starts, np.int64), np.diff(starts, append=at + 12) - 16
+            raise ConfigError(f"it is damaged at byte {offset}")
+        starts.append(offset + 12)
+        offset += 16 + size
+    return np.array(starts, np.int64), np.diff(starts, append=offset + 12) - 16
 
 
 def _masked_crc32c(content: bytes) -> int:
@@ -85,13 +85,13 @@ def _masked_crc32c(content: bytes) -> int:
 def _numbers(events: Mapping[int, Any]) -> Iterator[Column]:
     """The values of these events by tag, in the format of `scalars`."""
     by_tag: dict[bytes, list[tuple[int, int, float]]] = defaultdict(list)
-    for place, event in events.items():
+    for index, event in events.items():
         for value in event.summary.value:
             if (number := _number(value)) is not None:
-                by_tag[value.tag].append((place, event.step, number))
+                by_tag[value.tag].append((index, event.step, number))
     for tag, rows in by_tag.items():
-        places, steps, values = (np.array(column) for column in zip(*rows, strict=True))
-        yield tag.decode(errors="replace"), places, steps, values
+        indices, steps, values = (np.array(column) for column in zip(*rows, strict=True))
+        yield tag.decode(errors="replace"), indices, steps, values
 
 
 def run_name(folder: Path, root: Path) -> str:
@@ -146,37 +146,42 @@ def scalars(content: bytes, starts: Ints, sizes: Ints) -> Iterator[Column]:
     """The values of all records with one scalar, as columns. A tag may have several columns."""
     data = np.frombuffer(content, np.uint8)
     for size in np.unique(sizes[sizes > _TIME + _VALUE]):
-        places = np.flatnonzero(sizes == size)
-        rows = data[starts[places, None] + np.arange(size)]
-        for digits in range(min(6, size - _TIME - _VALUE)):
-            chosen = _have_step(rows, digits)
-            begin = _TIME + (digits and digits + 1)
-            for text, same in _by_text(rows[chosen, begin:-_VALUE]):
+        indices = np.flatnonzero(sizes == size)
+        rows = data[starts[indices, None] + np.arange(size)]
+        for step_bytes in range(min(6, size - _TIME - _VALUE)):
+            has_width = _have_step(rows, step_bytes)
+            begin = _TIME + (step_bytes + 1 if step_bytes else 0)
+            for text, same in _by_text(rows[has_width, begin:-_VALUE]):
                 if (tag := _tag(text)) is not None:
-                    at = np.flatnonzero(chosen)[same]
-                    values = rows[at, -_VALUE:].copy().view("<f4")[:, 0].astype(np.float64)
-                    yield tag.decode(errors="replace"), places[at], _steps(rows[at, begin - digits : begin]), values
+                    selected = np.flatnonzero(has_width)[same]
+                    values = rows[selected, -_VALUE:].copy().view("<f4")[:, 0].astype(np.float64)
+                    yield (
+                        tag.decode(errors="replace"),
+                        indices[selected],
+                        _steps(rows[selected, begin - step_bytes : begin]),
+                        values,
+                    )
 
 
-def _have_step(rows: Bytes, digits: int) -> npt.NDArray[np.bool_]:
+def _have_step(rows: Bytes, step_bytes: int) -> npt.NDArray[np.bool_]:
     """Which records have a step of this many bytes. Step 0 has none. All bytes but the last are 128 or more."""
-    if not digits:
+    if not step_bytes:
         return np.asarray(rows[:, _TIME] == 0x2A)
-    step = rows[:, _TIME + 1 : _TIME + 1 + digits]
+    step = rows[:, _TIME + 1 : _TIME + 1 + step_bytes]
     return np.asarray((rows[:, _TIME] == 0x10) & (step[:, :-1] >= 128).all(axis=1) & (step[:, -1] < 128))
 
 
 def _steps(digits: Bytes) -> Ints:
-    """Decodes steps, which have seven bits per byte, lowest first."""
+    """Decodes varints, [n, num_bytes] to [n]. They have seven bits per byte, lowest first."""
     return (digits.astype(np.int64) & 127) @ (1 << 7 * np.arange(digits.shape[1], dtype=np.int64))
 
 
 def _by_text(rows: Bytes) -> Iterator[tuple[bytes, Any]]:
     """Each distinct row, with a mask of its positions."""
     if rows.size:
-        texts, which = np.unique(np.ascontiguousarray(rows).view(f"V{rows.shape[1]}")[:, 0], return_inverse=True)
-        for place, text in enumerate(texts):
-            yield text.tobytes(), which == place
+        texts, inverse = np.unique(np.ascontiguousarray(rows).view(f"V{rows.shape[1]}")[:, 0], return_inverse=True)
+        for index, text in enumerate(texts):
+            yield text.tobytes(), inverse == index
 
 
 def _tag(text: bytes) -> bytes | None:
@@ -184,6 +189,6 @@ def _tag(text: bytes) -> bytes | None:
     match = _BEFORE_VALUE.fullmatch(text)
     if match is None:
         return None
-    outer, inner, length = (match[place][0] for place in (1, 2, 3))
+    outer, inner, length = (match[index][0] for index in (1, 2, 3))
     tag = match[4]
     return tag if (outer, inner, length) == (len(tag) + 9, len(tag) + 7, len(tag)) else None

@@ -23,7 +23,7 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
 
 
 def _settings(folder: Path) -> dict[str, str]:
-    """The recipes give their seed to the builder of the data set."""
+    """Reads ``config.json``. The recipes keep their seed in `dataset_builder.seed`."""
     file = folder / "config.json"
     settings = flat(object_in(file)) if file.is_file() else {}
     if "seed" not in settings and "dataset_builder.seed" in settings:

@@ -57,28 +57,30 @@ def read(
     files: Sequence[Path],
     root: Path,
     options: ReadOptions,
-    counted: Callable[[Iterable[Any]], Iterable[Any]],
+    with_progress: Callable[[Iterable[Any]], Iterable[Any]],
 ) -> list[Part]:
-    """The runs in these files below `root`. counted: reports progress. Raises `ConfigError` for a corrupted file."""
+    """Reads the runs in these files below `root`. Raises `ConfigError` for a corrupted file."""
     if kind == "mlflow":
-        places = dict.fromkeys(file if file.suffix.lower() in DATABASES else _store_of(file) or file for file in files)
-        stores = [store for store in places if store.is_file()] or list(places)
+        store_paths = dict.fromkeys(
+            file if file.suffix.lower() in DATABASES else _store_of(file) or file for file in files
+        )
+        stores = [store for store in store_paths if store.is_file()] or list(store_paths)
         if len(stores) > 1:
             raise ConfigError(f"{root} has {len(stores)} databases: name one, such as {stores[0]}")
         reader = read_database if stores[0].is_file() else read_folder
         return [part_of(kind, reader(stores[0], options.experiment), stores[0])]
     if kind == "wandb":
-        runs = [wandb_files.read_wandb(file, options.step) for file in counted(files)]
+        runs = [wandb_files.read_wandb(file, options.step) for file in with_progress(files)]
         return [part_of(kind, wandb_files.joined(runs), Path(os.path.commonpath(files)), options.step)]
     if kind == "trainer_state":
-        newest = counted(trainer_state.newest_states(files).items())
+        newest = with_progress(trainer_state.newest_states(files).items())
         return [_named_by_folder(kind, trainer_state.read_state(file), file, folder) for folder, file in newest]
     by_run = lists_by_key((tensorboard.run_name(file.parent, root), file) for file in files)
     return [
         _named_by_folder(
             kind, tensorboard.read_events(paths, name, root), paths[0], root / name if (root / name).exists() else root
         )
-        for name, paths in counted(by_run.items())
+        for name, paths in with_progress(by_run.items())
     ]
 
 

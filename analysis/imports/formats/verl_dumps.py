@@ -34,7 +34,7 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     unused: Unused = {file: Skip.NO_METRICS for file, frame in frames.items() if "score" not in frame}
     frames = {file: frame for file, frame in frames.items() if file not in unused}
     splits = {file: _split(file.parent, frame) for file, frame in frames.items()}
-    graded = {
+    non_binary = {
         (splits[file], column)
         for file, frame in frames.items()
         for column in ("acc", "score")
@@ -44,7 +44,7 @@ def _read(files: Sequence[Path]) -> tuple[list[Sheet], Unused]:
     for file, frame in frames.items():
         settings, notes = {}, []
         column = "acc" if "acc" in frame else "score"
-        if (splits[file], column) in graded:
+        if (splits[file], column) in non_binary:
             if column == "acc":  # verl copies the score if the reward function returns a number
                 frame["partial_score"] = frame.pop("acc")
                 notes.append("acc is not always 0 or 1, so it is no accuracy and is called partial_score")
@@ -82,8 +82,8 @@ def _named_splits(folder: Path) -> set[str]:
 
 def _split(folder: Path, frame: pd.DataFrame) -> str:
     """The split in the folder's name. Otherwise the column `reward` shows it, which verl adds in validation."""
-    named = _named_splits(folder)
-    return "val" if "val" in named or (not named and "reward" in frame) else "train"
+    splits = _named_splits(folder)
+    return "val" if "val" in splits or (not splits and "reward" in frame) else "train"
 
 
 FORMAT = Format("verl_dumps", _recognises, _read)

@@ -41,10 +41,10 @@ def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
     rows: list[Row] = []
     config: dict[str, Any] = {}
     name, run_id, group, started = file.stem, file.stem, "", 0
-    kind = wandb_record()
+    record_class = wandb_record()
     try:
         for content in _records(file.read_bytes()):
-            record = kind.FromString(content)
+            record = record_class.FromString(content)
             if record.HasField("run"):
                 run = record.run
                 run_id, group = run.run_id.decode(), run.run_group.decode()
@@ -67,21 +67,21 @@ def _records(content: bytes) -> Iterator[bytes]:
     """The complete records of a W&B file. Raises `ConfigError` for other files."""
     if not content.startswith(_START):
         raise ConfigError("it is not a W&B run file")
-    at, parts = len(_START) + 3, bytearray()
-    while at + _HEADER <= len(content):
-        left = _BLOCK - at % _BLOCK
-        if left < _HEADER:
-            at += left
+    offset, parts = len(_START) + 3, bytearray()
+    while offset + _HEADER <= len(content):
+        remaining = _BLOCK - offset % _BLOCK
+        if remaining < _HEADER:
+            offset += remaining
             continue
-        _, size, kind = struct.unpack_from("<IHB", content, at)
-        start = at + _HEADER
+        _, size, kind = struct.unpack_from("<IHB", content, offset)
+        start = offset + _HEADER
         if start + size > len(content):
             return
-        at = start + size
+        offset = start + size
         if kind in (_WHOLE, _FIRST):
             parts.clear()
         if kind in (_WHOLE, _FIRST, _MIDDLE, _LAST):
-            parts += content[start:at]
+            parts += content[start:offset]
         if kind in (_WHOLE, _LAST):
             yield bytes(parts)
 
@@ -90,12 +90,12 @@ def joined(runs: Sequence[LoggedRun]) -> list[LoggedRun]:
     """Joins the files of a resumed run, which has one file for each start. For repeated steps, the newest counts."""
     by_id: dict[str, LoggedRun] = {}
     for run in sorted(runs, key=lambda run: run.started_ms):
-        before = by_id.get(run.tags["run_id"])
-        if before is not None:
-            both = {key: _concatenated(key, before, run) for key in before.metrics | run.metrics}
-            metrics, repeated = ordered(both, is_log=True)
-            settings = before.settings | run.settings
-            repeated = max(before.repeated, run.repeated, repeated)
+        earlier = by_id.get(run.tags["run_id"])
+        if earlier is not None:
+            combined = {key: _concatenated(key, earlier, run) for key in earlier.metrics | run.metrics}
+            metrics, repeated = ordered(combined, is_log=True)
+            settings = earlier.settings | run.settings
+            repeated = max(earlier.repeated, run.repeated, repeated)
             run = replace(run, settings=settings, metrics=metrics, repeated=repeated)
         by_id[run.tags["run_id"]] = run
     return list(by_id.values())
@@ -107,37 +107,37 @@ def _concatenated(key: str, *runs: LoggedRun) -> Series:
     return steps, values
 
 
-def log_of(rows: Sequence[Row], step: str | None, where: str) -> Log:
+def log_of(rows: Sequence[Row], step: str | None, source: str) -> Log:
     """The history of a run by training step. Sizes of tables and images are left out.
 
     A row without the run's counter belongs to the latest step, or to step 0. A step may have many such rows, and many
     of TRL's timings. Their mean counts.
     """
-    counters = _counters(rows) if step is None else (_checked_counter(rows, step, where),)
+    counters = _counters(rows) if step is None else (_checked_counter(rows, step, source),)
     log, latest = Log(), 0
-    many: dict[str, list[float]] = defaultdict(list)
+    pending: dict[str, list[float]] = defaultdict(list)
 
-    def add_means() -> None:
-        if many:
-            log.add_row(latest, {key: sum(values) / len(values) for key, values in many.items()})
-            many.clear()
+    def flush_means() -> None:
+        if pending:
+            log.add_row(latest, {key: sum(values) / len(values) for key, values in pending.items()})
+            pending.clear()
 
     skipped = {*COUNTERS, *counters}
     for row in rows:
-        counted = _step_of(row, counters)
-        if counted is not None and counted != latest:
-            add_means()
-            latest = counted
+        row_step = _step_of(row, counters)
+        if row_step is not None and row_step != latest:
+            flush_means()
+            latest = row_step
         media = tuple(key.removesuffix("_type") for key in row if key.endswith("._type"))
         names = [key for key in row if key[0] != "_" and key not in skipped and not key.startswith(media)]
         metrics = {key: row[key] for key in names}
-        if counted is None or all(key.startswith(_TIMINGS) for key in metrics):
+        if row_step is None or all(key.startswith(_TIMINGS) for key in metrics):
             for key, value in metrics.items():
                 if isinstance(value, int | float):
-                    many[key].append(value)
+                    pending[key].append(value)
         else:
             log.add_row(latest, metrics)
-    add_means()
+    flush_means()
     return log
 
 
@@ -153,12 +153,12 @@ def _counters(rows: Sequence[Row]) -> tuple[str, ...]:
     return (*names, _WANDB_STEP) if is_passed else names
 
 
-def _checked_counter(rows: Sequence[Row], step: str, where: str) -> str:
+def _checked_counter(rows: Sequence[Row], step: str, source: str) -> str:
     """The counter that the user has named. Raises `ConfigError` unless it has whole numbers."""
-    counted = [row for row in rows if row.get(step) is not None]
-    if rows and not (counted and all(_step_of(row, (step,)) == row[step] for row in counted)):
+    rows_with_step = [row for row in rows if row.get(step) is not None]
+    if rows and not (rows_with_step and all(_step_of(row, (step,)) == row[step] for row in rows_with_step)):
         logged = [name for name in (*COUNTERS, _PLAIN_STEP, _WANDB_STEP) if any(name in row for row in rows)]
-        raise ConfigError(f"{where} has no whole numbers for --step {step!r}: choose one of {', '.join(logged)}")
+        raise ConfigError(f"{source} has no whole numbers for --step {step!r}: choose one of {', '.join(logged)}")
     return step
 
 

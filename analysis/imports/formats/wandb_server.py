@@ -41,14 +41,17 @@ def read_project(project: str, progress: Progress | None, step: str | None = Non
         from wandb.sdk.lib.service.service_connection import WandbApiFailedError
     except ImportError:
         raise ConfigError(f"reading from W&B's server needs wandb: {install_command('wandb')}") from None
-    failures = (wandb.Error, WandbApiFailedError)  # a page of history raises the second, which is no `wandb.Error`
+    retryable_errors = (
+        wandb.Error,
+        WandbApiFailedError,
+    )  # a page of history raises the second, which is no `wandb.Error`
     try:
-        listed = wandb.Api().runs(project)
+        remote_runs = wandb.Api().runs(project)
         runs = []
-        for run in listed:
-            runs.append(_with_retries(run, f"{SCHEME}{project}", step, failures))
+        for run in remote_runs:
+            runs.append(_with_retries(run, f"{SCHEME}{project}", step, retryable_errors))
             if progress is not None:
-                progress(len(runs), len(listed))
+                progress(len(runs), len(remote_runs))
     except ConfigError:
         raise
     except (wandb.Error, WandbApiFailedError, ValueError) as error:
@@ -56,17 +59,17 @@ def read_project(project: str, progress: Progress | None, step: str | None = Non
     return runs
 
 
-def _with_retries(run: Any, source: str, step: str | None, failures: tuple[type[Exception], ...]) -> LoggedRun:
-    pauses = list(_PAUSES)
+def _with_retries(run: Any, source: str, step: str | None, retryable_errors: tuple[type[Exception], ...]) -> LoggedRun:
+    delays = list(_PAUSES)
     while True:
         try:
             return read_run(run, source, step)
-        except failures as error:
-            if not pauses:
+        except retryable_errors as error:
+            if not delays:
                 raise ConfigError(
                     f"W&B's server did not send the run {run.name!r} of {source}: {_reason(error)}. Try again later"
                 ) from error
-            time.sleep(pauses.pop(0))
+            time.sleep(delays.pop(0))
 
 
 def _reason(error: Exception) -> str:

@@ -190,7 +190,10 @@ KEYS = OF_SOURCE | OF_STUDY
 
 @dataclass(frozen=True)
 class Metric:
-    """formula: a column, or arithmetic on columns. better: 1 for higher, -1 for lower, 0 if it is not stated."""
+    """A metric of a study file.
+
+    formula: a column, or arithmetic on columns. better: 1 for higher, -1 for lower, 0 if it is not stated.
+    """
 
     name: str
     formula: str
@@ -239,7 +242,10 @@ class Source:
 
 @dataclass(frozen=True)
 class Description:
-    """file: for messages. contents: of each study file as plain data, with the options that the user has added."""
+    """The parsed study files of one study.
+
+    file: for messages. contents: each study file as plain data, with the options that the user has added.
+    """
 
     file: str
     sources: tuple[Source, ...]
@@ -274,7 +280,7 @@ def has_study_name(file: Path) -> bool:
 
 
 def _is_study_file(file: Path) -> bool:
-    """A file called `NAME` is one unless it is a sweep, whatever mistakes it has. Others need a key of study files."""
+    """Whether a file has the key ``files`` or ``sources``, or is a ``study.yaml`` that is not a sweep file."""
     if file.suffix.lower() not in (".yaml", ".yml") or not (file.is_file() or file.is_symlink()):
         return False
     try:
@@ -283,8 +289,8 @@ def _is_study_file(file: Path) -> bool:
     except OSError as error:
         raise ConfigError(f"{file} cannot be read: {error.strerror}") from error
     lines = _KEY.findall(text)
-    top = min((len(indent) for indent, _ in lines), default=0)
-    names = {name for indent, name in lines if len(indent) == top}
+    min_indent = min((len(indent) for indent, _ in lines), default=0)
+    names = {name for indent, name in lines if len(indent) == min_indent}
     if names & {"files", "sources"}:
         return True
     return has_study_name(file) and not {"name", "variants"} <= names
@@ -312,11 +318,11 @@ def parse_description(content: Any, file: Path, options: ReadOptions | None = No
         _check_keys(content, KEYS, "a study file")
         content = _with_options(content, options or ReadOptions())
         shared = {key: value for key, value in content.items() if key in OF_SOURCE}
-        listed = content.get("sources", [{}])
-        _expect(isinstance(listed, list) and bool(listed), "sources", listed)
-        for entry in listed:
+        entries = content.get("sources", [{}])
+        _expect(isinstance(entries, list) and bool(entries), "sources", entries)
+        for entry in entries:
             _check_keys(entry, OF_SOURCE, "each of sources")
-        sources = tuple(_source(shared | entry, file.parent) for entry in listed)
+        sources = tuple(_source(shared | entry, file.parent) for entry in entries)
         baseline, untrained, until = (_text(content, key) for key in ("baseline", "untrained", "until"))
         _expect(until is None or until.isdecimal(), "until", until)
     except ConfigError as error:
@@ -357,23 +363,23 @@ def _with_options(content: dict[str, Any], options: ReadOptions) -> dict[str, An
     if options.seed == ROW:
         overrides |= {"seed": None, "repeat": ROW}
     merged = content | overrides | ({} if options.until is None else {"until": str(options.until)})
-    if isinstance(listed := content.get("sources"), list):
-        merged["sources"] = [entry | overrides if isinstance(entry, dict) else entry for entry in listed]
+    if isinstance(entries := content.get("sources"), list):
+        merged["sources"] = [entry | overrides if isinstance(entry, dict) else entry for entry in entries]
     return merged
 
 
-def _check_keys(content: Any, allowed: Mapping[str, Any], what: str) -> None:
+def _check_keys(content: Any, allowed: Mapping[str, Any], context: str) -> None:
     if not isinstance(content, dict):
-        raise ConfigError(f"{what} must be a mapping with keys such as {', '.join(list(allowed)[:2])}")
+        raise ConfigError(f"{context} must be a mapping with keys such as {', '.join(list(allowed)[:2])}")
     for key in content:
         if key not in allowed:
             raise ConfigError(
-                f"unknown key {key!r} in {what}{nearest(key, list(allowed))}; known: {', '.join(allowed)}"
+                f"unknown key {key!r} in {context}{nearest(key, list(allowed))}; known: {', '.join(allowed)}"
             )
 
 
-def _expect(holds: bool, key: str, value: Any) -> None:
-    if not holds:
+def _expect(is_valid: bool, key: str, value: Any) -> None:
+    if not is_valid:
         hint = "; a text that begins with a brace needs quotes" if isinstance(value, dict) else ""
         raise ConfigError(f"{key} must look like `{key}: {KEYS[key].example}`, not like {value!r}{hint}")
 
@@ -440,8 +446,8 @@ def _source(content: Mapping[str, Any], folder: Path) -> Source:
 
 
 def _metrics(content: Any) -> tuple[Metric, ...]:
-    named = content if isinstance(content, dict) else dict.fromkeys(_texts({"metrics": content}, "metrics"))
-    return tuple(_metric(name, value) for name, value in named.items())
+    by_name = content if isinstance(content, dict) else dict.fromkeys(_texts({"metrics": content}, "metrics"))
+    return tuple(_metric(name, value) for name, value in by_name.items())
 
 
 def _metric(name: str, content: Any) -> Metric:

@@ -39,7 +39,10 @@ class RunKey(NamedTuple):
 
 
 class MetricKey(NamedTuple):
-    """split: empty for the held-out split. part: the benchmark and conditions, such as ``gsm8k shots=5``."""
+    """Identifies a metric within a run.
+
+    split: empty for the held-out split. part: the benchmark and conditions, such as ``gsm8k shots=5``.
+    """
 
     name: str
     split: str
@@ -48,7 +51,10 @@ class MetricKey(NamedTuple):
 
 @dataclass
 class ReadRun:
-    """curves: with steps. finals: without. scores: the result on each problem by step; None for a final one."""
+    """The values that were read for one run.
+
+    curves: with steps. finals: without. scores: the result on each problem by step; None for a final one.
+    """
 
     file: Path
     settings: dict[str, str] = field(default_factory=dict)
@@ -59,7 +65,10 @@ class ReadRun:
 
 @dataclass
 class Loaded:
-    """metrics: in the order of the study file. by_wildcard: the names of those that only a ``*`` has chosen."""
+    """The runs and metrics that were read from all sources.
+
+    metrics: in the order of the study file. by_wildcard: the names of those that only a ``*`` has chosen.
+    """
 
     runs: dict[RunKey, ReadRun] = field(default_factory=dict)
     metrics: dict[str, Metric] = field(default_factory=dict)
@@ -96,27 +105,27 @@ class _Reader:
         self._values: dict[str, list[pd.DataFrame]] = defaultdict(list)
         self._sources: list[tuple[Source, Rows]] = []
         self._by_position: set[str] = set()
-        self._cut: set[int] = set()  # the runs that have steps after `until`
+        self._truncated_runs: set[int] = set()  # the runs that have steps after `until`
 
     def add(self, source: Source, rows: Rows) -> None:
-        ledger = self.loaded.ledger
-        ledger.rows += len(rows)
-        rows = _filtered(source, rows, ledger)
+        counts = self.loaded.ledger
+        counts.rows += len(rows)
+        rows = _filtered(source, rows, counts)
         roles = _roles(source, rows)
         steps = rows.whole_numbers(roles["step"], "step") if "step" in roles else np.full(len(rows), NO_STEP)
-        runs = self._run_numbers(source, rows, roles, steps)
+        runs = self._encode_runs(source, rows, roles, steps)
         if self._until is not None:
             is_early = steps <= self._until
-            ledger.exclude("until", int((~is_early).sum()))
-            self._cut |= set(runs[~is_early].tolist())
+            counts.exclude("until", int((~is_early).sum()))
+            self._truncated_runs |= set(runs[~is_early].tolist())
             rows = rows.only(is_early)
             roles = {role: cells.only(is_early) for role, cells in roles.items()}
             runs, steps = runs[is_early], steps[is_early]
-        keys = {"run": runs, "part": self._part_numbers(source, rows, roles)}
+        keys = {"run": runs, "part": self._encode_parts(source, rows, roles)}
         for role, numbers in (("problem", self._problems), ("response", self._responses)):
             keys[role] = numbers.of(*roles[role]) if role in roles else np.full(len(rows), -1)
         placed = pd.DataFrame(keys | {"step": steps, "source": len(self._sources), "row": np.arange(len(rows))})
-        for metric in self._metrics(source, rows):
+        for metric in self._expand_metrics(source, rows):
             values = _values(metric, rows)
             with_value = placed.assign(value=values)[~np.isnan(values)]
             for role in ("step", "benchmark", "split", *source.conditions):
@@ -130,47 +139,47 @@ class _Reader:
                 self._by_position.add(metric.name)
         self._sources.append((source, rows))
 
-    def _run_numbers(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn], steps: Ints) -> Ints:
+    def _encode_runs(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn], steps: Ints) -> Ints:
         """The number of each row's run. Also creates the runs, with the settings of their last step."""
         for role in ("variant", *source.axes):
             if (roles[role].codes < 0).any():
                 raise rows.lacks(int(roles[role].codes.argmin()), role)
         seeds = rows.whole_numbers(roles["seed"], "seed") if "seed" in roles else np.full(len(rows), -1)
         columns = [roles[role] for role in ("variant", "repeat", *source.axes) if role in roles]
-        groups, firsts = rows.groups(columns, pd.factorize(seeds)[0])
+        groups, first_rows = rows.groups(columns, pd.factorize(seeds)[0])
         keys = [
             RunKey(
-                str(roles["variant"].at(at)),
-                None if seeds[at] < 0 else int(seeds[at]),
-                roles["repeat"].at(at) if "repeat" in roles else None,
-                tuple((axis, str(roles[axis].at(at))) for axis in source.axes),
+                str(roles["variant"].at(row)),
+                None if seeds[row] < 0 else int(seeds[row]),
+                roles["repeat"].at(row) if "repeat" in roles else None,
+                tuple((axis, str(roles[axis].at(row))) for axis in source.axes),
             )
-            for at in firsts
+            for row in first_rows
         ]
         setting_columns = list(filter(self._is_setting, _unused_columns(source, rows, roles)))
         is_last = steps == pd.Series(steps).groupby(groups).transform("max").to_numpy()
         constants = rows.only(is_last).constant(setting_columns, groups[is_last], len(keys))
-        for key, at, settings in zip(keys, firsts, constants, strict=True):
-            run = self.loaded.runs.setdefault(key, ReadRun(rows.file(at)))
+        for key, row, settings in zip(keys, first_rows, constants, strict=True):
+            run = self.loaded.runs.setdefault(key, ReadRun(rows.file(row)))
             run.settings = settings | run.settings
         return self._runs.of(groups, keys)
 
-    def _part_numbers(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn]) -> Ints:
-        named = [role for role in ("split", "benchmark", *source.conditions) if role in roles]
-        groups, firsts = rows.groups([roles[role] for role in named])
+    def _encode_parts(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn]) -> Ints:
+        part_roles = [role for role in ("split", "benchmark", *source.conditions) if role in roles]
+        groups, first_rows = rows.groups([roles[role] for role in part_roles])
         if "split" in roles and source.held_out not in roles["split"].texts:
             raise ConfigError(
                 f"held_out: no row has the split {source.held_out!r}, only {few(roles['split'].texts, 8)}"
             )
         keys = []
-        for at in firsts:
-            texts = {role: str(roles[role].at(at)) for role in named}
+        for row in first_rows:
+            texts = {role: str(roles[role].at(row)) for role in part_roles}
             split = texts.pop("split", "")
             part = " ".join(text if role == "benchmark" else f"{role}={text}" for role, text in texts.items())
             keys.append(("" if split == source.held_out else split, part))
         return self._parts.of(groups, keys)
 
-    def _metrics(self, source: Source, rows: Rows) -> list[Metric]:
+    def _expand_metrics(self, source: Source, rows: Rows) -> list[Metric]:
         metrics = [metric for metric in source.metrics if not metric.is_pattern]
         for metric in metrics:
             earlier = self.loaded.metrics.get(metric.name, metric)
@@ -198,22 +207,22 @@ class _Reader:
             values = pd.concat(tables, ignore_index=True)
             if values.empty and name not in self.loaded.by_wildcard:
                 raise ConfigError(f"the metric {name} has no value in any of the rows that are used")
-            unique = self._one_per_key(name, values)
+            unique = self._resolve_duplicates(name, values)
             for marks, table in ((has_value, values), (is_used, unique)):
                 for source, positions in table.groupby("source")["row"]:
                     marks[int(str(source))][positions.to_numpy()] = True
-            self._store(name, unique)
-        ledger = self.loaded.ledger
-        ledger.used = sum(int(mask.sum()) for mask in is_used)
-        ledger.exclude("metrics (no value)", sum(int((~mask).sum()) for mask in has_value))
-        ledger.exclude("repeats", sum(int(mask.sum()) for mask in has_value) - ledger.used)
-        assert ledger.used + ledger.excluded.total() == ledger.rows
+            self._aggregate_into_runs(name, unique)
+        counts = self.loaded.ledger
+        counts.used = sum(int(mask.sum()) for mask in is_used)
+        counts.exclude("metrics (no value)", sum(int((~mask).sum()) for mask in has_value))
+        counts.exclude("repeats", sum(int(mask.sum()) for mask in has_value) - counts.used)
+        assert counts.used + counts.excluded.total() == counts.rows
         return self.loaded
 
-    def _one_per_key(self, name: str, values: pd.DataFrame) -> pd.DataFrame:
+    def _resolve_duplicates(self, name: str, values: pd.DataFrame) -> pd.DataFrame:
         """Applies `repeats` within each source. Raises `ConfigError` if two values still have the same key.
 
-        With ``repeats: mean`` all such rows stay, and `_store` takes their mean.
+        With ``repeats: mean`` all such rows stay, and `_aggregate_into_runs` takes their mean.
         """
         if not values.duplicated(_KEY).any():
             return values
@@ -221,13 +230,15 @@ class _Reader:
         earlier, later = (values.duplicated([*_KEY, "source"], keep=keep) for keep in ("first", "last"))
         is_kept = ~((rules == "first") & earlier) & ~((rules == "last") & later)
         single = values[is_kept & ~((rules == "mean") & earlier)]
-        if len(twice := single[single.duplicated(_KEY, keep=False)]):
-            raise self._conflict(name, twice[(twice[_KEY] == twice[_KEY].iloc[0]).all(axis=1)])
+        if len(duplicates := single[single.duplicated(_KEY, keep=False)]):
+            raise self._make_duplicate_error(
+                name, duplicates[(duplicates[_KEY] == duplicates[_KEY].iloc[0]).all(axis=1)]
+            )
         return values[np.asarray(is_kept, np.bool_)]
 
-    def _conflict(self, name: str, duplicates: pd.DataFrame) -> ConfigError:
-        (first, one), (second, other) = (
-            (self._sources[number], at) for number, at in duplicates[["source", "row"]].to_numpy()[:2]
+    def _make_duplicate_error(self, name: str, duplicates: pd.DataFrame) -> ConfigError:
+        (first, first_row), (second, second_row) = (
+            (self._sources[number], row) for number, row in duplicates[["source", "row"]].to_numpy()[:2]
         )
         run = list(self._runs)[int(duplicates["run"].iloc[0])]
         step = int(duplicates["step"].iloc[0])
@@ -236,57 +247,64 @@ class _Reader:
             key += f", seed {run.seed}"
         if step >= 0:
             key += f" at step {step}"
-        what = f"{first[1].where(one)} and {second[1].where(other)} both have {name} of {key}"
+        conflict = f"{first[1].where(first_row)} and {second[1].where(second_row)} both have {name} of {key}"
         if first is not second:
-            return ConfigError(f"{what}: give the metric another name in one of the sources")
+            return ConfigError(f"{conflict}: give the metric another name in one of the sources")
         rows = first[1]
         values = {column for metric in first[0].metrics for column in operands(metric.formula)}
-        if differing := [column for column in rows.differing(one, other) if column not in values]:
-            cells = " and ".join(repr(rows.cells(differing[0]).at(at)) for at in (one, other))
+        if differing := [column for column in rows.differing(first_row, second_row) if column not in values]:
+            cells = " and ".join(repr(rows.cells(differing[0]).at(row)) for row in (first_row, second_row))
             more = f", and in {few(differing[1:], 4)}" if len(differing) > 1 else ""
             return ConfigError(
-                f"{what}. They differ in {differing[0]} ({cells}){more}: choose rows with `where`, or name the column "
-                "as variant, seed, step, axis, condition or problem"
+                f"{conflict}. They differ in {differing[0]} ({cells}){more}: choose rows with `where`, or name the "
+                "column as variant, seed, step, axis, condition or problem"
             )
-        if rows.file(one) != rows.file(other):
-            return ConfigError(f"{what}. They differ in their paths: add a placeholder to `files`, or `ignore` one")
+        if rows.file(first_row) != rows.file(second_row):
+            return ConfigError(f"{conflict}. They differ in their paths: add a placeholder to `files`, or `ignore` one")
         return ConfigError(
-            f"{what}, and no other column differs: number such rows with `repeat`, `step`, `problem` or `response`, as "
-            f"in `repeat: {ROW}`, or add `repeats: last` or `mean`"
+            f"{conflict}, and no other column differs: number such rows with `repeat`, `step`, `problem` or "
+            f"`response`, as in `repeat: {ROW}`, or add `repeats: last` or `mean`"
         )
 
-    def _store(self, name: str, values: pd.DataFrame) -> None:
+    def _aggregate_into_runs(self, name: str, values: pd.DataFrame) -> None:
         """Takes the mean over the responses to each problem, then over the problems."""
         if values.empty:
             return
         by_problem = values.groupby(_KEY[:4])["value"].agg(["mean", "size"])
-        run, part, step, problem = (by_problem.index.get_level_values(at).to_numpy() for at in range(4))
+        run, part, step, problem = (by_problem.index.get_level_values(level).to_numpy() for level in range(4))
         means, sizes = by_problem["mean"].to_numpy(), by_problem["size"].to_numpy()
         runs = list(self._runs)
         parts = list(self._parts)
         ids = np.array(list(map(_problem_id, self._problems)), object)
         for start, end in spans(run, part):
-            read_run = self.loaded.runs[runs[run[start]]]
+            loaded_run = self.loaded.runs[runs[run[start]]]
             key = MetricKey(name, *parts[part[start]])
             has_problems = problem[start:end].max() >= 0
-            by_step = [(start + a, start + b) for a, b in spans(step[start:end])] if has_problems else []
+            by_step = [(start + low, start + high) for low, high in spans(step[start:end])] if has_problems else []
             series = step[start:end], means[start:end]
-            for a, b in by_step:
-                if problem[a] < 0 < b - a - 1:
+            for low, high in by_step:
+                if problem[low] < 0 and high - low > 1:
                     raise ConfigError(
-                        f"{name} of {runs[run[a]].variant} has rows with and without a problem: exclude one kind"
+                        f"{name} of {runs[run[low]].variant} has rows with and without a problem: exclude one kind"
                     )
-                names = np.array(position_ids(b - a), object) if name in self._by_position else ids[problem[a:b]]
-                if problem[a] >= 0:
-                    read_run.scores[key][None if step[a] < 0 else int(step[a])] = Scores(names, means[a:b], sizes[a:b])
+                names = (
+                    np.array(position_ids(high - low), object) if name in self._by_position else ids[problem[low:high]]
+                )
+                if problem[low] >= 0:
+                    loaded_run.scores[key][None if step[low] < 0 else int(step[low])] = Scores(
+                        names, means[low:high], sizes[low:high]
+                    )
             if by_step:
-                series = np.array([step[a] for a, _ in by_step]), np.array([means[a:b].mean() for a, b in by_step])
+                series = (
+                    np.array([step[low] for low, _ in by_step]),
+                    np.array([means[low:high].mean() for low, high in by_step]),
+                )
             if series[0][0] >= 0:
-                read_run.curves[key] = series
-            elif run[start] in self._cut:
+                loaded_run.curves[key] = series
+            elif run[start] in self._truncated_runs:
                 raise ConfigError(f"until: {name} has no step, and is from the end of a longer run: remove one of them")
             elif len(series[0]) == 1:
-                read_run.finals[key] = float(series[1][0])
+                loaded_run.finals[key] = float(series[1][0])
             else:
                 raise ConfigError(
                     f"{name} of {runs[run[start]].variant} has values with and without a step: give those without one "
@@ -304,7 +322,7 @@ def _unused_columns(source: Source, rows: Rows, roles: Mapping[str, TextColumn])
     return [name for name in rows.names if name not in used]
 
 
-def _filtered(source: Source, rows: Rows, ledger: Ledger) -> Rows:
+def _filtered(source: Source, rows: Rows, counts: Ledger) -> Rows:
     """Applies `rename` to columns, then `parse`, `where` and `exclude`."""
     for name, values in source.rename.items():
         if name not in ROLES:
@@ -314,17 +332,17 @@ def _filtered(source: Source, rows: Rows, ledger: Ledger) -> Rows:
         rows, unparsed[name] = rows.parsed(name, template)
     is_kept = np.ones(len(rows), np.bool_)
     for key, filters in (("where", source.where), ("exclude", source.exclude)):
-        for name, listed in filters.items():
-            fits = rows.having(name, listed, key) == (key == "where")
-            ledger.exclude(f"{key}: {name}", int((is_kept & ~fits).sum()))
+        for name, filter_values in filters.items():
+            fits = rows.having(name, filter_values, key) == (key == "where")
+            counts.exclude(f"{key}: {name}", int((is_kept & ~fits).sum()))
             is_kept &= fits
     if not is_kept.any():
         raise ConfigError("where and exclude leave no row: loosen them")
     for name, failed in unparsed.items():
         if (failed & is_kept).any():
-            at = int((failed & is_kept).argmax())
+            row = int((failed & is_kept).argmax())
             raise ConfigError(
-                f"{rows.where(at)} has {name} {rows.cells(name).at(at)!r}, which is not like {source.parse[name]!r}: "
+                f"{rows.where(row)} has {name} {rows.cells(name).at(row)!r}, which is not like {source.parse[name]!r}: "
                 "change `parse`, or `exclude` such rows"
             )
     return rows.only(is_kept)
@@ -346,38 +364,38 @@ def _columns_by_role(source: Source, rows: Rows) -> dict[str, str]:
 
 def _roles(source: Source, rows: Rows) -> dict[str, TextColumn]:
     """The cells of each role, axis and condition. A role that is `ROW` numbers the rows that agree in all others."""
-    named = _columns_by_role(source, rows)
-    counted = [role for role, text in named.items() if text == ROW and ROW not in rows]
-    if len(counted) > 1 or counted[:1] == ["seed"]:
+    columns = _columns_by_role(source, rows)
+    row_number_roles = [role for role, text in columns.items() if text == ROW and ROW not in rows]
+    if len(row_number_roles) > 1 or row_number_roles[:1] == ["seed"]:
         raise ConfigError(
-            f"only one of repeat, step, problem and response can be {ROW}: name a column for {counted[0]}"
+            f"only one of repeat, step, problem and response can be {ROW}: name a column for {row_number_roles[0]}"
         )
     by_role = {
         role: rows.filled(text, role).renamed(source.rename.get(role, {}))
-        for role, text in named.items()
-        if role not in counted
+        for role, text in columns.items()
+        if role not in row_number_roles
     }
-    for role in counted:
+    for role in row_number_roles:
         filters = [rows.cells(name, "where") for metric in source.metrics for name in metric.where]
         groups, _ = rows.groups([*by_role.values(), *filters])
         numbers = positions_in_group(groups)
-        texts = [str(at + 1) for at in range(int(numbers.max()) + 1)]
+        texts = [str(index + 1) for index in range(int(numbers.max()) + 1)]
         by_role[role] = TextColumn(numbers, texts).renamed(source.rename.get(role, {}))
     return by_role
 
 
 def _values(metric: Metric, rows: Rows) -> Floats:
-    """NaN for rows without a value. Percentages become shares."""
+    """The metric's value in each row, [num_rows], with NaN for rows without one. Percentages become shares."""
     is_selected = np.ones(len(rows), np.bool_)
-    for name, listed in metric.where.items():
-        is_selected &= rows.having(name, listed, f"where of {metric.name}")
+    for name, filter_values in metric.where.items():
+        is_selected &= rows.having(name, filter_values, f"where of {metric.name}")
     is_percent = metric.unit == PERCENT
     values = calculated(metric.formula, lambda name: rows.numbers(name, metric.name, is_selected, is_percent))
     values = values / 100 if is_percent else values
     if metric.unit in (SHARE, PERCENT) and (is_outside := (values < 0) | (values > 1 + 1e-9)).any():
-        at, top = int(is_outside.argmax()), 100 if is_percent else 1
+        row, max_value = int(is_outside.argmax()), 100 if is_percent else 1
         raise ConfigError(
-            f"{rows.where(at)} has {metric.name} {top * values[at]:g}, which is not between 0 and {top}: state its "
-            f"unit, as in `{metric.name}: {{from: COLUMN, unit: percent}}`"
+            f"{rows.where(row)} has {metric.name} {max_value * values[row]:g}, which is not between 0 and "
+            f"{max_value}: state its unit, as in `{metric.name}: {{from: COLUMN, unit: percent}}`"
         )
     return values

@@ -37,7 +37,7 @@ _LISTED = 12
 
 
 def read_described(description: Description, name: str, progress: Progress | None = None) -> Reading:
-    """Raises `ConfigError` if the files do not fit the description."""
+    """Reads the study that a study file describes. Raises `ConfigError` if the files do not fit it."""
     loaded = load(description, _is_evidence, progress)
     _check(description, loaded)
     logged = _metric_names(loaded)
@@ -47,7 +47,9 @@ def read_described(description: Description, name: str, progress: Progress | Non
     cells = cells_of(runs, untrained if is_exact else None, notes, study_warnings)
     plan, settings, warnings = evidence_of(cells, is_cut=description.until is not None, is_described=True)
     wildcard_runs = [
-        replace(cell.run, metrics={k: v for k, v in cell.run.metrics.items() if k in loaded.by_wildcard})
+        replace(
+            cell.run, metrics={key: series for key, series in cell.run.metrics.items() if key in loaded.by_wildcard}
+        )
         for cell in cells
     ]
     names = _our_names(loaded, logged, wildcard_runs)
@@ -70,7 +72,9 @@ def _our_names(loaded: Loaded, logged: Mapping[MetricKey, str], wildcard_runs: S
     held_out = {logged[key]: _accuracy_name(key) for key in accuracies}
     taken = {*logged.values(), *held_out.values()}
     translated = our_names(wildcard_runs) if loaded.by_wildcard else {}
-    return {theirs: ours for theirs, ours in translated.items() if ours not in taken} | held_out
+    return {
+        logged_name: minrl_name for logged_name, minrl_name in translated.items() if minrl_name not in taken
+    } | held_out
 
 
 def _is_evidence(name: str) -> bool:
@@ -79,7 +83,7 @@ def _is_evidence(name: str) -> bool:
     return name == "max_steps" or any(test(name) for test in tests)
 
 
-def _settings(read: ReadRun) -> dict[str, str]:
+def _settings(loaded_run: ReadRun) -> dict[str, str]:
     """The run's settings, without results such as ``eval_loss``.
 
     A number counts only if its name is certainly that of a setting, such as ``max_steps``.
@@ -91,7 +95,9 @@ def _settings(read: ReadRun) -> dict[str, str]:
         is_exact = any(test(name) for test in (counts_training, counts_problems, sets_evaluation, is_about_end))
         return is_exact or name.partition(".")[0] in ("max_steps", "shots", "limit")
 
-    return {escape_all(name): escape_all(value) for name, value in read.settings.items() if is_setting(name, value)}
+    return {
+        escape_all(name): escape_all(value) for name, value in loaded_run.settings.items() if is_setting(name, value)
+    }
 
 
 def _check(description: Description, loaded: Loaded) -> None:
@@ -108,8 +114,8 @@ def _check(description: Description, loaded: Loaded) -> None:
         )
     if len({tuple(name for name, _ in run.axes) for run in loaded.runs}) > 1:
         raise ConfigError(f"{description.file}: all sources must have the same axis: use `set` where files lack it")
-    for run, read in loaded.runs.items():
-        if run.variant == description.untrained and any(len(steps) > 1 for steps, _ in read.curves.values()):
+    for run, loaded_run in loaded.runs.items():
+        if run.variant == description.untrained and any(len(steps) > 1 for steps, _ in loaded_run.curves.values()):
             raise ConfigError(
                 f"{description.file}: untrained: {run.variant} has values at several steps: remove this key"
             )
@@ -137,64 +143,72 @@ def _accuracy_name(key: MetricKey) -> str:
 
 
 def _joined_runs(loaded: Loaded, logged: Mapping[MetricKey, str]) -> list[Joined]:
-    """Repeats are numbered in the order of their names."""
+    """Converts the loaded runs. Repeats are numbered in the order of their names."""
     repeats = sets_by_key((key.variant, key.repeat or "") for key in loaded.runs)
     numbers = {
-        name: {repeat: at for at, repeat in enumerate(sorted(of_variant, key=lambda repeat: (len(repeat), repeat)))}
-        for name, of_variant in repeats.items()
+        name: {repeat: index for index, repeat in enumerate(sorted(names, key=lambda repeat: (len(repeat), repeat)))}
+        for name, names in repeats.items()
     }
     texts = axis_values(value for key in loaded.runs for _, value in key.axes)
 
-    def joined(key: RunKey, read: ReadRun) -> Joined:
-        settings = _settings(read)
+    def build_run(key: RunKey, loaded_run: ReadRun) -> Joined:
+        settings = _settings(loaded_run)
         run = LoggedRun(
-            label_of(key.variant), shown(read.file), settings, {logged[k]: v for k, v in read.curves.items()}
+            label_of(key.variant),
+            shown(loaded_run.file),
+            settings,
+            {logged[metric]: value for metric, value in loaded_run.curves.items()},
         )
         return Joined(
             label_of(key.variant),
             key.seed if key.repeat is None else numbers[key.variant][key.repeat],
             {axis_name(name): texts[value] for name, value in key.axes},
             run,
-            {logged[k]: v for k, v in read.finals.items()},
-            {logged[k]: frozenset(list(by_step.values())[-1].ids) for k, by_step in read.scores.items()},
-            {logged[k]: by_step for k, by_step in read.scores.items()},
+            {logged[metric]: value for metric, value in loaded_run.finals.items()},
+            {
+                logged[metric]: frozenset(list(by_step.values())[-1].ids)
+                for metric, by_step in loaded_run.scores.items()
+            },
+            {logged[metric]: by_step for metric, by_step in loaded_run.scores.items()},
             is_numbered=key.repeat is not None,
         )
 
-    runs = [joined(key, read) for key, read in loaded.runs.items()]
+    runs = [build_run(key, loaded_run) for key, loaded_run in loaded.runs.items()]
     if len({(entry.variant, entry.seed, *entry.axes.values()) for entry in runs}) < len(runs):
         raise ConfigError("two runs differ only in the spelling of a variant or an axis: give them one with `rename`")
     return runs
 
 
-def _stated_metrics(description: Description, loaded: Loaded, named: Mapping[MetricKey, str]) -> dict[str, Any]:
+def _stated_metrics(description: Description, loaded: Loaded, names: Mapping[MetricKey, str]) -> dict[str, Any]:
     """The main metric or its benchmarks, and the unit and direction of each metric."""
     first = next(iter(loaded.metrics))
-    main = {key.part: name for key, name in named.items() if key.name == first and not key.split}
+    main = {key.part: name for key, name in names.items() if key.name == first and not key.split}
     if not main or (len(main) > 1 and "" in main):
         raise ConfigError(
             f"{description.file}: the main metric {first} needs held-out values, either all with a benchmark or all "
             "without: name another one first, or rename it in one of the sources"
         )
 
-    def stated(metric: Metric) -> dict[str, Any]:
+    def get_unit_and_direction(metric: Metric) -> dict[str, Any]:
         return {"unit": OF_SHARES if metric.unit in (SHARE, PERCENT) else metric.unit, "better": metric.better}
 
-    by_name = {name: stated(loaded.metrics[key.name]) for key, name in named.items()}
+    by_name = {name: get_unit_and_direction(loaded.metrics[key.name]) for key, name in names.items()}
     if len(main) > 1:
-        by_name[MEAN] = stated(loaded.metrics[first])
-    chosen: dict[str, Any] = (
-        {"benchmarks": {escape_all(k): v for k, v in main.items()}} if len(main) > 1 else {"main": min(main.values())}
+        by_name[MEAN] = get_unit_and_direction(loaded.metrics[first])
+    main_entry: dict[str, Any] = (
+        {"benchmarks": {escape_all(part): name for part, name in main.items()}}
+        if len(main) > 1
+        else {"main": min(main.values())}
     )
     if len(main) == 1 and min(main):
-        chosen["only_benchmark"] = escape_all(min(main))
-    return chosen | {"stated": {name: about for name, about in by_name.items() if any(about.values())}}
+        main_entry["only_benchmark"] = escape_all(min(main))
+    return main_entry | {"stated": {name: metadata for name, metadata in by_name.items() if any(metadata.values())}}
 
 
 def _details(study: Imported, description: Description, loaded: Loaded) -> Iterator[str]:
     plan = study.plan["imported"]
     first = next(iter(loaded.metrics.values()))
-    ledger = loaded.ledger
+    counts = loaded.ledger
     origin = first.formula.removeprefix("{").removesuffix("}") if first.formula.count("{") == 1 else first.formula
     headline = f"headline: {first.name}"
     if origin != first.name:
@@ -202,19 +216,19 @@ def _details(study: Imported, description: Description, loaded: Loaded) -> Itera
     if "benchmarks" in plan:
         headline += f", the mean over {few(list(plan['benchmarks']), 8)}"
     yield headline
-    excluded = "".join(f"; {count:,} excluded by {key}" for key, count in ledger.excluded.items())
-    files = plural(len(ledger.read), "file")
-    yield f"as {description.file} describes: {files} with {ledger.rows:,} rows, {ledger.used:,} used{excluded}"
-    yield from _skipped_files(ledger)
+    excluded = "".join(f"; {count:,} excluded by {key}" for key, count in counts.excluded.items())
+    files = plural(len(counts.read), "file")
+    yield f"as {description.file} describes: {files} with {counts.rows:,} rows, {counts.used:,} used{excluded}"
+    yield from _skipped_files(counts)
 
 
-def _skipped_files(ledger: Ledger) -> Iterator[str]:
+def _skipped_files(counts: Ledger) -> Iterator[str]:
     """Lists files with the same ending as the used ones first, because `files` may have missed them by mistake."""
-    endings = {file.suffix for file in ledger.read}
-    unread = ((key, file) for file, key in ledger.skipped.items() if file not in ledger.read and file.stem != "study")
+    suffixes = {file.suffix for file in counts.read}
+    unread = ((key, file) for file, key in counts.skipped.items() if file not in counts.read and file.stem != "study")
     for key, files in lists_by_key(unread).items():
-        names = list(map(shown, sorted(files, key=lambda file: file.suffix not in endings)[:3]))
-        why = "not matched by files" if key == UNMATCHED else f"excluded by {key}"
+        names = list(map(shown, sorted(files, key=lambda file: file.suffix not in suffixes)[:3]))
+        reason = "not matched by files" if key == UNMATCHED else f"excluded by {key}"
         if len(files) > len(names):
             names.append("...")
-        yield f"{plural(len(files), 'other file')} {why}: {', '.join(names)}"
+        yield f"{plural(len(files), 'other file')} {reason}: {', '.join(names)}"

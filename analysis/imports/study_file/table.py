@@ -24,7 +24,10 @@ _MOST_DIFFERENT = 100  # when columns are sorted by their number of values, larg
 
 
 class Rows:
-    """logged: the columns that the files have. The others are settings or placeholders, one value for each file."""
+    """The rows of all files of one source.
+
+    logged: the columns that the files have. The others are settings or placeholders, one value for each file.
+    """
 
     def __init__(self, tables: Sequence[Table]) -> None:
         self._tables, sizes = tables, [len(table.rows) for table in tables]
@@ -51,9 +54,9 @@ class Rows:
         return f"{shown(self.file(row))} (row {self._frame.index[row]})"
 
     def lacks(self, row: int, role: str) -> ConfigError:
-        other = f", or write `{role}: null`" if role in ("step", "benchmark") else ""
+        alternative = f", or write `{role}: null`" if role in ("step", "benchmark") else ""
         return ConfigError(
-            f"{self.where(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null{other}"
+            f"{self.where(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null{alternative}"
         )
 
     def only(self, rows: Mask) -> Rows:
@@ -69,7 +72,7 @@ class Rows:
         return extended
 
     def cells(self, name: str, key: str = "") -> TextColumn:
-        """A setting or a placeholder replaces a column of its name. key: of the study file, for the error."""
+        """A column as text. A setting or a placeholder replaces a column of its name. Errors begin with `key`."""
         if name not in self:
             raise ConfigError(
                 f"{key}: no file has the column {name!r}{nearest(name, self.names, most=3)}; they have "
@@ -95,17 +98,18 @@ class Rows:
         if not (fields := fields_of(text)) or text in self:
             return self.cells(text, key)
         columns = {name: self.cells(name, key) for name in fields}
-        groups, firsts = self.groups(list(columns.values()))
+        groups, first_rows = self.groups(list(columns.values()))
         values = [
-            {name: cell for name, column in columns.items() if (cell := column.at(at)) is not None} for at in firsts
+            {name: cell for name, column in columns.items() if (cell := column.at(index)) is not None}
+            for index in first_rows
         ]
         return TextColumn.of(groups, [filled(text, row) if len(row) == len(fields) else None for row in values])
 
     def parsed(self, name: str, template: str) -> tuple[Rows, Mask]:
         """Adds a column for each placeholder. Also returns a mask of the rows that do not match the template."""
-        cells, form, rows = self.cells(name, "parse"), pattern(template), self
-        matches = list(map(form.match, cells.texts))
-        for field in form.fields:
+        cells, matcher, rows = self.cells(name, "parse"), pattern(template), self
+        matches = list(map(matcher.match, cells.texts))
+        for field in matcher.fields:
             values = [(match and match[field]) or None for match in matches]
             rows = rows.with_column(field, TextColumn.of(cells.codes, values))
         return rows, np.array([*(match is None for match in matches), True])[cells.codes]
@@ -115,13 +119,13 @@ class Rows:
         cells = self.cells(name, key)
         codes_by_value = lists_by_key((_meaning(text), code) for code, text in enumerate(cells.texts))
         used = set(pd.unique(cells.codes).tolist())
-        fitting: list[int] = []
+        matching_codes: list[int] = []
         for value in values:
             if value is None:
                 codes = [-1]
             elif "*" in value and "{" not in value:
-                form = pattern(value)
-                codes = [code for code, text in enumerate(cells.texts) if form.match(text) is not None]
+                matcher = pattern(value)
+                codes = [code for code, text in enumerate(cells.texts) if matcher.match(text) is not None]
             else:
                 codes = codes_by_value.get(_meaning(value), [])
             if used.isdisjoint(codes) and key != "exclude":
@@ -129,21 +133,23 @@ class Rows:
                 raise ConfigError(
                     f"{key}: no row has {name} {'null' if value is None else repr(value)}; there are {present}"
                 )
-            fitting += codes
-        return np.isin(cells.codes, fitting)
+            matching_codes += codes
+        return np.isin(cells.codes, matching_codes)
 
     def whole_numbers(self, cells: TextColumn, role: str) -> Ints:
-        """-1 for empty cells."""
+        """Parses a column as integers, [num_rows], with -1 for empty cells."""
         by_code = np.full(len(cells.texts) + 1, -1, np.int64)
         for code in pd.unique(cells.codes):
             if code >= 0:
                 text = written(cells.texts[code].lstrip("0") or "0")
                 if not (text.isascii() and text.isdecimal() and len(text) < 19):
-                    other = "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
+                    alternative = (
+                        "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
+                    )
                     raise ConfigError(
                         f"{self.where(int((cells.codes == code).argmax()))} has the {role} {cells.texts[code]!r}, "
                         "which is "
-                        f"no whole number: use `parse` or `rename`, or {other}"
+                        f"no whole number: use `parse` or `rename`, or {alternative}"
                     )
                 by_code[code] = int(text)
         return by_code[cells.codes]
@@ -162,12 +168,15 @@ class Rows:
         codes, used_codes = pd.factorize(cells.codes[rows])
         suffix = "%" if is_percent else ""
         texts = pd.Series(
-            [cells.texts[at].removesuffix(suffix) if at >= 0 else None for at in used_codes], dtype=object
+            [cells.texts[code].removesuffix(suffix) if code >= 0 else None for code in used_codes], dtype=object
         )
         if (values := numbers(texts)) is None:
-            bad = used_codes[next((at for at in range(len(used_codes)) if numbers(texts.iloc[at : at + 1]) is None), 0)]
+            invalid_code = used_codes[
+                next((index for index in range(len(used_codes)) if numbers(texts.iloc[index : index + 1]) is None), 0)
+            ]
+            invalid_row = int((rows & (cells.codes == invalid_code)).argmax())
             raise ConfigError(
-                f"{self.where(int((rows & (cells.codes == bad)).argmax()))} has {name} {cells.texts[bad][:60]!r}, "
+                f"{self.where(invalid_row)} has {name} {cells.texts[invalid_code][:60]!r}, "
                 "which is not a number: correct it, or use `parse`, `rename` or `exclude`"
             )
         column[rows] = values[codes]
@@ -178,15 +187,15 @@ class Rows:
         constants: list[dict[str, str]] = [{} for _ in range(count)]
         for name in names:
             cells = self.cells(name)
-            ends = pd.Series(cells.codes[cells.codes >= 0]).groupby(groups[cells.codes >= 0]).agg(["min", "max"])
-            for group, low, high in zip(ends.index, ends["min"], ends["max"], strict=True):
+            code_ranges = pd.Series(cells.codes[cells.codes >= 0]).groupby(groups[cells.codes >= 0]).agg(["min", "max"])
+            for group, low, high in zip(code_ranges.index, code_ranges["min"], code_ranges["max"], strict=True):
                 if low == high:
                     constants[group][name] = cells.texts[low]
         return constants
 
-    def differing(self, one: int, other: int) -> list[str]:
+    def differing(self, first_row: int, second_row: int) -> list[str]:
         """The columns in which two rows differ. Those with few values come first, because they tell runs apart."""
-        columns = [name for name in self.names if self.cells(name).at(one) != self.cells(name).at(other)]
+        columns = [name for name in self.names if self.cells(name).at(first_row) != self.cells(name).at(second_row)]
         return sorted(columns, key=lambda name: min(len(self.cells(name).texts), _MOST_DIFFERENT))
 
 
@@ -199,5 +208,5 @@ def _text(value: Any) -> str | None:
 
 
 def _meaning(text: str) -> str:
-    """The same for ``1e-6`` and ``0.000001``, and for ``True`` and ``true``."""
+    """Gives equal values one spelling, such as ``1e-6`` and ``0.000001``, or ``True`` and ``true``."""
     return written(text) if only_spelling(text) else text

@@ -55,24 +55,27 @@ class Pattern:
 
 @cache
 def pattern(template: str, kind: tuple[str, str] = NAME, before: str = "", after: str = "") -> Pattern:
-    """A placeholder that comes again must have the same value. before, after: expressions for the rest of the text."""
+    """Compiles a template for matching. A placeholder that occurs again must have the same value.
+
+    before, after: regular expressions for the rest of the text.
+    """
     fields: list[str] = []
     parts = _PARTS.split(template)
     if len(parts) // 2 > _MOST_WILDCARDS:
         raise ConfigError(f"{template!r} has more than {_MOST_WILDCARDS} placeholders: use fewer")
-    for at, part in enumerate(parts):
+    for index, part in enumerate(parts):
         name = part[1:-1]
-        if at % 2 == 0:
-            parts[at] = r"\s+".join(map(re.escape, re.split(r"\s+", part))) if kind == LINE else re.escape(part)
+        if index % 2 == 0:
+            parts[index] = r"\s+".join(map(re.escape, re.split(r"\s+", part))) if kind == LINE else re.escape(part)
         elif part == "**/":
-            parts[at] = r"(?:[^/]+/)*"
+            parts[index] = r"(?:[^/]+/)*"
         elif part == "*" or name == ANY:
-            parts[at] = kind[1]
+            parts[index] = kind[1]
         elif name in fields:
-            parts[at] = rf"(?:\{fields.index(name) + 1})"
+            parts[index] = rf"(?:\{fields.index(name) + 1})"
         else:
             fields.append(name)
-            parts[at] = r"(\d+)" if name in _DIGITS else f"({kind[0]})"
+            parts[index] = r"(\d+)" if name in _DIGITS else f"({kind[0]})"
     return Pattern(re.compile(before + "".join(parts) + after, re.DOTALL), tuple(fields))
 
 
@@ -82,11 +85,11 @@ def operands(formula: str) -> list[str]:
     return list(dict.fromkeys(_column(part) for part in parts if len(parts) == 1 or not _NUMBER.fullmatch(part)))
 
 
-def calculated(formula: str, column: Callable[[str], Floats]) -> Floats:
-    """The value in each row. Products and quotients come before sums."""
+def calculated(formula: str, get_column: Callable[[str], Floats]) -> Floats:
+    """The formula's value in each row, [num_rows]. Products and quotients come before sums."""
     parts = _OPERATOR.split(formula.strip())
     values = [
-        float(part) if len(parts) > 1 and _NUMBER.fullmatch(part) else column(_column(part)) for part in parts[::2]
+        float(part) if len(parts) > 1 and _NUMBER.fullmatch(part) else get_column(_column(part)) for part in parts[::2]
     ]
     terms = [np.asarray(values[0], np.float64)]
     with np.errstate(all="ignore"):

@@ -49,7 +49,7 @@ def benchmark_table(comparisons: Comparisons) -> pd.DataFrame:
 
 
 def benchmark_differences(comparisons: Comparisons, against: str) -> Differences:
-    """Each point minus the baseline at the same values of the axes, corrected for the whole table (Holm)."""
+    """Subtracts the baseline at the same axis values from each grid cell, with Holm's correction for the table."""
     runs, sets = comparisons.runs, comparisons.benchmarks
     endpoints = {mean_name(sets): MEAN, **sets} if sets else {}
     points = runs.runs[runs.runs["variant"] != against].drop_duplicates("point").to_dict("records")
@@ -85,7 +85,7 @@ def _record(ranked: Ranked | None, against: str) -> tuple[object, ...]:
 
 def benchmark_notes(differences: Differences) -> list[str]:
     """What readers must know about the runs behind these differences."""
-    return list(run_notes_of([each.difference for each in differences.values()]))
+    return list(run_notes_of([entry.difference for entry in differences.values()]))
 
 
 def as_text(
@@ -104,29 +104,29 @@ def as_text(
     scale = scale_of(table["mean"])
     sets = dict(zip(table["set"], table["k"], strict=True))
     against = next((entry.difference.against for entry in ranked.values()), "")
-    mean = next((name for _, name in ranked), None)
+    mean_column = next((name for _, name in ranked), None)
     has_runs = not is_imported(runs) or bool(table["runs"].max() > 1 or table["not_complete"].any())
     has_stars = any(entry.difference.is_tested for entry in ranked.values())
     rows = []
-    for (method, point), part in table.groupby(["method", "point"], sort=False):
-        cells = {row["set"]: row for row in part.to_dict("records")}
-        row = [str(method) if names is None else names.get(str(point), str(method))]
+    for (method, grid_cell), method_rows in table.groupby(["method", "point"], sort=False):
+        cells = {row["set"]: row for row in method_rows.to_dict("records")}
+        row = [str(method) if names is None else names.get(str(grid_cell), str(method))]
         for name in sets:
             text = _with_interval(cells[name], scale, intervals)
             if has_stars:
-                entry = ranked.get((str(point), name))
+                entry = ranked.get((str(grid_cell), name))
                 text += " *" if entry and entry.is_clear else "  "
             row.append(text)
-        if mean is not None and with_difference:
-            of_mean = ranked.get((str(point), mean))
-            row.append(size(of_mean.difference) if of_mean else "")
+        if mean_column is not None and with_difference:
+            mean_difference = ranked.get((str(grid_cell), mean_column))
+            row.append(size(mean_difference.difference) if mean_difference else "")
         if has_runs:
-            row.append(_run_count(part))
+            row.append(_run_count(method_rows))
         rows.append(row)
-    with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean} - {0}) > 1
-    head = [_heading(name, k if with_k and name != mean else 0, runs) for name, k in sets.items()]
-    if mean is not None and with_difference:
-        head.append(f"{mean} minus {against}")
+    with_k = not is_imported(runs) or len({k for name, k in sets.items() if name != mean_column} - {0}) > 1
+    head = [_heading(name, k if with_k and name != mean_column else 0, runs) for name, k in sets.items()]
+    if mean_column is not None and with_difference:
+        head.append(f"{mean_column} minus {against}")
     if has_runs:
         head.append("runs")
     note = _note(table, runs, against if has_stars else "", intervals, with_difference)
@@ -138,7 +138,7 @@ def _heading(name: str, k: int, runs: Runs) -> str:
 
 
 def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_difference: bool) -> str:
-    """against: the baseline, if there are stars."""
+    """Explains the table's numbers. `against` is the baseline if the table has stars, otherwise ""."""
     notes = []
     if table["runs"].max() > 1:
         if intervals and table["high"].notna().any():
@@ -154,8 +154,8 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_d
         notes.append("Base: before the first step.")
     if base := base_variant(runs):
         notes.append(f"{base} is the untrained model.")
-    if after := [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
-        notes.append(f"Trained models had {evaluation_of(after[0])}.")
+    if final_keys := [key for key, _ in end_keys(runs).values() if key.startswith(keys.AFTER_TRAINING)]:
+        notes.append(f"Trained models had {evaluation_of(final_keys[0])}.")
         if has_base_row:
             same = "The base model had the same problems and number of responses."
             notes.append(same if has_final_base(runs) else NO_BASE_EVALUATION)
@@ -168,13 +168,15 @@ def _note(table: pd.DataFrame, runs: Runs, against: str, intervals: bool, with_d
     return " ".join(notes)
 
 
-def _run_count(part: pd.DataFrame) -> str:
+def _run_count(method_rows: pd.DataFrame) -> str:
     """``10``, or ``10 (2 diverged)``, for the rows of one method in `final_table`."""
-    marked = "; ".join(filter(None, dict.fromkeys(part["not_complete"])))
-    return f"{part['runs'].max()}{f' ({marked})' if marked else ''}"
+    status_note = "; ".join(filter(None, dict.fromkeys(method_rows["not_complete"])))
+    return f"{method_rows['runs'].max()}{f' ({status_note})' if status_note else ''}"
 
 
 def _with_interval(row: Row, scale: float, interval: bool) -> str:
     """``0.500 ± 0.248``: the mean and half of the interval from a row of `final_table`; a dash if there is none."""
-    half = row["high"] - row["mean"] if interval else nan
-    return number(row["mean"], scale, 3) + ("" if isnan(half) else f" {PLUS_MINUS} {number(half, scale, 3)}")
+    half_width = row["high"] - row["mean"] if interval else nan
+    return number(row["mean"], scale, 3) + (
+        "" if isnan(half_width) else f" {PLUS_MINUS} {number(half_width, scale, 3)}"
+    )

@@ -23,9 +23,11 @@ from minrl.core.text_table import TextTable
 
 def with_names(table: pd.DataFrame, runs: Runs) -> pd.DataFrame:
     """`final_table` with the columns model, task and heldout_problems."""
-    during, after = (columns_of(kinds_of(runs), final) for final in (False, end_keys(runs) != held_out_keys(runs)))
+    has_final_evaluation = end_keys(runs) != held_out_keys(runs)
+    during = columns_of(kinds_of(runs), False)
+    after = columns_of(kinds_of(runs), has_final_evaluation)
     before = after if has_final_base(runs) else during
-    problems = [(after if point else before)["heldout_problems"] for point in table["point"]]
+    problems = [(after if cell else before)["heldout_problems"] for cell in table["point"]]
     return table.assign(**during).assign(heldout_problems=problems)
 
 
@@ -46,8 +48,8 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
     lines += [for_markdown(f"{line}.") for line in remarks(runs, against)]
     base_seeds = bases(runs)
     if len(base_seeds) > 1:
-        many = own_bases(runs) or len(base_seeds) >= MANY_BASES
-        scope = "any base model trained the same way" if many else "these base models"
+        generalizes = own_bases(runs) or len(base_seeds) >= MANY_BASES
+        scope = "any base model trained the same way" if generalizes else "these base models"
         lines.append(f"The runs start from {len(base_seeds)} base models. The intervals apply to {scope}.")
     return "\n".join(lines) + "\n" + (f"\n{_paper_markdown()}" if paper and not is_imported(runs) else "")
 
@@ -55,8 +57,8 @@ def final_markdown(runs: Runs, paper: bool = True, against: str | None = None) -
 def heading_lines(runs: Runs, title: str) -> list[str]:
     """The lines of Markdown above a table: its title, and the model and task of the runs."""
     lines = [f"# {runs.sweep}: {title}", ""]
-    if of := describe(runs):
-        lines += [f"Runs of {of}.", ""]
+    if description := describe(runs):
+        lines += [f"Runs of {description}.", ""]
     return lines
 
 

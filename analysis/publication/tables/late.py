@@ -33,19 +33,19 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
     several base models). The columns "mean" and "IQM" are over the available runs; the IQM
     (`estimators.interquartile_mean`) is robust to outliers. NaN if a run has not logged the metric late.
     """
-    several = len(bases(runs)) > 1 and not own_bases(runs)
-    cells = runs.runs[["point", "seed"]].assign(base=runs.runs[BASE_SEED] if several else 0)
+    has_shared_bases = len(bases(runs)) > 1 and not own_bases(runs)
+    cells = runs.runs[["point", "seed"]].assign(base=runs.runs[BASE_SEED] if has_shared_bases else 0)
     cells["value"] = late_by_run(runs, key).to_numpy()
     table: pd.DataFrame = cells.groupby(["point", "base", "seed"])["value"].mean().unstack(["base", "seed"])
     table = table.reindex(index=runs.drawn).sort_index(axis=1)
     names = zip(table.columns.get_level_values("base"), table.columns.get_level_values("seed"), strict=True)
-    table.columns = [f"base {base}, seed {seed}" if several else f"seed {seed}" for base, seed in names]
+    table.columns = [f"base {base}, seed {seed}" if has_shared_bases else f"seed {seed}" for base, seed in names]
     values = table.to_numpy()
     return table.assign(mean=table.mean(axis=1), IQM=[interquartile_mean(row[np.isfinite(row)]) for row in values])
 
 
 def to_markdown(table: pd.DataFrame, marked: Mapping[str, str] | None = None) -> str:
-    """The table as GitHub-flavoured Markdown, with dashes for missing values. marked: a remark for some points."""
+    """Renders the table as Markdown, with dashes for missing values. `marked` has notes by grid cell."""
     rows = []
     scale = scale_of(table.to_numpy().ravel(), is_score=False)
     for name, row in table.iterrows():
@@ -78,11 +78,11 @@ def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     """The late means of the main metrics as Markdown, and as columns metric, point, seeds, mean, IQM, not_complete."""
     headings = _headings(runs)
     tables = {key: late_means(runs, key) for key in headings}
-    of = described(runs.runs)
+    description = described(runs.runs)
     title = "scores" if is_imported(runs) and runs.has_one_step else "means over the last quarter of the steps"
     text = [f"# {runs.sweep}: {title}"]
-    if of:
-        text.append(f"Runs of {of}.")
+    if description:
+        text.append(f"Runs of {description}.")
     text += [f"{note}." for note in note_scored_sample(runs)]
     text += [for_markdown(f"{line}.") for line in remarks(runs, reference(runs))]
     marked = {key: marks(runs, endpoint_of(METRIC + key)) for key in tables}
@@ -93,8 +93,8 @@ def late_report(runs: Runs) -> tuple[str, pd.DataFrame]:
     if not tables:
         return "\n\n".join(text) + "\n", pd.DataFrame(columns=["metric", "point"])
     frames = [table.rename_axis("point").reset_index().assign(metric=key) for key, table in tables.items()]
-    long = pd.concat(frames, ignore_index=True)
-    long["not_complete"] = [
-        marked[key].get(point, "") for key, point in zip(long["metric"], long["point"], strict=True)
+    combined = pd.concat(frames, ignore_index=True)
+    combined["not_complete"] = [
+        marked[key].get(cell, "") for key, cell in zip(combined["metric"], combined["point"], strict=True)
     ]
-    return "\n\n".join(text) + "\n", long[["metric", "point", *tables[next(iter(tables))].columns, "not_complete"]]
+    return "\n\n".join(text) + "\n", combined[["metric", "point", *tables[next(iter(tables))].columns, "not_complete"]]

@@ -1,4 +1,4 @@
-"""Calculates the level of each method on each held-out set or benchmark, as in the paper's table 1."""
+"""Computes the final score of each method on each held-out set or benchmark, as in the paper's table 1."""
 
 from __future__ import annotations
 
@@ -53,24 +53,29 @@ def final_table(runs: Runs, histories: Histories | None = None) -> pd.DataFrame:
     import. Base models of different architectures have separate rows. histories: those of `runs`, which saves reading
     them again.
     """
-    runs, rows = with_mean(runs), []
+    runs = with_mean(runs)
+    rows = []
     histories = histories or Histories(runs)
-    of_points, base = runs.runs.groupby("point").indices, base_variant(runs)
-    drawn = sorted(looks(runs.points).items(), key=lambda each: variant_of(each[0]) != base)
+    indices_by_cell, base = runs.runs.groupby("point").indices, base_variant(runs)
+    styles = sorted(looks(runs.points).items(), key=lambda item: variant_of(item[0]) != base)
     is_base_final = has_final_base(runs)
-    for name, each in _sets(runs).items():
-        base_keys = each.end if is_base_final else each.during
-        final = _mean([late_by_run(runs, key, histories) for key in each.end]).set_axis(pd.Index(bases_of_runs(runs)))
+    for name, set_keys in _sets(runs).items():
+        base_keys = set_keys.end if is_base_final else set_keys.during
+        final = _mean([late_by_run(runs, key, histories) for key in set_keys.end]).set_axis(
+            pd.Index(bases_of_runs(runs))
+        )
         values = {} if base or (is_imported(runs) and runs.has_one_step) else _bases(runs, base_keys)
-        marked = marks(runs, endpoint_of(METRIC + (each.end[0] if len(each.end) == 1 else MEAN)))
-        for point, look in drawn:
-            if point in of_points:  # the runs of the untrained variant are copies of one evaluation
-                ends = final.iloc[of_points[point]]
-                values[look.name, point] = ends.dropna().drop_duplicates() if variant_of(point) == base else ends
-        for (method, point), scores in values.items():
+        status_notes = marks(runs, endpoint_of(METRIC + (set_keys.end[0] if len(set_keys.end) == 1 else MEAN)))
+        for cell, style in styles:
+            if cell in indices_by_cell:  # the runs of the untrained variant are copies of one evaluation
+                cell_scores = final.iloc[indices_by_cell[cell]]
+                values[style.name, cell] = (
+                    cell_scores.dropna().drop_duplicates() if variant_of(cell) == base else cell_scores
+                )
+        for (method, cell), scores in values.items():
             mean, low, high, n = t_interval(scores.tolist(), bases=scores.index.tolist()) if len(scores) else _NOTHING
-            k = _k(each.end if point else base_keys)
-            rows.append((method, point, name, k, mean, low, high, n, marked.get(point, "")))
+            k = _k(set_keys.end if cell else base_keys)
+            rows.append((method, cell, name, k, mean, low, high, n, status_notes.get(cell, "")))
     table = pd.DataFrame(rows, columns=COLUMNS)
     if is_imported(runs) and table.loc[table["point"] == "", "mean"].isna().all():
         return table[table["point"] != ""].reset_index(drop=True)
@@ -86,15 +91,17 @@ def has_final_base(runs: Runs) -> bool:
 def _sets(runs: Runs) -> dict[str, _Set]:
     during, ends = held_out_keys(runs), end_keys(runs)
     held_out = {name: _Set([during[name][0]], [key]) for name, (key, _) in ends.items()}
-    named, final = benchmarks(runs), final_benchmarks(runs)
-    if not named:
+    benchmark_keys, final = benchmarks(runs), final_benchmarks(runs)
+    if not benchmark_keys:
         main = [endpoint_of(name).key for name in leading(runs)] if is_imported(runs) and not held_out else []
         return held_out | {key: _Set([key], [key]) for key in main if key in runs.logged}
-    sets = {name: _Set([key], [final[name]]) for name, key in named.items()}
-    sets[mean_name(named)] = _Set(list(named.values()), list(final.values()))
-    others = {name: each for name, each in held_out.items() if each.during[0] not in named.values()}
-    first = {name: each for name, each in others.items() if name == keys.VAL_ALL}
-    return first | sets | {name: each for name, each in others.items() if name not in sets}
+    sets = {name: _Set([key], [final[name]]) for name, key in benchmark_keys.items()}
+    sets[mean_name(benchmark_keys)] = _Set(list(benchmark_keys.values()), list(final.values()))
+    others = {
+        name: set_keys for name, set_keys in held_out.items() if set_keys.during[0] not in benchmark_keys.values()
+    }
+    first = {name: set_keys for name, set_keys in others.items() if name == keys.VAL_ALL}
+    return first | sets | {name: set_keys for name, set_keys in others.items() if name not in sets}
 
 
 def _mean(parts: Sequence[pd.Series[Any]]) -> pd.Series[Any]:

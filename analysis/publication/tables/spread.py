@@ -18,21 +18,21 @@ MOST_STEPS = 8  # columns; seed_spread.csv has all steps
 
 
 def spread_markdown(runs: Runs) -> str | None:
-    """A row for each variant and a column for each evaluation. None without held-out accuracy of `FEWEST` seeds."""
+    """Renders a row per variant and a column per evaluation; None if too few seeds have held-out accuracy."""
     panel = held_out(runs)
     if panel is None or (by_step := spreads(runs, [panel], XAxis.step)).empty:
         return None
     table = by_step.pivot_table(index="point", columns="x", values="sd")
-    shown = np.linspace(0, len(table.columns) - 1, min(len(table.columns), MOST_STEPS)).round().astype(int)
-    table = table.iloc[:, shown]
+    column_indices = np.linspace(0, len(table.columns) - 1, min(len(table.columns), MOST_STEPS)).round().astype(int)
+    table = table.iloc[:, column_indices]
     seeds = by_step.groupby("point")["seeds"].agg(["min", "max"])
     lines = heading_lines(runs, "standard deviation of held-out accuracy between seeds")
     rows = []
-    for point, look in looks(runs.points).items():
-        if point in table.index:
-            cells = ["-" if math.isnan(sd) else f"{sd:.3f}" for sd in table.loc[point].to_numpy()]
-            count = "-".join(map(str, dict.fromkeys(seeds.loc[point])))
-            rows.append([look.name, *cells, count])
+    for grid_cell, style in looks(runs.points).items():
+        if grid_cell in table.index:
+            cells = ["-" if math.isnan(sd) else f"{sd:.3f}" for sd in table.loc[grid_cell].to_numpy()]
+            count = "-".join(map(str, dict.fromkeys(seeds.loc[grid_cell])))
+            rows.append([style.name, *cells, count])
     lines.append(TextTable(["method", *(f"step {step:.0f}" for step in table.columns), "runs"], rows, "lr").markdown())
     lines += ["", f"It includes the noise of sampling the responses. A dash: fewer than {FEWEST} runs have this step."]
     return "\n".join(lines) + "\n"

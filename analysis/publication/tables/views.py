@@ -31,7 +31,12 @@ _BEST_WARNING = (
 
 @dataclass(frozen=True, repr=False)
 class View:
-    """frame: a row for each point, in the metric's unit. lines: the same as text, with what readers must know."""
+    """A table as a data frame and as text.
+
+    Attributes:
+        frame: One row per grid cell, in the metric's unit.
+        lines: The same table as text, with its notes.
+    """
 
     frame: pd.DataFrame
     lines: Sequence[str]
@@ -41,22 +46,27 @@ class View:
 
 
 def view(comparisons: Comparisons, name: str, metric: str | None = None) -> View:
-    """Only complete runs count, and the others are named. Raises `ConfigError` if the runs lack what the view needs."""
+    """Builds the table `name` from the complete runs, and lists the other runs below it.
+
+    Raises `ConfigError` if the runs lack what the view needs.
+    """
     if name not in VIEWS:
         raise ConfigError(f"unknown view {name!r}: choose one of {', '.join(VIEWS)}")
     runs = comparisons.runs
     table = VIEWS[name](comparisons, metric or (headlines(runs) or columns(runs))[0])
     status = run_statuses(comparisons.histories)
     rows = zip(*(runs.runs[column] for column in ("run_id", "point", "seed")), strict=True)
-    left = [f"{point}, seed {seed} ({status[run]})" for run, point, seed in rows if status[run] is not Status.complete]
+    incomplete = [
+        f"{cell}, seed {seed} ({status[run]})" for run, cell, seed in rows if status[run] is not Status.complete
+    ]
     lines = [*drafts.heading(comparisons.sources), *table.lines]
-    if left:
-        lines.append(f"Left out: {few(left, 6, '; ')}.")
+    if incomplete:
+        lines.append(f"Left out: {few(incomplete, 6, '; ')}.")
     return View(table.frame, lines)
 
 
 def _complete(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
-    """Values of all runs as a table of the complete ones. Copies of the untrained model count once."""
+    """Tabulates `values`, each [runs], for the complete runs. Copies of the untrained model count once."""
     runs, status = comparisons.runs, run_statuses(comparisons.histories)
     table = runs.runs[["run_id", "variant", "point", *runs.axes]].set_index("run_id")
     table = table.loc[list(comparisons.histories.run_ids)].assign(**values)
@@ -75,13 +85,13 @@ def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.
 
 
 def _ends(comparisons: Comparisons, endpoint: str) -> np.ndarray:
-    """The late mean of each run, over the steps of its own variant."""
+    """Returns the late mean of each run over the steps of its variant, [runs]."""
     histories = comparisons.histories
     measured = comparisons.measured(endpoint)
     by_run = dict[str, float]()
     for _, run_ids in comparisons.runs.runs.groupby("variant")["run_id"]:
-        of_variant = histories.among(run_ids.tolist())
-        by_run |= dict(zip(of_variant.run_ids, of_variant.values(measured), strict=True))
+        variant_histories = histories.among(run_ids.tolist())
+        by_run |= dict(zip(variant_histories.run_ids, variant_histories.values(measured), strict=True))
     return np.array([by_run[run] for run in histories.run_ids])
 
 
@@ -94,12 +104,12 @@ def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "")
 
 def _title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
     measured = comparisons.measured(endpoint)
-    words = measured.curve_words if of_curve else measured.words
+    description = measured.curve_words if of_curve else measured.words
     if measured.is_share:
-        return f"{words}, in points"
+        return f"{description}, in points"
     if measured.unit:
-        return f"{words}, in {measured.unit}"
-    return words
+        return f"{description}, in {measured.unit}"
+    return description
 
 
 def _gain(comparisons: Comparisons, metric: str) -> View:
@@ -107,24 +117,24 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
     if steps[0] != 0:
         raise ConfigError(f"no run has {metric} at step 0: compare the variants with the untrained model by --against")
     table = _complete(comparisons, start=values[:, 0], end=_ends(comparisons, name))
-    records, text = [], partial(_text, comparisons, name)
-    for point, of_point in table.groupby("point", sort=False):
-        gains = (of_point["end"] - of_point["start"]).dropna()
+    records, format_value = [], partial(_text, comparisons, name)
+    for cell, cell_runs in table.groupby("point", sort=False):
+        gains = (cell_runs["end"] - cell_runs["start"]).dropna()
         is_tested = len(gains) >= LEAST and not drafts.questions([comparisons.runs], names_metric=True, of_axes=False)
         low, high = map(as_float, estimate(gains).interval()) if is_tested else (np.nan, np.nan)
-        levels = of_point.loc[gains.index, ["start", "end"]].mean().to_dict()
-        records.append({"point": point, "runs": len(gains), **levels, "gain": gains.mean(), "low": low, "high": high})
+        means = cell_runs.loc[gains.index, ["start", "end"]].mean().to_dict()
+        records.append({"point": cell, "runs": len(gains), **means, "gain": gains.mean(), "low": low, "high": high})
     frame = pd.DataFrame(records, columns=["point", "runs", "start", "end", "gain", "low", "high"])
     rows = [["", "runs", "step 0", "late", "gain", ""]]
-    for point, n, start, end, gain, low, high in frame.itertuples(index=False):
-        half = f"{PLUS_MINUS} {text(high - gain)}" if low < high else ""
-        rows.append([str(point), str(n), text(start), text(end), text(gain, "+"), half])
-    lacking = int((table["end"] - table["start"]).isna().sum())
+    for cell, n, start, end, gain, low, high in frame.itertuples(index=False):
+        half = f"{PLUS_MINUS} {format_value(high - gain)}" if low < high else ""
+        rows.append([str(cell), str(n), format_value(start), format_value(end), format_value(gain, "+"), half])
+    num_missing = int((table["end"] - table["start"]).isna().sum())
     lines = [f"Gain from step 0: {_title(comparisons, name, of_curve=True)}", *aligned(rows, "lrrrrl")]
     if frame["low"].notna().any():
         lines.append(f"{PLUS_MINUS}: 95% interval over runs, not corrected for the other rows.")
-    if lacking:
-        lines.append(f"Left out, without a value at step 0 or at the end: {lacking} of {len(table)} runs.")
+    if num_missing:
+        lines.append(f"Left out, without a value at step 0 or at the end: {num_missing} of {len(table)} runs.")
     return View(frame, lines)
 
 
@@ -133,14 +143,20 @@ def _best(comparisons: Comparisons, metric: str) -> View:
     measured = comparisons.measured(name)
     if not (sign := direction(measured)):
         raise ConfigError(f"it is not known whether higher or lower {metric} is better: state it in a study file")
-    at = np.where(np.isnan(values), -np.inf, sign * values).argmax(axis=1)
-    best, end = values[np.arange(len(at)), at], _ends(comparisons, name)
-    table = _complete(comparisons, best=best, step=np.where(np.isnan(best), np.nan, steps[at]), end=end)
-    ways = {"runs": ("best", "count"), "best": ("best", "mean"), "step": ("step", "median"), "end": ("end", "mean")}
-    frame = table.groupby("point", sort=False).agg(**ways).reset_index()
-    text = partial(_text, comparisons, name)
+    best_indices = np.where(np.isnan(values), -np.inf, sign * values).argmax(axis=1)
+    best, end = values[np.arange(len(best_indices)), best_indices], _ends(comparisons, name)
+    table = _complete(comparisons, best=best, step=np.where(np.isnan(best), np.nan, steps[best_indices]), end=end)
+    aggregations = {
+        "runs": ("best", "count"),
+        "best": ("best", "mean"),
+        "step": ("step", "median"),
+        "end": ("end", "mean"),
+    }
+    frame = table.groupby("point", sort=False).agg(**aggregations).reset_index()
+    format_value = partial(_text, comparisons, name)
     rows = [
-        [str(it), str(n), text(top), f"{step:g}", text(end)] for it, n, top, step, end in frame.itertuples(index=False)
+        [str(cell), str(n), format_value(top), f"{step:g}", format_value(end)]
+        for cell, n, top, step, end in frame.itertuples(index=False)
     ]
     title = f"Best checkpoint of each run: {_title(comparisons, name, of_curve=True)}"
     return View(frame, [title, *aligned([["", "runs", "best", "median step", "late"], *rows], "lrrrr"), _BEST_WARNING])
@@ -150,26 +166,26 @@ def _conditions(comparisons: Comparisons, metric: str) -> View:
     """A column for each benchmark or condition, or else for each value of the axes."""
     name, axes = comparisons.endpoint(metric), comparisons.runs.axes
     if name == MEAN:
-        parts = comparisons.benchmarks | {mean_name(comparisons.benchmarks): MEAN}
-        values = {f"_{at}": _ends(comparisons, it) for at, it in enumerate(parts.values())}
+        endpoints = comparisons.benchmarks | {mean_name(comparisons.benchmarks): MEAN}
+        values = {f"_{index}": _ends(comparisons, endpoint) for index, endpoint in enumerate(endpoints.values())}
         frame = (
             _complete(comparisons, **values)
             .groupby("point", sort=False)[list(values)]
             .mean()
-            .set_axis(list(parts), axis=1)
+            .set_axis(list(endpoints), axis=1)
         )
     elif axes:
         table = _complete(comparisons, value=_ends(comparisons, name))
-        places = [", ".join(f"{it}={as_written(row[it])}" for it in axes) for _, row in table.iterrows()]
+        axis_labels = [", ".join(f"{axis}={as_written(row[axis])}" for axis in axes) for _, row in table.iterrows()]
         frame = (
-            table.assign(place=places)
+            table.assign(place=axis_labels)
             .groupby(["variant", "place"])["value"]
             .mean()
-            .unstack()[list(dict.fromkeys(places))]
+            .unstack()[list(dict.fromkeys(axis_labels))]
         )
     else:
         raise ConfigError(f"{metric} has only one condition: name a benchmark, condition or axis in a study file")
-    rows = [[str(point), *(_text(comparisons, name, value) for value in means)] for point, means in frame.iterrows()]
+    rows = [[str(cell), *(_text(comparisons, name, value) for value in means)] for cell, means in frame.iterrows()]
     lines = aligned([["", *map(str, frame.columns)], *rows], "l" + "r" * len(frame.columns))
     title = f"Means over runs, without a test: {_title(comparisons, name)}"
     return View(frame.rename_axis(index="point", columns=None).reset_index(allow_duplicates=True), [title, *lines])

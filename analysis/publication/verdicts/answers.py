@@ -121,9 +121,9 @@ def render_answer(question: str, verdicts: Sequence[ClaimVerdict], roles: Mappin
 def _write_headline(clauses: Sequence[str], claims: Sequence[ClaimVerdict]) -> str:
     if not clauses:
         return nothing_moved(claims) or "These runs cannot answer this question."
-    where = "On the toy task" if are_toys(kind for claim in claims for kind in claim.kinds) else "In these runs"
+    scope = "On the toy task" if are_toys(kind for claim in claims for kind in claim.kinds) else "In these runs"
     first, *others = sorted(clauses, key=lambda clause: clause.startswith("it is unclear"))
-    return " ".join([f"{where}, {first}.", *(f"{clause[0].upper()}{clause[1:]}." for clause in others)])
+    return " ".join([f"{scope}, {first}.", *(f"{clause[0].upper()}{clause[1:]}." for clause in others)])
 
 
 def _write_clause(ablation: Ablation, test: AblationTest) -> str:

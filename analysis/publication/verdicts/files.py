@@ -28,8 +28,8 @@ from minrl.core.escapes import for_markdown
 from minrl.core.files import write_atomically
 from minrl.core.text_table import BREAK, Cell, Styled, TextTable, to_csv
 
-CHANCES = {f"chance_{more}": more for more in MORE}  # the power of this many new seeds
-HALF_WIDTHS = {f"half_width_{more}": more for more in MORE}  # of their 95% interval
+CHANCES = {f"chance_{num_seeds}": num_seeds for num_seeds in MORE}  # the power of this many new seeds
+HALF_WIDTHS = {f"half_width_{num_seeds}": num_seeds for num_seeds in MORE}  # of their 95% interval
 VERDICT_COLUMNS = [
     "claim",
     "statement",
@@ -60,7 +60,9 @@ def frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
     """One row per comparison, including those that do not decide. The columns of the claim are repeated."""
     table = pd.DataFrame([row for verdict in verdicts for row in _records(verdict)])
     # Added last, so that the columns of earlier releases keep their places whichever row has them first.
-    return table.join(pd.DataFrame([_precision(it) for it in verdicts for _ in (*it.findings, *it.beside)]))
+    return table.join(
+        pd.DataFrame([_precision(verdict) for verdict in verdicts for _ in (*verdict.findings, *verdict.beside)])
+    )
 
 
 def verdict_frame(verdicts: Sequence[ClaimVerdict]) -> pd.DataFrame:
@@ -96,11 +98,11 @@ def _deciding(verdict: ClaimVerdict) -> dict[str, Any]:
 def _for_readers(verdict: ClaimVerdict) -> dict[str, Any]:
     """What the claim shows, and what more seeds would add."""
     outlook = verdict.outlook
-    chances = {each.seeds: each.chance for each in outlook.options} if outlook and outlook.claims else {}
+    power_by_seeds = {option.seeds: option.chance for option in outlook.options} if outlook and outlook.claims else {}
     return {
         "label": headline(verdict),
-        "shown": " ".join(f"{each.text}." for each in shown(verdict)),
-        **{name: chances.get(more) for name, more in CHANCES.items()},
+        "shown": " ".join(f"{evidence.text}." for evidence in shown(verdict)),
+        **{name: power_by_seeds.get(num_seeds) for name, num_seeds in CHANCES.items()},
         "seeds_advised": None if outlook is None else outlook.seeds,
         "next_step": next_step(verdict),
     }
@@ -109,14 +111,17 @@ def _for_readers(verdict: ClaimVerdict) -> dict[str, Any]:
 def _precision(verdict: ClaimVerdict) -> dict[str, float | None]:
     """The difference that the power refers to, and the half widths with new seeds, in the unit of the weakest test."""
     options = verdict.outlook.options if verdict.outlook and verdict.outlook.claims else ()
-    half_widths = {each.seeds: each.half_width for each in options}
+    half_widths = {option.seeds: option.half_width for option in options}
     stated = options[0].difference if options else None
-    return {"stated_difference": stated, **{name: half_widths.get(more) for name, more in HALF_WIDTHS.items()}}
+    return {
+        "stated_difference": stated,
+        **{name: half_widths.get(num_seeds) for name, num_seeds in HALF_WIDTHS.items()},
+    }
 
 
 def _joint(verdict: ClaimVerdict, finding: Finding) -> dict[str, Any]:
     """What a test shows after correction; None for tests that do not decide, and without an interval."""
-    joint = verdict.joint(finding) if any(finding is each for each in verdict.findings) else Joint()
+    joint = verdict.joint(finding) if any(finding is other for other in verdict.findings) else Joint()
     values = (joint.low, joint.high, str(joint.status)) if math.isfinite(joint.high - joint.low) else (None,) * 3
     return dict(zip(("joint_low", "joint_high", "jointly"), values, strict=True))
 
@@ -126,12 +131,12 @@ def _outlook(verdict: ClaimVerdict) -> dict[str, Any] | None:
     if outlook is None:
         return None
     return {
-        "chances": {each.seeds: each.chance for each in outlook.options},
-        "seconds": {each.seeds: each.seconds for each in outlook.options},
+        "chances": {option.seeds: option.chance for option in outlook.options},
+        "seconds": {option.seeds: option.seconds for option in outlook.options},
         "pooled": not outlook.claims,
         "claims": outlook.claims,
         "variants": outlook.variants,
-        "half_widths": {each.seeds: each.half_width for each in outlook.options},
+        "half_widths": {option.seeds: option.half_width for option in outlook.options},
         "difference": outlook.options[0].difference,
         "comparison": outlook.test.words,
         "unit": outlook.test.measured.unit,
@@ -139,8 +144,8 @@ def _outlook(verdict: ClaimVerdict) -> dict[str, Any] | None:
 
 
 def _p_and_units_needed(verdict: ClaimVerdict) -> dict[str, Any]:
-    least, most = verdict.needed or (None, None)
-    return {"p_corrected": verdict.p, "p_holm": verdict.p, "units_needed": least, "units_needed_at_most": most}
+    min_units, max_units = verdict.needed or (None, None)
+    return {"p_corrected": verdict.p, "p_holm": verdict.p, "units_needed": min_units, "units_needed_at_most": max_units}
 
 
 def _records(verdict: ClaimVerdict) -> list[dict[str, Any]]:
@@ -261,16 +266,19 @@ def _with_differences(finding: Finding) -> dict[str, Any]:
         for base, seed, value in zip(pairs.bases, pairs.seeds, pairs.values, strict=True)
         if pairs.weights  # runs without pairs have no differences of their own
     ]
-    conditions = [{"name": it.name, "state": str(it.state), "reason": str(it) or None} for it in pairs.conditions]
+    conditions = [
+        {"name": condition.name, "state": str(condition.state), "reason": str(condition) or None}
+        for condition in pairs.conditions
+    ]
     added = {"by_base": _by_base(finding), "units": units, "conditions": conditions}
     return _record(finding) | former_test_columns(finding) | added
 
 
 def _finite(value: Any) -> Any:
     if isinstance(value, dict):
-        return {str(key): _finite(each) for key, each in value.items()}
+        return {str(key): _finite(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return [_finite(each) for each in value]
+        return [_finite(item) for item in value]
     return None if isinstance(value, float) and not math.isfinite(value) else value
 
 
@@ -284,7 +292,7 @@ def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Pa
         "csv": to_csv(frame(verdicts)),
         "json": as_json(verdicts),
     }
-    paths = [folder / f"claims.{ending}" for ending in contents]
+    paths = [folder / f"claims.{extension}" for extension in contents]
     for path, content in zip(paths, contents.values(), strict=True):
         write_atomically(path, content.encode())
     return paths
@@ -292,33 +300,33 @@ def write(verdicts: Sequence[ClaimVerdict], title: str, folder: Path) -> list[Pa
 
 def markdown(verdicts: Sequence[ClaimVerdict]) -> str:
     """The models and tasks of the runs, one row per claim with all of its tests, then what undecided claims show."""
-    of = all_of(verdicts)
-    above = filter(None, (of and f"Runs of {of}.", preface(verdicts)))
+    description = all_of(verdicts)
+    introduction = filter(None, (description and f"Runs of {description}.", preface(verdicts)))
     head = ["#", "Claim", heading(verdicts).capitalize(), "Test: difference (95% interval)", "Corrected p"]
     table = TextTable([*head, HEADING.capitalize()], list(map(_row, verdicts)))
     undecided = [
-        f"- Claim {each.claim.id}: {_prose(explanation(each))}"
-        for each in verdicts
-        if each.status is ClaimStatus.undecided
+        f"- Claim {verdict.claim.id}: {_prose(explanation(verdict))}"
+        for verdict in verdicts
+        if verdict.status is ClaimStatus.undecided
     ]
-    return "\n\n".join(filter(None, [*above, table.markdown(), "\n".join(undecided)])) + "\n"
+    return "\n\n".join(filter(None, [*introduction, table.markdown(), "\n".join(undecided)])) + "\n"
 
 
 def _prose(text: str) -> str:
     """A sentence as Markdown, with commands as code."""
     parts = re.split("(`minrl [^`\n]+`[.,]?)", text)
-    return " ".join(filter(None, (part if place % 2 else for_markdown(part) for place, part in enumerate(parts))))
+    return " ".join(filter(None, (part if index % 2 else for_markdown(part) for index, part in enumerate(parts))))
 
 
 def with_commands(text: str) -> Cell:
     """A sentence for the cell of a table, with commands as code."""
     parts = re.split("`(minrl [^`\n]+)`", text)
-    return tuple(Styled(part, "code") if place % 2 else part for place, part in enumerate(parts))
+    return tuple(Styled(part, "code") if index % 2 else part for index, part in enumerate(parts))
 
 
 def _row(verdict: ClaimVerdict) -> list[Cell]:
     lines = [_test(finding) for finding in verdict.findings if finding.n]
-    lines += [each for each in (verdict.marks, *unusual(verdict)) if lines and each]
+    lines += [note for note in (verdict.marks, *unusual(verdict)) if lines and note]
     tests: list[str | Styled] = [part for line in lines for part in (BREAK, line)][1:]
     label = (Styled(verdict.label, "bold"), f", {done}" if (done := progress(verdict)) else "")
     return [verdict.claim.id, verdict.claim.statement, label, tuple(tests) or "-", p_value(verdict.p), cell(verdict)]

@@ -19,48 +19,53 @@ DISAGREE = "Where papers disagree"
 
 
 def literature_html(papers: Mapping[str, PaperVerdicts]) -> str:
-    column = _heading(papers)
+    verdict_heading = _heading(papers)
     body = [f"<h1>{TITLE}</h1>", f"<p>{escape(_introduction(papers))}</p>", f"<h2>{DISAGREE}</h2>"]
     for question, statements in disagreements(papers).items():
-        body.append(f"<section><h3>{escape(question)}</h3>{_short_table(statements, column)}</section>")
-    for each in papers.values():
-        title = escape(each.catalogue.title)
-        paper = escape(each.catalogue.claims[0].paper)
-        body.append(f"<section><h2>{title}</h2><p class=faint>{paper}</p>")
-        commands = "".join(f"<p><code>{escape(line)}</code></p>" for line in _commands(each))
-        body.append(f"{_table(each.statements.values(), column)}{commands}</section>")
+        body.append(f"<section><h3>{escape(question)}</h3>{_short_table(statements, verdict_heading)}</section>")
+    for paper in papers.values():
+        title = escape(paper.catalogue.title)
+        citation = escape(paper.catalogue.claims[0].paper)
+        body.append(f"<section><h2>{title}</h2><p class=faint>{citation}</p>")
+        commands = "".join(f"<p><code>{escape(line)}</code></p>" for line in _commands(paper))
+        body.append(f"{_table(paper.statements.values(), verdict_heading)}{commands}</section>")
     return document(TITLE, body, _STYLE)
 
 
 def literature_markdown(papers: Mapping[str, PaperVerdicts]) -> str:
-    column = _heading(papers).capitalize()
+    verdict_heading = _heading(papers).capitalize()
     lines = [f"# {TITLE}", "", _introduction(papers), "", f"## {DISAGREE}"]
     for question, statements in disagreements(papers).items():
         rows: list[list[Cell]] = [
-            [s.claim.statement, s.claim.paper, f"{s.label}{_progress(s)}{_tuned_mark(s)}"] for s in statements
+            [
+                statement.claim.statement,
+                statement.claim.paper,
+                f"{statement.label}{_progress(statement)}{_tuned_mark(statement)}",
+            ]
+            for statement in statements
         ]
-        lines += ["", f"### {question}", "", TextTable(["Claim", "Paper", column], rows).markdown()]
-    for each in papers.values():
-        lines += ["", f"## {each.catalogue.title}", "", each.catalogue.claims[0].paper, ""]
+        lines += ["", f"### {question}", "", TextTable(["Claim", "Paper", verdict_heading], rows).markdown()]
+    for paper in papers.values():
+        lines += ["", f"## {paper.catalogue.title}", "", paper.catalogue.claims[0].paper, ""]
         rows = [
             [
-                f"{s.claim.statement} ({s.claim.where})",
-                (Styled(s.label, "bold"), _progress(s), _tuned_mark(s)),
-                with_commands(s.explanation_text),
+                f"{statement.claim.statement} ({statement.claim.where})",
+                (Styled(statement.label, "bold"), _progress(statement), _tuned_mark(statement)),
+                with_commands(statement.explanation_text),
             ]
-            for s in each.statements.values()
+            for statement in paper.statements.values()
         ]
-        lines.append(TextTable(["Claim", column, "Difference"], rows).markdown())
-        lines += [line for commands in _commands(each) for line in ("", f"`{commands}`")]
+        lines.append(TextTable(["Claim", verdict_heading, "Difference"], rows).markdown())
+        lines += [line for commands in _commands(paper) for line in ("", f"`{commands}`")]
     return "\n".join(lines) + "\n"
 
 
 def _heading(papers: Mapping[str, PaperVerdicts]) -> str:
-    return heading([verdict for each in papers.values() for verdict in each.verdicts])
+    return heading([verdict for paper in papers.values() for verdict in paper.verdicts])
 
 
 def _introduction(papers: Mapping[str, PaperVerdicts]) -> str:
-    verdicts = [verdict for each in papers.values() for verdict in each.verdicts]
+    verdicts = [verdict for paper in papers.values() for verdict in paper.verdicts]
     counted = f"Of {len(verdicts)} claims: {count_verdicts(verdicts)}."
     text = f"Runs of {all_of(verdicts)}. {counted} Runs are compared at equal steps, unless a row names another budget."
     if tuned := sum(bool(verdict.tuned) for verdict in verdicts):
@@ -89,19 +94,22 @@ def _commands(paper: PaperVerdicts) -> list[str]:
     return lines
 
 
-def _short_table(statements: Iterable[Statement], column: str) -> str:
+def _short_table(statements: Iterable[Statement], verdict_heading: str) -> str:
     rows = "".join(
-        f"<tr><td>{escape(each.claim.statement)}<td>{escape(each.claim.paper)}<td>"
-        f"{badge(each.status, each.label, each.progress)}{_tuned_mark(each)}</tr>"
-        for each in statements
+        f"<tr><td>{escape(statement.claim.statement)}<td>{escape(statement.claim.paper)}<td>"
+        f"{badge(statement.status, statement.label, statement.progress)}{_tuned_mark(statement)}</tr>"
+        for statement in statements
     )
-    return f"<table><thead><tr><th>claim<th>paper<th class=v>{column}</tr></thead><tbody>{rows}</tbody></table>"
+    return (
+        f"<table><thead><tr><th>claim<th>paper<th class=v>{verdict_heading}</tr></thead><tbody>{rows}</tbody></table>"
+    )
 
 
-def _table(statements: Iterable[Statement], column: str) -> str:
+def _table(statements: Iterable[Statement], heading: str) -> str:
     rows = "".join(
-        f"<tr><td>{escape(each.claim.statement)}<br><span class=faint>{escape(each.claim.where)}</span>"
-        f"<td>{badge(each.status, each.label, each.progress)}{_tuned_mark(each)}<td>{prose(each.explanation_text)}</tr>"
-        for each in statements
+        f"<tr><td>{escape(statement.claim.statement)}<br><span class=faint>{escape(statement.claim.where)}</span>"
+        f"<td>{badge(statement.status, statement.label, statement.progress)}{_tuned_mark(statement)}"
+        f"<td>{prose(statement.explanation_text)}</tr>"
+        for statement in statements
     )
-    return f"<table><thead><tr><th>claim<th class=v>{column}<th>difference</tr></thead><tbody>{rows}</tbody></table>"
+    return f"<table><thead><tr><th>claim<th class=v>{heading}<th>difference</tr></thead><tbody>{rows}</tbody></table>"

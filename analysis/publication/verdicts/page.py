@@ -44,10 +44,10 @@ PLOT = (150, 16)  # width and height of an interval's plot, in pixels
 def page(verdicts: Sequence[ClaimVerdict], title: str) -> str:
     """A summary table, then a section for each claim with all tests and what is missing."""
     sweeps = ", ".join(dict.fromkeys(sweep for verdict in verdicts for sweep in verdict.sweeps))
-    of = all_of(verdicts)
+    setup = all_of(verdicts)
     body = [
         f"<h1>{escape(title)}</h1>",
-        f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(of)}.' if of else ''} {count_verdicts(verdicts)}.</p>",
+        f"<p>Sweeps: {escape(sweeps)}.{f' Runs of {escape(setup)}.' if setup else ''} {count_verdicts(verdicts)}.</p>",
         f"<p class=faint>{escape(PROTOCOL)}</p>",
         _summary(verdicts),
         *map(_section, verdicts),
@@ -64,8 +64,8 @@ def document(title: str, body: Sequence[str], style: str = "") -> str:
 
 def fragment(verdicts: Sequence[ClaimVerdict]) -> str:
     """The summary and a section for each tested claim, with their CSS, for use in another page."""
-    of = all_of(verdicts)
-    intro = f"<p>Runs of {escape(of)}.</p>" if of else ""
+    setup = all_of(verdicts)
+    intro = f"<p>Runs of {escape(setup)}.</p>" if setup else ""
     sections = "".join(_section(verdict) for verdict in verdicts if verdict.status is not ClaimStatus.not_tested)
     return f"<style>.claims {{ {STYLE} }}</style><div class=claims>{intro}{_summary(verdicts)}{sections}</div>"
 
@@ -102,8 +102,8 @@ def _summary(verdicts: Sequence[ClaimVerdict]) -> str:
 def _shown(verdict: ClaimVerdict) -> str:
     """A line for each test that `shown` lists. Those without a result are faint."""
     return "".join(
-        f"<br><span{'' if each.joint.has_result else ' class=faint'}>\N{BULLET} {escape(each.text)}</span>"
-        for each in shown(verdict)
+        f"<br><span{'' if item.joint.has_result else ' class=faint'}>\N{BULLET} {escape(item.text)}</span>"
+        for item in shown(verdict)
     )
 
 
@@ -126,20 +126,22 @@ def badge(status: ClaimStatus, label: str, progress: str = "") -> str:
 def _section(verdict: ClaimVerdict) -> str:
     claim = verdict.claim
     result = badge(verdict.status, verdict.label, progress(verdict))
-    about = [claim.where] if claim.where else []
+    details = [claim.where] if claim.where else []
     if claim.question:
-        about.append(f"question: {claim.question.replace('_', ' ')}")
+        details.append(f"question: {claim.question.replace('_', ' ')}")
     if verdict.of:
-        about.append(f"runs of {verdict.of}")
+        details.append(f"runs of {verdict.of}")
     if not math.isnan(verdict.p):
-        about.append(f"p {p_value(verdict.p)}, corrected for {verdict.family} claim{'s' if verdict.family > 1 else ''}")
-    about += [f"{role}: {k} of {n} runs diverged" for role, (k, n) in verdict.diverged.items() if k]
-    about += [f"{role}: {k} of {n} runs were stopped" for role, (k, n) in verdict.stopped.items() if k]
-    beside = f"<h3>Beside</h3>{_findings(verdict.beside)}" if verdict.beside else ""
+        details.append(
+            f"p {p_value(verdict.p)}, corrected for {verdict.family} claim{'s' if verdict.family > 1 else ''}"
+        )
+    details += [f"{role}: {k} of {n} runs diverged" for role, (k, n) in verdict.diverged.items() if k]
+    details += [f"{role}: {k} of {n} runs were stopped" for role, (k, n) in verdict.stopped.items() if k]
+    secondary_tests = f"<h3>Beside</h3>{_findings(verdict.beside)}" if verdict.beside else ""
     return (
         f"<section id=claim-{claim.id}><h2>{claim.id}. {escape(claim.statement)} {result}</h2>"
-        f"<p>{prose(sentence(verdict))}<br><span class=faint>{escape('; '.join(about))}.</span></p>"
-        f"{_findings(verdict.findings)}{beside}</section>"
+        f"<p>{prose(sentence(verdict))}<br><span class=faint>{escape('; '.join(details))}.</span></p>"
+        f"{_findings(verdict.findings)}{secondary_tests}</section>"
     )
 
 
@@ -150,11 +152,11 @@ def _findings(findings: Sequence[Finding]) -> str:
 
 def _row(finding: Finding) -> str:
     comparison = finding.request
-    words = escape(comparison.words)
+    description = escape(comparison.words)
     if comparison.picture:
-        words += " <span class=faint>(the paper's picture)</span>"
+        description += " <span class=faint>(the paper's picture)</span>"
     if not finding.n:
-        return f"<tr><td>{words}<td colspan=6 class=faint>{escape(finding.pairs.missing or '')}</tr>"
+        return f"<tr><td>{description}<td colspan=6 class=faint>{escape(finding.pairs.missing or '')}</tr>"
     bases = [f"base {base}: {number(effect, finding, True)}" for base, effect in finding.pairs.by_base.items()]
     remarks: list[str] = []
     if len(bases) > 1 and finding.pairs.samples is None:
@@ -171,9 +173,9 @@ def _row(finding: Finding) -> str:
         units(finding, is_short=True),
         p_value(finding.p_two_sided) if tested else "-",
     ]
-    under = f"<br><span class=faint>{escape('; '.join(remarks))}</span>" if remarks else ""
+    remarks_html = f"<br><span class=faint>{escape('; '.join(remarks))}</span>" if remarks else ""
     numbers = "".join(f"<td class=n>{cell}" for cell in cells)
-    return f"<tr><td>{words}{under}{numbers}<td>{finding.status if tested else ''}</tr>"
+    return f"<tr><td>{description}{remarks_html}{numbers}<td>{finding.status if tested else ''}</tr>"
 
 
 def _plot(finding: Finding) -> str:
@@ -181,14 +183,15 @@ def _plot(finding: Finding) -> str:
     low, high = finding.interval
     relevant = finding.request.relevant
     margins = [] if relevant is None else [-relevant, relevant]
-    ends = [low, high, finding.effect, *margins]
-    widest = 1.1 * max(abs(end) for end in ends) if all(map(math.isfinite, ends)) else 0.0
-    if not widest:
+    values = [low, high, finding.effect, *margins]
+    axis_limit = 1.1 * max(abs(value) for value in values) if all(map(math.isfinite, values)) else 0.0
+    if not axis_limit:
         return ""
-    (width, height), middle = PLOT, PLOT[1] / 2
-    x = {end: width / 2 * (1 + end / widest) for end in (0.0, *ends)}
+    width, height = PLOT
+    middle = height / 2
+    x = {value: width / 2 * (1 + value / axis_limit) for value in (0.0, *values)}
     lines = [f"<path d='M{x[0.0]:.1f} 0V{height}' stroke='#999'/>"]
-    lines += [f"<path d='M{x[each]:.1f} 0V{height}' stroke='#999' stroke-dasharray='2 2'/>" for each in margins]
+    lines += [f"<path d='M{x[margin]:.1f} 0V{height}' stroke='#999' stroke-dasharray='2 2'/>" for margin in margins]
     lines.append(f"<path d='M{x[low]:.1f} {middle}H{x[high]:.1f}' stroke='#0072B2' stroke-width='2'/>")
     lines.append(f"<circle cx='{x[finding.effect]:.1f}' cy='{middle}' r='3.5' fill='#0072B2'/>")
     return f"<svg width={width} height={height} role=img aria-label='interval'>{''.join(lines)}</svg>"

@@ -66,7 +66,7 @@ Columns = Sequence[tuple[str, int]]
 def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
     """The answer, a row for each tested claim, and the caveats. Print it with ``soft_wrap=True``."""
     tested = brief.tested(verdicts)
-    cells = [[brief.word(each), str(each.claim.id), "", brief.difference(each.deciding)] for each in tested]
+    cells = [[brief.word(verdict), str(verdict.claim.id), "", brief.difference(verdict.deciding)] for verdict in tested]
     statement_width = max(width - max(map(len, aligned(cells, "lrll")), default=0) - 2, _NARROWEST)
     rows, styles = [], []
     for verdict, (word, claim, _, difference) in zip(tested, cells, strict=True):
@@ -80,10 +80,12 @@ def overview(verdicts: Sequence[ClaimVerdict], width: int) -> Text:
 
 
 def closing(verdicts: Sequence[ClaimVerdict], more: str = "") -> Text:
-    """The next step, `more`, and each command on one line, so that it can be copied. Print it like `overview`."""
+    """Renders the next step, `more`, and each command on one line for copying. Print it with ``soft_wrap=True``."""
     step, commands = brief.next_step(verdicts)
     lines = [Text(" ".join(filter(None, (step and f"Next: {step}", more))))]
-    lines += [Text.assemble("  ", (it, "bold"), (f"  # {time}" if time else "", "dim")) for it, time in commands]
+    lines += [
+        Text.assemble("  ", (command, "bold"), (f"  # {time}" if time else "", "dim")) for command, time in commands
+    ]
     return Text("\n").join(lines)
 
 
@@ -94,19 +96,25 @@ def legend(verdicts: Sequence[ClaimVerdict]) -> str:
 
 def terminal_table(verdicts: Sequence[ClaimVerdict], width: int) -> Group:
     """All claims with their tests in `width` columns, at least 80. p-values are shown if they fit."""
-    wide = width >= WIDE
-    columns = _claim_columns(verdicts, wide)
-    names = [Text(name, style="bold") for name, _ in _test_columns(wide)]
-    parts = [*_above(verdicts), _head(columns), _line(Text("test", style="bold"), names, _test_columns(wide), INDENT)]
+    is_wide = width >= WIDE
+    columns = _claim_columns(verdicts, is_wide)
+    names = [Text(name, style="bold") for name, _ in _test_columns(is_wide)]
+    parts = [
+        *_above(verdicts),
+        _head(columns),
+        _line(Text("test", style="bold"), names, _test_columns(is_wide), INDENT),
+    ]
     parts.append(Rule(style="dim"))
     for verdict in verdicts:
-        parts += [*_lines(verdict, columns, wide), ""]
+        parts += [*_lines(verdict, columns, is_wide), ""]
     return Group(*parts, _counts(verdicts))
 
 
 def _above(verdicts: Sequence[ClaimVerdict]) -> list[RenderableType]:
-    of = all_of(verdicts)
-    lines = [Text(line, style="italic") for line in (of and f"Runs of {of}", preface(verdicts)) if line]
+    description = all_of(verdicts)
+    lines = [
+        Text(line, style="italic") for line in (description and f"Runs of {description}", preface(verdicts)) if line
+    ]
     return [*lines, ""] if lines else []
 
 
@@ -120,15 +128,15 @@ def _counts(verdicts: Sequence[ClaimVerdict]) -> Text:
     return Text.assemble(f"{plural(len(verdicts), 'claim')}: ", Text(", ").join(counts))
 
 
-def _claim_columns(verdicts: Sequence[ClaimVerdict], wide: bool) -> Columns:
+def _claim_columns(verdicts: Sequence[ClaimVerdict], is_wide: bool) -> Columns:
     """Headings and widths of the columns after a claim."""
     name = heading(verdicts)
     results = (name, max(len(text) for text in (name, *map(headline, verdicts))))
-    return (results, ("p corr.", _P[1])) if wide else (results,)
+    return (results, ("p corr.", _P[1])) if is_wide else (results,)
 
 
-def _test_columns(wide: bool) -> Columns:
-    return (*_TEST_COLUMNS, _P) if wide else _TEST_COLUMNS
+def _test_columns(is_wide: bool) -> Columns:
+    return (*_TEST_COLUMNS, _P) if is_wide else _TEST_COLUMNS
 
 
 def _claim_line(verdict: ClaimVerdict, columns: Columns) -> RenderableType:
@@ -137,59 +145,59 @@ def _claim_line(verdict: ClaimVerdict, columns: Columns) -> RenderableType:
     return _line(Text(claim.statement, style="bold"), cells, columns, INDENT, Text(f"{claim.id:>{INDENT - 2}}", "bold"))
 
 
-def _lines(verdict: ClaimVerdict, columns: Columns, wide: bool) -> Iterator[RenderableType]:
+def _lines(verdict: ClaimVerdict, columns: Columns, is_wide: bool) -> Iterator[RenderableType]:
     tested = verdict.status is not ClaimStatus.not_tested
     yield _claim_line(verdict, columns)
     pictured = [finding for finding in verdict.beside if finding.request.picture]
     for finding in (*verdict.findings, *pictured):
         if finding.n:
-            yield _test_line(finding, wide)
+            yield _test_line(finding, is_wide)
             if finding.bases_differ:
                 yield Padding(_note(_by_base(finding), "magenta"), (0, 0, 0, 2))
     if not tested:
         yield _note(f"{'; '.join(verdict.missing)}: run {verdict.to_run}", "dim")
-    yield from (_note(f"{MARKS[each.joint.status]} {each.text}.", "") for each in shown(verdict))
+    yield from (_note(f"{MARKS[evidence.joint.status]} {evidence.text}.", "") for evidence in shown(verdict))
     if tested and verdict.marks:
         yield _note(verdict.marks, "magenta")
     for note in _notes(verdict):
         yield _note(note, "magenta")
 
 
-def _test_line(finding: Finding, wide: bool) -> RenderableType:
+def _test_line(finding: Finding, is_wide: bool) -> RenderableType:
     comparison = finding.request
-    words = f"{comparison.endpoint_words}: {comparison.pair}"
+    text = f"{comparison.endpoint_words}: {comparison.pair}"
     if comparison.picture:
-        words = f"the picture: {words}"
+        text = f"the picture: {text}"
     cells = [
         Text(f"{comparison.wanted} {MARKS[finding.status]}", style="dim"),
         Text(number(finding.effect, finding, signed=True)),
         Text(interval(finding)),
         Text(str(finding.n)),
     ]
-    if wide:
+    if is_wide:
         cells.append(Text(p_value(finding.p_two_sided)))
-    return _line(Text(words, style="dim"), cells, _test_columns(wide), INDENT)
+    return _line(Text(text, style="dim"), cells, _test_columns(is_wide), INDENT)
 
 
 def _line(
-    words: Text, cells: Sequence[Text], columns: Sequence[tuple[str, int]], indent: int, lead: Text | None = None
+    text: Text, cells: Sequence[Text], columns: Sequence[tuple[str, int]], indent: int, lead: Text | None = None
 ) -> RenderableType:
-    """A row with `words` at column `indent`, `lead` before them, and the cells at the right edge."""
+    """A row with `text` at column `indent`, `lead` before them, and the cells at the right edge."""
     row = Table.grid(padding=(0, 1, 0, 0), expand=True)
     if indent:
         row.add_column(width=indent - 1, no_wrap=True)
     row.add_column(ratio=1, overflow="fold")
-    for place, (_, width) in enumerate(columns):
-        row.add_column(width=width, justify="left" if place == 0 else "right", no_wrap=True)
+    for index, (_, width) in enumerate(columns):
+        row.add_column(width=width, justify="left" if index == 0 else "right", no_wrap=True)
     if indent:
-        row.add_row(lead or "", words, *cells)
+        row.add_row(lead or "", text, *cells)
     else:
-        row.add_row(words, *cells)
+        row.add_row(text, *cells)
     return row
 
 
-def _note(words: str, style: str) -> RenderableType:
-    return Padding(Text(words, style=style), (0, 0, 0, INDENT))
+def _note(text: str, style: str) -> RenderableType:
+    return Padding(Text(text, style=style), (0, 0, 0, INDENT))
 
 
 def _by_base(finding: Finding) -> str:

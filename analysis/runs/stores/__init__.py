@@ -26,7 +26,7 @@ class Store(Protocol):
         """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
-        """The points of each run, in the given order."""
+        """The logged values of each run, in the given order."""
 
     def files(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`; empty if there are none or they cannot be reached."""

@@ -1,6 +1,6 @@
-"""Caches the points of a sweep in the runs folder or in memory, so that they are read from the store only once.
+"""Caches the logged values of a sweep on disk or in memory, so that they are read from the store only once.
 
-Only points are cached. The list of runs, their parameters and their states always come from the store. Each run is
+Only values are cached. The list of runs, their parameters and their states always come from the store. Each run is
 cached with the stamp that the store gave it. A run with a new stamp, or without one, is read again, so results of a
 running sweep are never outdated. The cache contains all metrics, whichever were requested first.
 """
@@ -30,7 +30,7 @@ Read = Callable[[Sequence[StoredRun]], Points]
 
 
 class Cache:
-    """The cached points of one sweep, in a file in the runs folder. The file is read in the background."""
+    """Caches the logged values of one sweep in a file in the runs folder. The file is read in the background."""
 
     def __init__(self, runs_dir: Path, store: str, sweep: str) -> None:
         digest = hashlib.sha256(json.dumps([FORMAT, store, sweep]).encode()).hexdigest()[:16]
@@ -42,23 +42,25 @@ class Cache:
     def points(self, runs: Sequence[StoredRun], read: Read) -> Points:
         """The points of `runs`. Those that are missing or outdated in the cache come from `read`, and update it."""
         cached, stamps = self._loading.result()
-        points, current = _completed(cached, stamps, runs, read)
-        if current.keys() != stamps.keys() or any(stamps[run_id] != stamp for run_id, stamp in current.items()):
-            _save(self._file, points.of(current), current)
-        return points
+        history, current_stamps = _completed(cached, stamps, runs, read)
+        if current_stamps.keys() != stamps.keys() or any(
+            stamps[run_id] != stamp for run_id, stamp in current_stamps.items()
+        ):
+            _save(self._file, history.of(current_stamps), current_stamps)
+        return history
 
 
 class Memory:
-    """The same in memory, for a process that reads one sweep repeatedly."""
+    """Caches logged values in memory, for a process that reads one sweep repeatedly."""
 
     def __init__(self) -> None:
-        self._points: Points | None = None
+        self._history: Points | None = None
         self._stamps: Mapping[str, str] = {}
 
     def points(self, runs: Sequence[StoredRun], read: Read) -> Points:
         """The points of `runs`. Only runs with new points are read again."""
-        self._points, self._stamps = _completed(self._points, self._stamps, runs, read)
-        return self._points
+        self._history, self._stamps = _completed(self._history, self._stamps, runs, read)
+        return self._history
 
 
 def _completed(
@@ -67,12 +69,12 @@ def _completed(
     """The points of `runs` and their current stamps. Runs whose stamp is still that in `stamps` come from `cached`."""
     fresh = {run.run_id for run in runs if run.stamp is not None and stamps.get(run.run_id) == run.stamp}
     missing = [run for run in runs if run.run_id not in fresh]
-    current = {run.run_id: run.stamp for run in runs if run.stamp is not None}
+    current_stamps = {run.run_id: run.stamp for run in runs if run.stamp is not None}
     if cached is None or not fresh:
-        return read(missing), current
+        return read(missing), current_stamps
     if not missing:
-        return cached, current
-    return join([cached.of(run.run_id for run in runs if run.run_id in fresh), read(missing)]), current
+        return cached, current_stamps
+    return join([cached.of(run.run_id for run in runs if run.run_id in fresh), read(missing)]), current_stamps
 
 
 def _load(file: Path) -> tuple[Points | None, Mapping[str, str]]:
@@ -86,9 +88,9 @@ def _load(file: Path) -> tuple[Points | None, Mapping[str, str]]:
         return None, {}
 
 
-def _save(file: Path, points: Points, stamps: Mapping[str, str]) -> None:
+def _save(file: Path, history: Points, stamps: Mapping[str, str]) -> None:
     """Writes the cache. If the folder is not writable, the next call only takes longer."""
-    table = points.to_arrow().replace_schema_metadata({_STAMPS: json.dumps(dict(stamps))})
+    table = history.to_arrow().replace_schema_metadata({_STAMPS: json.dumps(dict(stamps))})
     with suppress(OSError), atomic_path(file) as temporary:
         write_parquet(table, temporary)
 
@@ -100,13 +102,15 @@ def write_parquet(table: pa.Table, target: object, level: int = 1) -> None:
 
 def parquet_options(schema: pa.Schema, level: int) -> dict[str, Any]:
     """Options for Parquet. float64 columns are split by bytes, which compresses noisy numbers best."""
-    split = [field.name for field in schema if pa.types.is_floating(field.type)]
-    packed = [field.name for field in schema if field.name not in split and not pa.types.is_boolean(field.type)]
+    float_columns = [field.name for field in schema if pa.types.is_floating(field.type)]
+    dictionary_columns = [
+        field.name for field in schema if field.name not in float_columns and not pa.types.is_boolean(field.type)
+    ]
     return {
         "compression": "zstd",
         "compression_level": level,
-        "use_dictionary": packed,
-        "column_encoding": {name: "BYTE_STREAM_SPLIT" for name in split},
+        "use_dictionary": dictionary_columns,
+        "column_encoding": {name: "BYTE_STREAM_SPLIT" for name in float_columns},
         "write_page_checksum": True,
         "write_statistics": False,
     }

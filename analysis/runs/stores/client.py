@@ -44,24 +44,28 @@ class ClientStore:
             raise ConfigError(f"{public(uri)!r} is not a store that MLflow knows: {reason}") from None
 
     def sweeps(self) -> list[str]:
-        return sorted({run.data.tags[keys.TAG_SWEEP] for run in self._search("") if keys.TAG_SWEEP in run.data.tags})
+        return sorted(
+            {run.data.tags[keys.TAG_SWEEP] for run in self._search_runs("") if keys.TAG_SWEEP in run.data.tags}
+        )
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         quoted = sweep.replace("'", "")
-        matching = self._search(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
+        matching = self._search_runs(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
         return [_stored(run) for run in matching]
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         for run in runs:
-            rows = [row for key in run.keys if matches(key, patterns) for row in self._history(run.run_id, key)]
+            rows = [row for key in run.keys if matches(key, patterns) for row in self._read_history(run.run_id, key)]
             yield from points_by_run([run.run_id], rows)
 
     def files(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`. Empty, with a warning, if they cannot be reached."""
         try:
-            return sorted(each.path for each in self._client.list_artifacts(run.run_id, folder) if not each.is_dir)
+            return sorted(
+                artifact.path for artifact in self._client.list_artifacts(run.run_id, folder) if not artifact.is_dir
+            )
         except Exception as error:  # each kind of artifact store raises its own errors
-            self._warn(f"{folder}/", run, error)
+            self._warn_unreadable(f"{folder}/", run, error)
             return []
 
     def content(self, run: StoredRun, path: str) -> bytes | None:
@@ -70,10 +74,10 @@ class ClientStore:
             with tempfile.TemporaryDirectory() as folder:
                 return Path(self._client.download_artifacts(run.run_id, path, folder)).read_bytes()
         except Exception as error:  # each kind of artifact store raises its own errors
-            self._warn(path, run, error)
+            self._warn_unreadable(path, run, error)
             return None
 
-    def _search(self, condition: str) -> list[Run]:
+    def _search_runs(self, condition: str) -> list[Run]:
         experiment = self._client.get_experiment_by_name(keys.EXPERIMENT)
         if experiment is None:
             return []
@@ -88,11 +92,11 @@ class ClientStore:
             if not token:
                 return runs
 
-    def _history(self, run_id: str, key: str) -> Iterator[Row]:
+    def _read_history(self, run_id: str, key: str) -> Iterator[Row]:
         for point in self._client.get_metric_history(run_id, key):
             yield run_id, key, point.step, point.value, point.timestamp
 
-    def _warn(self, path: str, run: StoredRun, error: Exception) -> None:
+    def _warn_unreadable(self, path: str, run: StoredRun, error: Exception) -> None:
         reason = without_secrets(str(error), self.identity).partition("\n")[0]
         log.warning("%s of run %s cannot be read: %s", path, run.run_id, reason)
 

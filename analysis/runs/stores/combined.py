@@ -51,16 +51,16 @@ class CombinedStore:
         self._folders, self._sweep, self._uri = folders, sweep, uri
         self._sweep_dir = Path(folders.identity, sweep)
         local = folders.runs(sweep, "trial")  # before MLflow, so that every run id in a folder already exists there
-        self._store, stored = self._stored()
-        remote = self._remote(local, stored)
+        self._store, stored = self._read_mlflow_trials()
+        remote = self._select_remote_runs(local, stored)
         replaced = {_trial(run) for run in remote}
         local = [run for run in local if _trial(run) not in replaced]
         if self._store is not None:
             self._warn_of_deleted(local, stored)
         ended = [run for run in remote if _state(run) != State.running]  # others may have started a moment ago
         if local and ended:
-            why = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
-            warn_once(f"read from {public(uri)}: {_listed(ended)}, {why}")
+            reason = f"whose folders in {self._sweep_dir} are missing, corrupted or outdated"
+            warn_once(f"read from {public(uri)}: {_listed(ended)}, {reason}")
         self._trials = sorted([*local, *remote], key=newest_first)
         self.local = {run.run_id: Path(run.artifact_uri) for run in local}
 
@@ -71,20 +71,20 @@ class CombinedStore:
         return list(self._trials) if kind == "trial" else self._folders.runs(sweep, kind)
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
-        for store, group in groupby(runs, self._store_of):
+        for store, group in groupby(runs, self._get_store_for):
             yield from store.histories(list(group), patterns)
 
     def files(self, run: StoredRun, folder: str) -> list[str]:
-        return self._store_of(run).files(run, folder)
+        return self._get_store_for(run).files(run, folder)
 
     def content(self, run: StoredRun, path: str) -> bytes | None:
-        return self._store_of(run).content(run, path)
+        return self._get_store_for(run).content(run, path)
 
-    def _store_of(self, run: StoredRun) -> Store:
+    def _get_store_for(self, run: StoredRun) -> Store:
         is_local = run.run_id in self.local or run.tags[keys.TAG_KIND] == "sweep"
         return self._folders if is_local or self._store is None else self._store
 
-    def _stored(self) -> tuple[Store | None, list[StoredRun]]:
+    def _read_mlflow_trials(self) -> tuple[Store | None, list[StoredRun]]:
         """MLflow's store and all its trials of the sweep. No store if there is none, or if it cannot be read."""
         file = sqlite_file(self._uri)
         if file is not None and not file.is_file():
@@ -97,7 +97,7 @@ class CombinedStore:
             warn_once(f"only the folders in {self._sweep_dir} are read, because {error}")
             return None, []
 
-    def _remote(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
+    def _select_remote_runs(self, local: Sequence[StoredRun], stored: Sequence[StoredRun]) -> list[StoredRun]:
         """The runs to read from MLflow. The plan in the runs folder decides which trials belong to the sweep."""
         by_trial = {_trial(run): run for run in local}
         copies = {run.run_id: run for run in stored}
@@ -116,8 +116,8 @@ class CombinedStore:
             elif trial not in by_trial or _is_outdated(by_trial[trial], copies.get(by_trial[trial].run_id)):
                 remote.append(replace(run, tags={k: v for k, v in run.tags.items() if k != keys.TAG_PLANNED}))
         # A trial whose folder is still here was removed from the sweep file.
-        begun = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if unplanned else ()
-        if unplanned := [run for run in unplanned if _trial(run)[:8] not in begun]:
+        started_ids = {folder.name.rpartition("-")[2] for folder in self._sweep_dir.iterdir()} if unplanned else ()
+        if unplanned := [run for run in unplanned if _trial(run)[:8] not in started_ids]:
             warn_once(
                 f"left out: {_listed(unplanned)} in {public(self._uri)}, which the plan in {self._sweep_dir} does not "
                 "list. To read the sweep as MLflow has it, give another --runs-dir with this --tracking-uri"
@@ -144,8 +144,10 @@ def _is_outdated(local: StoredRun, copy: StoredRun | None) -> bool:
 
 def _is_same(sent_to: str | None, uri: str) -> bool:
     """Whether a trial was sent to this store. A SQLite file may have moved with the runs folder."""
-    then, now = sqlite_file(sent_to or ""), sqlite_file(uri)
-    return sent_to == public(uri) or (then is not None and now is not None and then.name == now.name)
+    sent_file, current_file = sqlite_file(sent_to or ""), sqlite_file(uri)
+    return sent_to == public(uri) or (
+        sent_file is not None and current_file is not None and sent_file.name == current_file.name
+    )
 
 
 def _state(run: StoredRun) -> str:
@@ -157,7 +159,7 @@ def _trial(run: StoredRun) -> str:
 
 
 def _listed(runs: Sequence[StoredRun]) -> str:
-    """``2 trials (grpo seed 0; grpo seed 1)``"""
-    points = ((run.tags.get(keys.TAG_POINT) or run.tags[keys.TAG_VARIANT], run.tags[keys.TAG_SEED]) for run in runs)
-    names = [f"{name} seed {seed}" for name, seed in sorted(points)]
+    """Counts and names the trials: ``2 trials (grpo seed 0; grpo seed 1)``."""
+    cells = ((run.tags.get(keys.TAG_POINT) or run.tags[keys.TAG_VARIANT], run.tags[keys.TAG_SEED]) for run in runs)
+    names = [f"{name} seed {seed}" for name, seed in sorted(cells)]
     return f"{plural(len(runs), 'trial')} ({few(names, NAMED, '; ')})"

@@ -54,7 +54,9 @@ class FolderStore:
         if sweep == keys.SINGLE and not (folder / PLAN_FILE).exists():  # `minrl train` writes no plan
             return sorted(file.parent for file in folder.glob("[!.]*/trial.json")) or None
         trials = (self.plan(sweep) or {}).get("trials")
-        if not isinstance(trials, list) or not all(isinstance(each, dict) and "directory" in each for each in trials):
+        if not isinstance(trials, list) or not all(
+            isinstance(trial, dict) and "directory" in trial for trial in trials
+        ):
             return None  # other tools may have a plan.json, too
         return [folder / trial["directory"] for trial in trials] or None
 
@@ -150,7 +152,7 @@ class _CachedRecord(TrialRecord):
 
 
 def _run(record: TrialRecord) -> StoredRun | None:
-    """None if the trial has not started. Raises `DamagedError`."""
+    """Reads the run in a trial folder; None if the trial has not started. Raises `DamagedError`."""
     status = record.status()
     if status is None:
         return None
@@ -168,10 +170,10 @@ def _run(record: TrialRecord) -> StoredRun | None:
     tags |= {keys.TAG_STATE: str(State.running)} if end is None else end_tags(end.state, end.reason)
     if mark.get("run_id") and mark.get("uri"):
         tags |= {SENT_TO: str(mark["uri"])}
-    unsent = hashlib.sha256(f"{identity.sweep}/{identity.trial_id}".encode()).hexdigest()[:32]
+    fallback_id = hashlib.sha256(f"{identity.sweep}/{identity.trial_id}".encode()).hexdigest()[:32]
     params = {name: _text(value) for name, value in settings_from(settings, environment).items()}
     started_ms = int(status.started_at * 1000)
-    return StoredRun(str(mark.get("run_id") or unsent), tags, params, started_ms, str(record.path), stamp=stamp)
+    return StoredRun(str(mark.get("run_id") or fallback_id), tags, params, started_ms, str(record.path), stamp=stamp)
 
 
 _text = lru_cache(maxsize=4096, typed=True)(param_text)
@@ -179,7 +181,7 @@ _text = lru_cache(maxsize=4096, typed=True)(param_text)
 
 def _stamp(folder: Path) -> str:
     stats = (file.stat() for name in (_METRICS, reevaluation.FILE) if (file := folder / name).exists())
-    return " ".join(f"{each.st_size}:{each.st_mtime_ns}" for each in stats)
+    return " ".join(f"{stat.st_size}:{stat.st_mtime_ns}" for stat in stats)
 
 
 def _settings(record: TrialRecord) -> dict[str, Any]:
@@ -200,11 +202,13 @@ def _points(run_id: str, lines: Sequence[MetricLine]) -> Points:
     counts = np.array([len(line.metrics) for line in lines], np.int64)
     value = np.fromiter(chain.from_iterable(line.metrics.values() for line in lines), np.float64)
     step = np.repeat(np.array([line.step for line in lines], np.int64), counts)
-    stamp = np.repeat(np.array([line.timestamp_ms for line in lines], np.int64), counts)
+    timestamp = np.repeat(np.array([line.timestamp_ms for line in lines], np.int64), counts)
     names = sorted(set().union(*(line.metrics for line in lines)))
     index_of = {name: index for index, name in enumerate(names)}
     key = np.fromiter(map(index_of.__getitem__, chain.from_iterable(line.metrics for line in lines)), np.int32)
     is_valid = ~np.isinf(value)
     used, code = np.unique(key[is_valid], return_inverse=True)
     used_names = tuple(names[index] for index in used)
-    return points_of_run(run_id, used_names, code.astype(np.int32), step[is_valid], value[is_valid], stamp[is_valid])
+    return points_of_run(
+        run_id, used_names, code.astype(np.int32), step[is_valid], value[is_valid], timestamp[is_valid]
+    )

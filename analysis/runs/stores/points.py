@@ -26,7 +26,7 @@ _STAMP = pa.timestamp("ms", tz="UTC")
 
 @dataclass(frozen=True)
 class Points:
-    """The values of n metric points, sorted by run, key and step. No (run, key, step) occurs twice.
+    """The n logged values of some runs, sorted by run, key and step. No (run, key, step) occurs twice.
 
     `run` [n] and `key` [n] are indices into `run_ids` and `keys`; `step` [n]; `value` [n]; `timestamp` [n] in ms since
     the epoch. Example: run_ids ("r",), keys ("reward/mean",), run [0, 0], key [0, 0], step [1, 2], value [0.25, 0.5].
@@ -46,7 +46,7 @@ class Points:
     def matching(self, patterns: Sequence[str]) -> Points:
         """Keeps only metrics whose names match one of these shell patterns."""
         wanted = np.array([matches(key, patterns) for key in self.keys], dtype=bool)
-        return self if wanted.all() else self._where(wanted[self.key])
+        return self if wanted.all() else self._take_rows(wanted[self.key])
 
     def other_than(self, patterns: Sequence[str]) -> tuple[str, ...]:
         """The names of the metrics that `matching` removes."""
@@ -57,27 +57,27 @@ class Points:
         names = tuple(dict.fromkeys(FORMER.get(key, key) for key in self.keys))
         if names == self.keys:
             return self
-        place = {key: index for index, key in enumerate(names)}
-        key = np.array([place[FORMER.get(key, key)] for key in self.keys], np.int32)[self.key]
+        index_of = {key: index for index, key in enumerate(names)}
+        key = np.array([index_of[FORMER.get(key, key)] for key in self.keys], np.int32)[self.key]
         # A trial that was resumed with a newer version has logged both names, so its steps must be sorted again.
         order = np.lexsort((self.step, key, self.run))
-        return replace(self, keys=names, key=key)._where(order)
+        return replace(self, keys=names, key=key)._take_rows(order)
 
     def of(self, run_ids: Iterable[str]) -> Points:
         """Keeps only these runs, in the given order. Runs without points are allowed."""
         order = tuple(run_ids)
         if order == self.run_ids:
             return self
-        place = {run_id: index for index, run_id in enumerate(order)}
-        new = np.array([place.get(run_id, -1) for run_id in self.run_ids], dtype=np.int32)
-        run = new[self.run]
-        selected = replace(self, run_ids=order, run=run)._where(run >= 0)
+        index_of = {run_id: index for index, run_id in enumerate(order)}
+        new_codes = np.array([index_of.get(run_id, -1) for run_id in self.run_ids], dtype=np.int32)
+        run = new_codes[self.run]
+        selected = replace(self, run_ids=order, run=run)._take_rows(run >= 0)
         if np.any(np.diff(selected.run) < 0):
-            selected = selected._where(np.argsort(selected.run, kind="stable"))
+            selected = selected._take_rows(np.argsort(selected.run, kind="stable"))
         return selected
 
-    def _where(self, chosen: npt.NDArray[Any]) -> Points:
-        columns = {name: getattr(self, name)[chosen] for name in ("run", "key", "step", "value", "timestamp")}
+    def _take_rows(self, rows: npt.NDArray[Any]) -> Points:
+        columns = {name: getattr(self, name)[rows] for name in ("run", "key", "step", "value", "timestamp")}
         return replace(self, **columns)
 
     def to_arrow(self) -> pa.Table:
@@ -117,34 +117,34 @@ def matches(key: str, patterns: Sequence[str]) -> bool:
 
 
 def points_of_run(run_id: str, keys: tuple[str, ...], key: Codes, step: Ints, value: Floats, timestamp: Ints) -> Points:
-    """The points of one run, from rows in any order.
+    """Builds the history of one run from columns of shape [n], whose rows may have any order.
 
     A trial that resumes after a crash logs some steps again. The first value of a step counts, as in the trial's own
     record. If both values have the same timestamp, the smaller one counts.
     """
-    place = key.astype(np.int64) << 40 | step
-    order = np.argsort(place, kind="stable")
-    first = np.diff(place[order], prepend=-1) != 0
-    if not first.all():
-        order = np.lexsort((value, timestamp, place))
-        first = np.diff(place[order], prepend=-1) != 0
-    order = order[first]
+    sort_key = key.astype(np.int64) << 40 | step
+    order = np.argsort(sort_key, kind="stable")
+    is_first = np.diff(sort_key[order], prepend=-1) != 0
+    if not is_first.all():
+        order = np.lexsort((value, timestamp, sort_key))
+        is_first = np.diff(sort_key[order], prepend=-1) != 0
+    order = order[is_first]
     run = np.zeros(len(order), np.int32)
     return Points((run_id,), keys, run, key[order], step[order], value[order], timestamp[order])
 
 
 def points_by_run(run_ids: Sequence[str], rows: Iterable[Row]) -> Iterator[Points]:
-    """The points of each run, in the given order, from rows in any order."""
-    of_run: dict[str, list[Row]] = {run_id: [] for run_id in run_ids}
+    """Builds the history of each run, in the given order, from rows in any order."""
+    rows_by_run: dict[str, list[Row]] = {run_id: [] for run_id in run_ids}
     for row in rows:
-        of_run[row[0]].append(row)
-    for run_id, run_rows in of_run.items():
+        rows_by_run[row[0]].append(row)
+    for run_id, run_rows in rows_by_run.items():
         keys = tuple(sorted({row[1] for row in run_rows}))
-        place = {key: index for index, key in enumerate(keys)}
+        index_of = {key: index for index, key in enumerate(keys)}
         yield points_of_run(
             run_id,
             keys,
-            np.array([place[row[1]] for row in run_rows], np.int32),
+            np.array([index_of[row[1]] for row in run_rows], np.int32),
             np.array([row[2] for row in run_rows], np.int64),
             np.array([row[3] for row in run_rows], np.float64),
             np.array([row[4] for row in run_rows], np.int64),
@@ -152,13 +152,13 @@ def points_by_run(run_ids: Sequence[str], rows: Iterable[Row]) -> Iterator[Point
 
 
 def join(parts: Sequence[Points]) -> Points:
-    """Joins the points of different runs."""
+    """Concatenates the histories of different runs."""
     run_ids = tuple(run_id for part in parts for run_id in part.run_ids)
     keys = tuple(sorted({key for part in parts for key in part.keys}))
-    place = {key: index for index, key in enumerate(keys)}
+    index_of = {key: index for index, key in enumerate(keys)}
     starts = np.cumsum([0, *(len(part.run_ids) for part in parts)])
     shifted = [part.run + np.int32(start) for part, start in zip(parts, starts, strict=False)]
-    renamed = [np.array([place[key] for key in part.keys], np.int32)[part.key] for part in parts]
+    renamed = [np.array([index_of[key] for key in part.keys], np.int32)[part.key] for part in parts]
     return Points(
         run_ids,
         keys,
@@ -170,5 +170,5 @@ def join(parts: Sequence[Points]) -> Points:
     )
 
 
-def _joined(parts: Sequence[npt.NDArray[Any]], kind: type) -> npt.NDArray[Any]:
-    return np.concatenate([np.empty(0, kind), *parts]).astype(kind, copy=False)
+def _joined(parts: Sequence[npt.NDArray[Any]], dtype: type) -> npt.NDArray[Any]:
+    return np.concatenate([np.empty(0, dtype), *parts]).astype(dtype, copy=False)

@@ -52,13 +52,15 @@ class ServerStore:
         self._send = _sender(uri)
 
     def sweeps(self) -> list[str]:
-        by_run = (_as_dict(run["data"].get("tags", ())) for run in self._search(""))
+        by_run = (_as_dict(run["data"].get("tags", ())) for run in self._search_runs(""))
         return sorted({tags[keys.TAG_SWEEP] for tags in by_run if keys.TAG_SWEEP in tags})
 
     def experiments(self) -> list[str]:
         """The names of all experiments with runs, including those of other tools."""
         page = _content(self._send("POST", f"{_API}/experiments/search", json={"max_results": 1000}))
-        return sorted(str(each["name"]) for each in page.get("experiments", ()) if self._has_runs(each))
+        return sorted(
+            str(experiment["name"]) for experiment in page.get("experiments", ()) if self._has_runs(experiment)
+        )
 
     def _has_runs(self, experiment: Mapping[str, Any]) -> bool:
         query = {"experiment_ids": [experiment["experiment_id"]], "max_results": 1}
@@ -66,18 +68,18 @@ class ServerStore:
 
     def all_runs(self) -> list[StoredRun]:
         """All runs of the experiment, newest first."""
-        return [_stored(run["info"], run["data"]) for run in self._search("")]
+        return [_stored(run["info"], run["data"]) for run in self._search_runs("")]
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         quoted = sweep.replace("'", "")
-        matching = self._search(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
+        matching = self._search_runs(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
         return [_stored(run["info"], run["data"]) for run in matching]
 
     def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         """The points of each run, in the given order, read for a hundred runs at a time."""
         for start in range(0, len(runs), RUNS_A_REQUEST):
             batch = runs[start : start + RUNS_A_REQUEST]
-            yield from points_by_run([run.run_id for run in batch], self._rows(batch, patterns))
+            yield from points_by_run([run.run_id for run in batch], self._fetch_history_rows(batch, patterns))
 
     def files(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`; empty if there are none or they cannot be reached."""
@@ -86,8 +88,8 @@ class ServerStore:
             return files_in(folder_of(run.artifact_uri), folder)
         if address.scheme != "mlflow-artifacts":
             return _client(self.identity).files(run, folder)
-        answer = self._send("GET", _ARTIFACTS, params={"path": f"{address.path.strip('/')}/{folder}"})
-        entries = _parsed(answer).get("files", ()) if answer.status_code == HTTPStatus.OK else ()
+        response = self._send("GET", _ARTIFACTS, params={"path": f"{address.path.strip('/')}/{folder}"})
+        entries = _parsed(response).get("files", ()) if response.status_code == HTTPStatus.OK else ()
         return sorted(f"{folder}/{file['path'].rpartition('/')[2]}" for file in entries if not file["is_dir"])
 
     def content(self, run: StoredRun, path: str) -> bytes | None:
@@ -96,8 +98,8 @@ class ServerStore:
         if address.scheme in ("", "file"):  # on this machine, or on another one and then not readable
             content = content_in(folder_of(run.artifact_uri), path)
         elif address.scheme == "mlflow-artifacts":
-            answer = self._send("GET", f"{_ARTIFACTS}/{quote(address.path.strip('/'))}/{quote(path)}")
-            content = answer.content if answer.status_code == HTTPStatus.OK else None
+            response = self._send("GET", f"{_ARTIFACTS}/{quote(address.path.strip('/'))}/{quote(path)}")
+            content = response.content if response.status_code == HTTPStatus.OK else None
         else:
             return _client(self.identity).content(run, path)
         if content is None:
@@ -106,11 +108,11 @@ class ServerStore:
 
     # --- runs -------------------------------------------------------------------------------------------------------
 
-    def _search(self, condition: str) -> list[dict[str, Any]]:
-        answer = self._send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": self.experiment})
-        if answer.status_code == HTTPStatus.NOT_FOUND:
+    def _search_runs(self, condition: str) -> list[dict[str, Any]]:
+        response = self._send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": self.experiment})
+        if response.status_code == HTTPStatus.NOT_FOUND:
             return []
-        experiment = _content(answer)["experiment"]["experiment_id"]
+        experiment = _content(response)["experiment"]["experiment_id"]
         runs: list[dict[str, Any]] = []
         token = ""
         while True:
@@ -124,7 +126,7 @@ class ServerStore:
 
     # --- points -----------------------------------------------------------------------------------------------------
 
-    def _rows(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> list[Row]:
+    def _fetch_history_rows(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> list[Row]:
         """All points of these runs, in any order."""
         by_key: dict[str, list[str]] = {}
         for run in runs:
@@ -134,11 +136,11 @@ class ServerStore:
         if not by_key:
             return []
         key, run_ids = next(iter(by_key.items()))
-        ask = self._one_by_one if self._ask_bulk(key, run_ids[:1]) is None else self._bulk
+        fetch = self._fetch_run_by_run if self._request_bulk_history(key, run_ids[:1]) is None else self._fetch_in_bulk
         with ThreadPoolExecutor(THREADS) as pool:
-            return [row for rows in pool.map(lambda item: list(ask(*item)), by_key.items()) for row in rows]
+            return [row for rows in pool.map(lambda item: list(fetch(*item)), by_key.items()) for row in rows]
 
-    def _one_by_one(self, key: str, run_ids: Iterable[str]) -> Iterator[Row]:
+    def _fetch_run_by_run(self, key: str, run_ids: Iterable[str]) -> Iterator[Row]:
         for run_id in run_ids:
             token = ""
             while True:
@@ -149,29 +151,29 @@ class ServerStore:
                 if not token:
                     break
 
-    def _ask_bulk(self, key: str, run_ids: Sequence[str]) -> list[dict[str, Any]] | None:
+    def _request_bulk_history(self, key: str, run_ids: Sequence[str]) -> list[dict[str, Any]] | None:
         """One metric of up to 100 runs, sorted by run, with at most 25,000 points. None if there is no such route."""
         query = {"run_id": list(run_ids), "metric_key": key, "max_results": POINTS_A_REQUEST}
-        answer = self._send("GET", _BULK, params=query)
-        if answer.status_code != HTTPStatus.OK or "json" not in answer.headers.get("content-type", ""):
+        response = self._send("GET", _BULK, params=query)
+        if response.status_code != HTTPStatus.OK or "json" not in response.headers.get("content-type", ""):
             return None
-        points: list[dict[str, Any]] = _parsed(answer)["metrics"]
+        points: list[dict[str, Any]] = _parsed(response)["metrics"]
         return points
 
-    def _bulk(self, key: str, run_ids: Sequence[str]) -> Iterator[Row]:
+    def _fetch_in_bulk(self, key: str, run_ids: Sequence[str]) -> Iterator[Row]:
         pending = sorted(run_ids)
         while pending:
-            points = self._ask_bulk(key, pending)
+            points = self._request_bulk_history(key, pending)
             if points is None:
-                yield from self._one_by_one(key, pending)
+                yield from self._fetch_run_by_run(key, pending)
                 return
-            cut = points[-1]["run_id"] if len(points) >= POINTS_A_REQUEST else None
-            complete = [run_id for run_id in pending if cut is None or run_id < cut]
+            truncated_run = points[-1]["run_id"] if len(points) >= POINTS_A_REQUEST else None
+            complete = [run_id for run_id in pending if truncated_run is None or run_id < truncated_run]
             chosen = set(complete)
             yield from (_row(point["run_id"], key, point) for point in points if point["run_id"] in chosen)
             pending = pending[len(complete) :]
             if not complete:  # a single run fills the whole answer
-                yield from self._one_by_one(key, pending[:1])
+                yield from self._fetch_run_by_run(key, pending[:1])
                 pending = pending[1:]
 
 
@@ -180,7 +182,7 @@ def _sender(uri: str) -> Send:
     session = requests.Session()
     session.mount("http", requests.adapters.HTTPAdapter(max_retries=2, pool_maxsize=THREADS))
 
-    def open_send(method: str, route: str, **content: Any) -> requests.Response:
+    def send_anonymously(method: str, route: str, **content: Any) -> requests.Response:
         try:
             return session.request(method, uri.rstrip("/") + route, timeout=TIMEOUT_S, **certificates(), **content)
         except requests.exceptions.SSLError as error:
@@ -189,9 +191,9 @@ def _sender(uri: str) -> Send:
         except (requests.ConnectionError, requests.Timeout):  # the original messages describe lower network layers
             raise ConfigError(f"the MLflow store {public(uri)} cannot be read: no server answers there") from None
 
-    first = open_send("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": ""})
+    first = send_anonymously("GET", f"{_API}/experiments/get-by-name", params={"experiment_name": ""})
     if first.status_code not in _NEEDS_LOGIN:
-        return open_send
+        return send_anonymously
     if advice := remedy(uri, first.text):
         raise ConfigError(f"the MLflow store {public(uri)} cannot be read: {advice}")
 
@@ -201,20 +203,20 @@ def _sender(uri: str) -> Send:
     from mlflow.utils.rest_utils import http_request
 
     def send(method: str, route: str, **content: Any) -> requests.Response:
-        answer: requests.Response = http_request(get_default_host_creds(uri), route, method, **content)
-        return answer
+        response: requests.Response = http_request(get_default_host_creds(uri), route, method, **content)
+        return response
 
     return send
 
 
-def _content(answer: requests.Response) -> dict[str, Any]:
-    answer.raise_for_status()
-    return _parsed(answer)
+def _content(response: requests.Response) -> dict[str, Any]:
+    response.raise_for_status()
+    return _parsed(response)
 
 
-def _parsed(answer: requests.Response) -> dict[str, Any]:
-    """Parses with json itself. `answer.json` uses simplejson if installed, which rejects NaN."""
-    content: dict[str, Any] = json.loads(answer.content)
+def _parsed(response: requests.Response) -> dict[str, Any]:
+    """Parses with json itself. `response.json` uses simplejson if installed, which rejects NaN."""
+    content: dict[str, Any] = json.loads(response.content)
     return content
 
 

@@ -104,17 +104,17 @@ class SqliteStore:
         with dbapi.connect(_read_only(self._file)) as database, database.cursor() as cursor:
             cursor.execute(f"PRAGMA busy_timeout = {round(1000 * BUSY_S)}")
             for run in runs:
-                yield self._history(run, cursor).matching(patterns)
+                yield self._read_history(run, cursor).matching(patterns)
 
     def files(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`; empty if there are none."""
-        return files_in(self._artifacts(run), folder)
+        return files_in(self._find_artifact_dir(run), folder)
 
     def content(self, run: StoredRun, path: str) -> bytes | None:
         """An artifact of a run; None if it does not exist."""
-        return content_in(self._artifacts(run), path)
+        return content_in(self._find_artifact_dir(run), path)
 
-    def _artifacts(self, run: StoredRun) -> Path:
+    def _find_artifact_dir(self, run: StoredRun) -> Path:
         """The folder of a run's artifacts.
 
         A folder next to the store comes first, because a copied store still has the address of the original.
@@ -122,16 +122,16 @@ class SqliteStore:
         local = self._file.resolve().parent / "mlartifacts" / run.run_id / "artifacts"
         return local if local.is_dir() else folder_of(run.artifact_uri)
 
-    def _history(self, run: StoredRun, cursor: dbapi.Cursor) -> Points:
+    def _read_history(self, run: StoredRun, cursor: dbapi.Cursor) -> Points:
         cursor.execute(_HISTORY, (run.run_id,))
         rows = cursor.fetch_arrow_table()
         names = rows["key"].combine_chunks().dictionary_encode()
-        step, value, is_nan, stamp = (rows.column(place).to_numpy() for place in range(1, 5))
+        step, value, is_nan, timestamp = (rows.column(index).to_numpy() for index in range(1, 5))
         unsorted = names.dictionary.to_pylist()
         metrics = tuple(sorted(unsorted))
-        place = np.array([metrics.index(name) for name in unsorted], np.int32)
-        key = place[names.indices.to_numpy()]
-        return points_of_run(run.run_id, metrics, key, step, np.where(is_nan, np.nan, value), stamp)
+        sorted_codes = np.array([metrics.index(name) for name in unsorted], np.int32)
+        key = sorted_codes[names.indices.to_numpy()]
+        return points_of_run(run.run_id, metrics, key, step, np.where(is_nan, np.nan, value), timestamp)
 
 
 def _by_run(rows: Iterable[tuple[str, str, str]]) -> dict[str, dict[str, str]]:

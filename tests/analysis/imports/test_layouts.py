@@ -277,7 +277,7 @@ ONE_RUN_EACH = {
             **{f"{v}/batches/step_{at}/summary.json": {"accuracy": 0.1} for at in STEPS},
         }.items()
     },
-    "a list of data sets": {
+    "a list of datasets": {
         f"{v}.json": {"datasets": [{"name": name, "score": x + d} for name, d in (("maps", 0.1), ("cats", -0.1))]}
         for v, x in FIRST
     },

@@ -23,13 +23,13 @@ if TYPE_CHECKING:
 def read(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """The ids of the runs whose points were read from the store, as they are read."""
     run_ids: list[str] = []
-    history = SqliteStore._history
+    history = SqliteStore._read_history
 
     def noted(self: SqliteStore, run: StoredRun, cursor: object) -> object:
         run_ids.append(run.run_id)
         return history(self, run, cursor)
 
-    monkeypatch.setattr(SqliteStore, "_history", noted)
+    monkeypatch.setattr(SqliteStore, "_read_history", noted)
     return run_ids
 
 

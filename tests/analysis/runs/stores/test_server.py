@@ -103,13 +103,13 @@ def guarded(server: str) -> Iterator[str]:
 def bulk_requests(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, int]]:
     """Every request for many runs' points: the metric, and how many runs."""
     requests: list[tuple[str, int]] = []
-    ask = ServerStore._ask_bulk
+    ask = ServerStore._request_bulk_history
 
     def noted(self: ServerStore, key: str, run_ids: list[str]) -> object:
         requests.append((key, len(run_ids)))
         return ask(self, key, run_ids)
 
-    monkeypatch.setattr(ServerStore, "_ask_bulk", noted)
+    monkeypatch.setattr(ServerStore, "_request_bulk_history", noted)
     return requests
 
 
