@@ -24,7 +24,7 @@ def audit_command(
     timeout: Annotated[float, typer.Option(help="Seconds after which the command is stopped.")] = 300.0,
     as_json: Annotated[bool, typer.Option("--json", help="Print the result as JSON.")] = False,
 ) -> None:
-    """Find out which algorithm your own trainer computes.
+    """Find out which algorithm your trainer computes.
 
     [bold]minrl audit -- python train.py[/]                 name each part of its formula
     [bold]minrl audit --expect grpo -- python train.py[/]   list how it differs from GRPO

@@ -111,26 +111,29 @@ def claims_command(
             console.print(overview(verdicts, console.width), soft_wrap=True)
         for line in incomplete_lines:
             notes.add(line)
-    more = "More: --details" if is_brief else ""
-    if not as_json and (last := closing(verdicts, more)):
-        console.print(last, soft_wrap=True)
+    details_hint = "More: --details" if is_brief else ""
+    if not as_json and (next_step := closing(verdicts, details_hint)):
+        console.print(next_step, soft_wrap=True)
     paths = results.save(out)
     if not is_brief or out is not None:
         _print_paths(paths, to_stderr=as_json)
 
 
 def _with_location(verdicts: Sequence[ClaimVerdict], location: Location) -> list[ClaimVerdict]:
-    """The verdicts for the terminal: their suggested commands name the user's runs folder and store."""
+    """Adds the user's runs folder and MLflow store to the commands that the verdicts suggest."""
     from minrl.analysis.claims.commands import Command, Commands
 
-    def located(commands: Commands) -> Commands:
+    def add_location(commands: Commands) -> Commands:
         steps = [
             Command(command(line.removeprefix("minrl "), location.runs_dir, location.tracking_uri), seconds)
             for line, seconds in commands.steps
         ]
         return Commands(steps, commands.before)
 
-    return [replace(it, more_seeds=located(it.more_seeds)) if it.more_seeds else it for it in verdicts]
+    return [
+        replace(verdict, more_seeds=add_location(verdict.more_seeds)) if verdict.more_seeds else verdict
+        for verdict in verdicts
+    ]
 
 
 def _print_details(results: ClaimResults, with_location: Sequence[ClaimVerdict]) -> None:
@@ -146,7 +149,7 @@ def _print_details(results: ClaimResults, with_location: Sequence[ClaimVerdict])
 
 
 def _print_paths(paths: Sequence[Path], to_stderr: bool) -> None:
-    """One line on a terminal. Programs get a line for each file."""
+    """Prints the paths on one line on a terminal, and one per line otherwise."""
     first, *others = paths
     short = f"{first} (also {', '.join(path.suffix for path in others)})"
     typer.echo(short if sys.stdout.isatty() else "\n".join(map(str, paths)), err=to_stderr)

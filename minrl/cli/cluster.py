@@ -69,12 +69,12 @@ def submit_command(
     console, client = open_console(), connect(address)
     job = submit_job(client, spec, None if built_in else path, runs_dir, options, requirements)
     console.print(f"{spec.name} runs at {address} as {job}", soft_wrap=True)
-    code = follow(client, job, console) if wait else None
-    if code is None:
-        told = f"it continues there: `minrl logs {spec.name} --address {address}` follows it, `minrl stop` ends it"
-        console.print(told, soft_wrap=True)
-    elif code:
-        raise typer.Exit(code)
+    exit_code = follow(client, job, console) if wait else None
+    if exit_code is None:
+        message = f"it continues there: `minrl logs {spec.name} --address {address}` follows it, `minrl stop` ends it"
+        console.print(message, soft_wrap=True)
+    elif exit_code:
+        raise typer.Exit(exit_code)
 
 
 def logs_command(sweep: Sweep, address: Address) -> None:
@@ -86,6 +86,6 @@ def logs_command(sweep: Sweep, address: Address) -> None:
     from minrl.sweeps.ray_tune.clusters.jobs import connect, follow, job_of
 
     client = connect(address)
-    code = follow(client, job_of(client, sweep).submission_id, open_console())
-    if code:
-        raise typer.Exit(code)
+    exit_code = follow(client, job_of(client, sweep).submission_id, open_console())
+    if exit_code:
+        raise typer.Exit(exit_code)

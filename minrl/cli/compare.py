@@ -22,11 +22,11 @@ if TYPE_CHECKING:
     from minrl.api.commands import CompareRequest, TableResult
 
 
-def _file(flag: str, text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
+def _file(flag: str, help_text: str, metavar: str = "FILE", panel: str | None = None) -> Any:
     def parser(path: str) -> Path:
         return local_path(path, name=flag)
 
-    return typer.Option(flag, parser=parser, metavar=metavar, help=text, show_default=False, rich_help_panel=panel)
+    return typer.Option(flag, parser=parser, metavar=metavar, help=help_text, show_default=False, rich_help_panel=panel)
 
 
 Of = Annotated[

@@ -23,7 +23,7 @@ WIDEST = 250  # characters; in files and pipes, each row is one line
 
 
 def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
-    """The answer and its table, then how the runs were read, and the next step."""
+    """Prints the answer and its table, the notes on how the runs were read, and the next step."""
     from minrl.core.terminal import open_console
 
     console = open_console()
@@ -36,7 +36,7 @@ def print_brief(brief: Brief, print_notes: Callable[[], None]) -> None:
 
 
 def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[str] | None) -> None:
-    """The pairs of variants that differ in one part, or `print_all` if there are none."""
+    """Prints the pairs of variants that differ in one part. Without any, prints all differences from the baseline."""
     from minrl.analysis.compare.beside import beside
     from minrl.analysis.compare.contrast import narrow_switches_table, note, switched, switches_table
     from minrl.analysis.figures.differences import reference
@@ -47,15 +47,17 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     from minrl.core.terminal import open_console
 
     console = open_console()
-    why = no_switch(comparisons.runs)
+    no_pairs_reason = no_switch(comparisons.runs)
     is_single = is_imported(comparisons.runs) and has_single_runs(comparisons.runs)
-    is_plain = len(leading(comparisons.runs)) == 1 and not (metrics or is_single)
-    if (why is not None or not is_plain) and len(comparisons.variants) > 1:
-        if why is not None and not is_imported(comparisons.runs):
-            console.print(f"{why}; so here is every variant minus one:\n")
+    can_show_pairs = len(leading(comparisons.runs)) == 1 and not (metrics or is_single)
+    if (no_pairs_reason is not None or not can_show_pairs) and len(comparisons.variants) > 1:
+        if no_pairs_reason is not None and not is_imported(comparisons.runs):
+            console.print(f"{no_pairs_reason}; so here is every variant minus one:\n")
         print_all(comparisons, beside(comparisons, reference(comparisons.runs), metrics), markdown, bool(metrics))
         return
-    if why is None and all(pair.together for pair in switches(comparisons.runs)):  # as with unrelated methods
+    if no_pairs_reason is None and all(
+        pair.together for pair in switches(comparisons.runs)
+    ):  # as with unrelated methods
         print_all(comparisons, beside(comparisons, reference(comparisons.runs)), markdown, are_named=False)
     pairs, left_out = switched(comparisons)
     console.print(f"Variants that differ in one part, by {pairs[0][1].endpoint}:")
@@ -63,53 +65,55 @@ def print_switches(comparisons: Comparisons, markdown: bool, metrics: Sequence[s
     if console.is_terminal and not markdown and open_console(width=WIDEST).measure(table).maximum > console.width:
         table = narrow_switches_table(pairs)
     _print(table, markdown)
-    _print_lines(note([each for _, each in pairs]), markdown, "dim")
+    _print_lines(note([difference for _, difference in pairs]), markdown, "dim")
     for line in left_out:
         _print_lines(line, markdown)
     _print_not_shown(comparisons, headlines(comparisons.runs)[:1], markdown)
 
 
 def print_all(comparisons: Comparisons, columns: Sequence[Column], markdown: bool, are_named: bool) -> None:
-    """Every variant minus the baseline, in detail. are_named: the user has chosen the columns."""
+    """Prints every variant minus the baseline, in detail. `are_named` means that the user chose the columns."""
     from minrl.analysis.compare.beside import beside_tables, findings, note, run_notes
     from minrl.analysis.compare.dependence import changes
     from minrl.analysis.measures.benchmarks import MEAN
     from minrl.core.terminal import open_console
 
-    differences = [each.difference for each in columns[0].ranked]
+    differences = [ranked.difference for ranked in columns[0].ranked]
     against = differences[0].against
-    is_plain = all(len(side) == 1 for each in differences for side in each.sides)
-    names = {name: name for name in (against, *comparisons.variants, *(each.of for each in differences))}
+    has_no_contrasts = all(len(side) == 1 for difference in differences for side in difference.sides)
+    names = {name: name for name in (against, *comparisons.variants, *(difference.of for difference in differences))}
     console = open_console()
     width = WIDEST if markdown or not console.is_terminal else console.width
-    has_benchmarks = bool(comparisons.benchmarks) and is_plain and not are_named and comparisons.budget is XAxis.step
-    is_first = columns[0].endpoint == MEAN
-    if has_benchmarks and is_first:
+    has_benchmarks = (
+        bool(comparisons.benchmarks) and has_no_contrasts and not are_named and comparisons.budget is XAxis.step
+    )
+    benchmarks_first = columns[0].endpoint == MEAN
+    if has_benchmarks and benchmarks_first:
         _print_benchmarks(comparisons, against, markdown, columns)
     tables = beside_tables(columns, names, len(columns)) if markdown else _fitting(columns, names, width)
     for table in tables:
         _print(table, markdown)
         console.print()
     _print_lines("\n".join(findings(columns, names)), markdown, "bold")
-    for line in filter(None, (changes(comparisons, against) if is_plain else None, *run_notes(columns))):
+    for line in filter(None, (changes(comparisons, against) if has_no_contrasts else None, *run_notes(columns))):
         _print_lines(line, markdown)
     _print_next_step(
         comparisons,
-        [each for column in columns if column.is_headline for each in column.ranked] or columns[0].ranked,
+        [ranked for column in columns if column.is_headline for ranked in column.ranked] or columns[0].ranked,
         markdown,
     )
     _print_lines(f"\n{note(columns)}", markdown, "dim")
-    shown = [column.endpoint for column in columns]
+    shown_endpoints = [column.endpoint for column in columns]
     if has_benchmarks:
-        shown.extend(comparisons.benchmarks.values())
-    _print_not_shown(comparisons, shown, markdown)
+        shown_endpoints.extend(comparisons.benchmarks.values())
+    _print_not_shown(comparisons, shown_endpoints, markdown)
     console.print()
-    if has_benchmarks and not is_first:
+    if has_benchmarks and not benchmarks_first:
         _print_benchmarks(comparisons, against, markdown, columns)
-    if is_plain:
+    if has_no_contrasts:
         _print_ablation(comparisons, columns[0], markdown)
         _by_value(comparisons, against, columns[0].endpoint, markdown)
-        _print_noise(comparisons, [each.of for each in differences if each.is_tested], against)
+        _print_noise(comparisons, [difference.of for difference in differences if difference.is_tested], against)
 
 
 def _print_ablation(comparisons: Comparisons, main: Column, markdown: bool) -> None:
@@ -121,7 +125,7 @@ def _print_ablation(comparisons: Comparisons, main: Column, markdown: bool) -> N
 
 
 def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, columns: Sequence[Column]) -> None:
-    """Every variant on every benchmark. It names the runs that the table of `columns` does not name."""
+    """Prints every variant on every benchmark, with the notes on runs that the table of `columns` lacks."""
     from minrl.analysis.compare.beside import run_notes
     from minrl.analysis.publication.tables.benchmarks import (
         as_text,
@@ -143,12 +147,12 @@ def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, co
         width = console.width - 1
     else:
         width = WIDEST
-    for part in _parts([text.head, *text.rows], width):
-        head, *rows = ([line[at] for at in (0, *part)] for line in (text.head, *text.rows))
+    for column_indices in _parts([text.head, *text.rows], width):
+        head, *rows = ([line[index] for index in (0, *column_indices)] for line in (text.head, *text.rows))
         _print(TextTable(head, rows, "lr"), markdown)
         console.print()
-    is_named = any(column.family > 1 for column in columns)
-    lines = [] if is_named else [line for line in benchmark_notes(differences) if line not in run_notes(columns)]
+    has_run_notes = any(column.family > 1 for column in columns)
+    lines = [] if has_run_notes else [line for line in benchmark_notes(differences) if line not in run_notes(columns)]
     for line in filter(None, [*lines, text.note]):
         _print_lines(line, markdown, "dim" if line == text.note else "")
     if text.note:
@@ -156,25 +160,25 @@ def _print_benchmarks(comparisons: Comparisons, against: str, markdown: bool, co
 
 
 def _parts(rows: Sequence[Sequence[str]], width: int) -> list[list[int]]:
-    """The columns after the first, in groups that fit `width` together with it."""
+    """Groups the column indices from 1 on, so that each group fits in `width` together with column 0."""
     widths = [max(map(len, column)) + 2 for column in zip(*rows, strict=True)]
-    parts: list[list[int]] = [[]]
-    for at in range(1, len(widths)):
-        if parts[-1] and sum(widths[each] for each in (0, *parts[-1], at)) > width:
-            parts.append([])
-        parts[-1].append(at)
-    return parts
+    groups: list[list[int]] = [[]]
+    for index in range(1, len(widths)):
+        if groups[-1] and sum(widths[member] for member in (0, *groups[-1], index)) > width:
+            groups.append([])
+        groups[-1].append(index)
+    return groups
 
 
 def _fitting(columns: Sequence[Column], names: Mapping[str, str], width: int) -> list[TextTable]:
-    """As few tables as possible that fit `width`."""
+    """Splits the columns into as few tables as possible that each fit in `width` characters."""
     from minrl.analysis.compare.beside import beside_tables
     from minrl.core.terminal import open_console
 
-    wide = open_console(width=100 * WIDEST)
-    for most in range(len(columns), 1, -1):
-        tables = beside_tables(columns, names, most)
-        if all(wide.measure(table).maximum <= width for table in tables):
+    wide_console = open_console(width=100 * WIDEST)
+    for max_columns in range(len(columns), 1, -1):
+        tables = beside_tables(columns, names, max_columns)
+        if all(wide_console.measure(table).maximum <= width for table in tables):
             return tables
     return beside_tables(columns, names, 1)
 
@@ -195,7 +199,7 @@ def draw_two(comparisons: Comparisons, against: str, folder: Path, png: bool) ->
 
 
 def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: bool) -> None:
-    """Two variants in detail."""
+    """Prints how two variants differ in their settings and at each endpoint."""
     from minrl.analysis.compare.contrast import (
         contrast,
         endpoints_table,
@@ -214,20 +218,20 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     if not has_endpoints(comparisons.runs):
         print_all(comparisons, columns, markdown, False)
         return
-    of = columns[0].ranked[0].difference.of
+    variant = columns[0].ranked[0].difference.of
     against = columns[0].ranked[0].difference.against
-    by_endpoint = contrast(comparisons, of, against)
-    keys = differing(studied_settings(comparisons.runs), of, against)
+    by_endpoint = contrast(comparisons, variant, against)
+    changed_settings = differing(studied_settings(comparisons.runs), variant, against)
     console = open_console()
-    equal = (
+    same_settings_note = (
         "base is what a run starts from"
         if has_untrained(comparisons.runs)
-        else f"{of} and {against} have equal settings"
+        else f"{variant} and {against} have equal settings"
     )
-    if keys:
-        _print(settings_table(keys, of, against), markdown)
+    if changed_settings:
+        _print(settings_table(changed_settings, variant, against), markdown)
     else:
-        _print_lines(f"{equal}.", markdown)
+        _print_lines(f"{same_settings_note}.", markdown)
     console.print()
     _print(endpoints_table(by_endpoint), markdown)
     _print_lines(f"\n{sentence(by_endpoint)}", markdown, "bold")
@@ -238,7 +242,7 @@ def print_two(comparisons: Comparisons, columns: Sequence[Column], markdown: boo
     _print_not_shown(comparisons, list(by_endpoint), markdown)
     console.print()
     _by_value(comparisons, against, next(iter(by_endpoint)), markdown)
-    _print_noise(comparisons, [of] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
+    _print_noise(comparisons, [variant] if by_endpoint[next(iter(by_endpoint))].is_tested else [], against)
 
 
 def _print_next_step(comparisons: Comparisons, ranked: Sequence[Ranked], markdown: bool) -> None:
@@ -264,10 +268,10 @@ def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdow
         _print_lines(line, markdown, "dim")
 
 
-def _print_noise(comparisons: Comparisons, of: Sequence[str], against: str) -> None:
+def _print_noise(comparisons: Comparisons, variants: Sequence[str], against: str) -> None:
     from minrl.core.terminal import open_console
 
-    if (line := comparisons.noise(of, against)) is not None:
+    if (line := comparisons.noise(variants, against)) is not None:
         open_console().print(line)
 
 
@@ -282,7 +286,7 @@ def _print(table: TextTable, markdown: bool) -> None:
 
 
 def _print_lines(text: str, markdown: bool, style: str = "") -> None:
-    """Prints lines that contain names."""
+    """Prints text, and escapes it for Markdown if needed, because it may contain the user's names."""
     from minrl.core.terminal import open_console
 
     for line in text.split("\n"):

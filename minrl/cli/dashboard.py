@@ -52,18 +52,18 @@ def dashboard_command(
 
     runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
     sources = found_sources("dashboard", sweeps or [_newest(runs_dir)], reading.options(), runs_dir, tracking_uri)
-    shown = Session(sources, runs_dir, tracking_uri)
-    warn_of_imports(shown.fixed, PrintedNotes())
+    session = Session(sources, runs_dir, tracking_uri)
+    warn_of_imports(session.fixed, PrintedNotes())
     console = open_console()
     if export is not None:
-        write_page(shown, export)
+        write_page(session, export)
         console.print(f"{export}, {export.stat().st_size / 1e6:.1f} MB", soft_wrap=True)
         return
-    shown.check()
-    chosen = free_port(port, DEFAULT_PORT)
-    console.print(f"{shown.title} is shown at http://{HOST}:{chosen} (Ctrl-C ends it)", soft_wrap=True)
+    session.check()
+    server_port = free_port(port, DEFAULT_PORT)
+    console.print(f"{session.title} is shown at http://{HOST}:{server_port} (Ctrl-C ends it)", soft_wrap=True)
     # The application logs its own errors. For a request that Ctrl-C interrupts, uvicorn would print forty lines.
-    uvicorn.run(application(shown), host=HOST, port=chosen, log_level="critical", timeout_graceful_shutdown=1)
+    uvicorn.run(application(session), host=HOST, port=server_port, log_level="critical", timeout_graceful_shutdown=1)
 
 
 def _newest(runs_dir: Path) -> str:

@@ -1,4 +1,4 @@
-"""`minrl data prepare`: published data sets as problems to train and evaluate on."""
+"""The command `minrl data prepare`, which converts datasets to problems for training and evaluation."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ data_app = application()
 
 @data_app.callback()
 def data() -> None:
-    """Maths data sets for the task [bold]math[/].
+    """Maths datasets for the task [bold]math[/].
 
     [bold]minrl data prepare math500 --source HuggingFaceH4/MATH-500 --out data/math500[/]
     [bold]minrl data prepare gsm8k --split test --source openai/gsm8k --out data/gsm8k_test[/]
@@ -101,7 +101,7 @@ def prepare_command(
         typer.Option("--replace", help="For a sweep file: prepare sets again if their task or source has changed."),
     ] = False,
 ) -> None:
-    """Turn a data set into problems with checkable answers.
+    """Turn a dataset into problems with checkable answers.
 
     [bold]minrl data prepare paper.yaml[/]                    all sets of a sweep, from the Hub
     [bold]minrl data prepare paper.yaml --source copies/[/]   the same from local copies
@@ -125,11 +125,11 @@ def prepare_command(
     from minrl.trainer.data.prepare.published_datasets import NOT_OWN, OwnColumns, data_set
 
     settings = parse_options(question, answer, choices, answer_format).with_question_file(question_file)
-    own = OwnColumns(tuple(question_column or ()), answer_column, answer_pattern, expects, settings)
+    custom_columns = OwnColumns(tuple(question_column or ()), answer_column, answer_pattern, expects, settings)
     if name.endswith((".yaml", ".yml")) or name in shipped_specs():
         from minrl.sweeps.planning.data import DataOptions, prepare_for
 
-        if out or split or exclude or own != NOT_OWN:
+        if out or split or exclude or custom_columns != NOT_OWN:
             raise ConfigError(
                 f"the task of {name} states its folders, splits and exclusions: leave out --out, --split, --exclude "
                 "and the options for columns, or prepare one set by its name"
@@ -137,9 +137,9 @@ def prepare_command(
         options = DataOptions(source or (), replace, processes, test_all, allow_loss, tokenizer, max_prompt_tokens)
         prepare_for(load_spec(find_spec(name)), options, open_console())
         return
-    described = data_set(name, own)
+    dataset = data_set(name, custom_columns)
     if not source or out is None:
-        raise ConfigError(f"one set needs --source and --out, as in --source {described.hub} --out data/{name}")
+        raise ConfigError(f"one set needs --source and --out, as in --source {dataset.hub} --out data/{name}")
     request = Request(
         name=name,
         source=source[-1],
@@ -150,7 +150,7 @@ def prepare_command(
         max_prompt_tokens=max_prompt_tokens,
         processes=processes,
         allow_loss=MOST_LOST if allow_loss is None else allow_loss,
-        own=own,
+        own=custom_columns,
         test_all=test_all,
     )
     prepare_and_show(request, open_console())

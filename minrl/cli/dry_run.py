@@ -30,31 +30,38 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
 
     machine: another machine than this one, such as ``8xH100``. Raises `ConfigError` if it is unknown.
     """
-    there = machine_of(machine) if machine is not None else None
+    target_machine = machine_of(machine) if machine is not None else None
     missing: list[str] = []
     trials = submission.trials(missing)
     check_all_data(submission, trials, console)
     rows = submission.rows(trials)
-    external = submission.spec.program is not None
+    has_custom_trainer = submission.spec.program is not None
     with warn_on_error("the description of the sweep"):
         title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {count_states(rows)}"
         console.print(title, style="bold")
-        of = "; ".join(filter(None, (of_what(trials), "" if external else f"scale {submission.spec.scale}")))
+        description = "; ".join(
+            filter(None, (of_what(trials), "" if has_custom_trainer else f"scale {submission.spec.scale}"))
+        )
         bases = describe_bases(bases_of(trials), submission.bases_dir)
-        for line in filter(None, (of, bases)):
+        for line in filter(None, (description, bases)):
             console.print(line, soft_wrap=True)
-    left = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
-    shared = {*finished(left, submission.runs_dir, but=submission.spec.name), *submission.archived(left)}
-    to_run = [trial for trial in left if trial.identity.trial_id not in shared]
-    done = f"{len(rows) - len(left)} done" + (f", {len(shared)} done in other sweeps" if shared else "")
+    unfinished = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
+    reusable_ids = {
+        *finished(unfinished, submission.runs_dir, but=submission.spec.name),
+        *submission.archived(unfinished),
+    }
+    to_run = [trial for trial in unfinished if trial.identity.trial_id not in reusable_ids]
+    done = f"{len(rows) - len(unfinished)} done" + (
+        f", {len(reusable_ids)} done in other sweeps" if reusable_ids else ""
+    )
     console.print(f"{len(to_run)} to run, {done}; nothing was written")
     submission.report_not_reused(to_run, console)
-    if there is None:
+    if target_machine is None:
         for finding in find_machine_problems(submission, trials):
             warn(f"not on this machine: {finding.text}" if finding.is_fatal else finding.text, console)
     needs: Mapping[TrialEstimate, Sequence[str]] = {}
     with warn_on_error("the estimate of memory and disk space"):
-        needs = _print_needs(trials, to_run, submission, missing, there, console)
+        needs = _print_needs(trials, to_run, submission, missing, target_machine, console)
     if to_run:
         with warn_on_error("the power estimate"):
             _print_power(trials, submission, console)
@@ -64,7 +71,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     with warn_on_error("the table of estimates"):
         print_estimates(needs, console)
     with warn_on_error("the example of a trial"):
-        if external:
+        if has_custom_trainer:
             _print_command(next(iter(to_run), trials[0]), submission, console)
         else:
             _print_prompt(next(iter(to_run), trials[0]), console)
@@ -72,15 +79,15 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
 
 def _print_prompt(trial: Trial, console: Console) -> None:
     """Prints one whole prompt as the model will see it, and its reference. Control characters are escaped."""
-    found = first_prompt(trial.config)
-    if found is None:
+    example = first_prompt(trial.config)
+    if example is None:
         return
-    problem, text = found
-    how = "as the model sees it"
+    problem, text = example
+    template_note = "as the model sees it"
     if text is None:
-        how = "without the chat template, which is not available here"
-        text = "\n".join(f"{each['role']}: {each['content']}" for each in problem.messages)
-    console.out(escape_all(f"a prompt of {trial.identity.run_name}, {how}:"), style="italic", highlight=False)
+        template_note = "without the chat template, which is not available here"
+        text = "\n".join(f"{message['role']}: {message['content']}" for message in problem.messages)
+    console.out(escape_all(f"a prompt of {trial.identity.run_name}, {template_note}:"), style="italic", highlight=False)
     console.out(escape_all(text, but="\n"), highlight=False)
     if problem.answer:
         console.out(escape_all(f"its reference answer: {problem.answer}"), highlight=False)
@@ -111,8 +118,8 @@ def _print_needs(
         return print_machine_plan(trials, to_run, machine, concurrency, submission.spec.price, console)
     needs = print_needs(trials, missing, console)
     if to_run:
-        together = at_once(to_run[0].config, concurrency)
-        print_disk(to_run, needs, min(together, len(to_run)), console)
+        num_concurrent = at_once(to_run[0].config, concurrency)
+        print_disk(to_run, needs, min(num_concurrent, len(to_run)), console)
         with warn_on_error("the time estimate"):
             _print_time_here(to_run, needs, submission, console)
     return needs

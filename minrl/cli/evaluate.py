@@ -93,7 +93,7 @@ def evaluate_command(
     try:
         from minrl.api.evaluating import request_of
 
-        asked = request_of(
+        request = request_of(
             model,
             overrides or [],
             data or [],
@@ -108,7 +108,7 @@ def evaluate_command(
             top_p,
             single_turn,
         )
-        _evaluate(asked, show, out, as_json)
+        _evaluate(request, show, out, as_json)
     except KeyboardInterrupt:
         print("stopped: nothing was written", file=sys.stderr)
         raise typer.Exit(130) from None
@@ -124,7 +124,7 @@ def _check(show: int, out: Path | None, as_json: bool) -> None:
         check_out(out)
 
 
-def _evaluate(asked: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
+def _evaluate(request: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
     from minrl.api.evaluating import evaluated
     from minrl.cli.responses import show_responses
     from minrl.core.terminal import open_console
@@ -132,18 +132,18 @@ def _evaluate(asked: EvaluationRequest, show: int, out: Path | None, as_json: bo
     from minrl.trainer.evaluation.results import summary, write_results
 
     console = open_console(stderr=as_json)
-    planned, found = evaluated(asked, console)
+    plan, result = evaluated(request, console)
     if as_json:
-        print(json.dumps(summary(planned, found), indent=1))
+        print(json.dumps(summary(plan, result), indent=1))
     else:
-        print_measures(console, planned, found)
+        print_measures(console, plan, result)
     if show:
-        show_responses(console, planned, found, show)
-    for line in warnings(planned, found):
+        show_responses(console, plan, result, show)
+    for line in warnings(plan, result):
         print(f"warning: {line}", file=sys.stderr)
     if out is not None:
         try:
-            write_results(out, planned, found)
+            write_results(out, plan, result)
         except OSError as error:  # the disk may be full by now, or gone
             print(f"error: --out {out} could not be written: {error.strerror or error}", file=sys.stderr)
             raise typer.Exit(1) from error

@@ -49,9 +49,9 @@ def explain_command(
     from minrl.api.explaining import explained
 
     try:
-        found = explained(sweep, runs_dir, against, model, seed, responses, out, allow_code or [])
+        explanation = explained(sweep, runs_dir, against, model, seed, responses, out, allow_code or [])
     except KeyboardInterrupt:
         print("stopped: nothing was written", file=sys.stderr)
         raise typer.Exit(130) from None
-    figure = max((file for file in found.files if file.suffix in (".html", ".png")), key=lambda file: file.suffix)
-    print(found.to_json() if as_json else f"{found}\nFigure: {figure}")
+    figure = max((file for file in explanation.files if file.suffix in (".html", ".png")), key=lambda file: file.suffix)
+    print(explanation.to_json() if as_json else f"{explanation}\nFigure: {figure}")

@@ -53,15 +53,15 @@ def export_command(
     from minrl.api.runs_request import incomplete_lines, read_runs
     from minrl.api.study import Study, check_archive
 
-    *sources, last = given
-    target = local_path(last, "FILE")
+    *sources, archive_name = given
+    target = local_path(archive_name, "FILE")
     if target.suffix != ENDING or not sources:
         example = " ".join([*given, f"{Path(given[0]).stem}{ENDING}"])
         raise ConfigError(f"the archive to write is named last: minrl export {example}")
     check_archive(target, force)  # before the runs are read
-    patterns = None if keys is None else [each.strip() for each in keys.split(",") if each.strip()]
-    named = found_sources("export", sources, reading.options(), location.runs_dir, location.tracking_uri)
-    sweeps = read_runs(named, ALL_KEYS, PrintedNotes(), environments=True)
+    patterns = None if keys is None else [pattern.strip() for pattern in keys.split(",") if pattern.strip()]
+    resolved_sources = found_sources("export", sources, reading.options(), location.runs_dir, location.tracking_uri)
+    sweeps = read_runs(resolved_sources, ALL_KEYS, PrintedNotes(), environments=True)
     manifest = Study(sweeps).export(target, keys=patterns, samples=samples, force=force)
     for line in incomplete_lines(sweeps):
         typer.echo(line)

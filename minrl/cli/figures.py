@@ -112,25 +112,25 @@ def figures_command(
     if as_json:
         typer.echo(json.dumps(folders, indent=1))
         return
-    for written in folders:
-        _print_folder(written, bool(request.picture_formats) or isinstance(request.size, str))
+    for manifest in folders:
+        _print_folder(manifest, bool(request.picture_formats) or isinstance(request.size, str))
 
 
-def _print_folder(written: Mapping[str, Any], asked_for_pictures: bool) -> None:
+def _print_folder(manifest: Mapping[str, Any], asked_for_pictures: bool) -> None:
     """Prints the results of `Study.save_figures`."""
     from minrl.analysis.figures.files import NO_BROWSER
 
-    if finding := next(filter(None, written["findings"].values()), ""):
+    if finding := next(filter(None, manifest["findings"].values()), ""):
         typer.echo(f"{finding}.")
-    pictures = " and picture" if written["pictures"] else ""
-    tables = sum(file.endswith(".md") for file in written["files"])
-    typer.echo(f"{plural(len(written['figures']), 'figure')}, each as page, numbers{pictures}; {tables} tables")
-    typer.echo(f"look at {written['page']}")
-    if asked_for_pictures and not written["pictures"]:
+    pictures = " and picture" if manifest["pictures"] else ""
+    num_tables = sum(file.endswith(".md") for file in manifest["files"])
+    typer.echo(f"{plural(len(manifest['figures']), 'figure')}, each as page, numbers{pictures}; {num_tables} tables")
+    typer.echo(f"look at {manifest['page']}")
+    if asked_for_pictures and not manifest["pictures"]:
         typer.echo(NO_BROWSER)
-    if first := next((file for file in written["files"] if file.endswith(".pdf")), None):
-        typer.echo(f"PDF files: {first} and the others in its folder")
-    for line in written["notes"]:
+    if first_pdf := next((file for file in manifest["files"] if file.endswith(".pdf")), None):
+        typer.echo(f"PDF files: {first_pdf} and the others in its folder")
+    for line in manifest["notes"]:
         typer.echo(line)
-    for name, why in written["left_out"].items():
-        typer.echo(f"no {name}: {why}")
+    for name, reason in manifest["left_out"].items():
+        typer.echo(f"no {name}: {reason}")

@@ -47,7 +47,7 @@ def application(group: type[Group] = Group, **options: Any) -> typer.Typer:
 
 
 def print_help(command: Any, context: Any) -> None:
-    """The summary, the usage, the examples, and then the commands, arguments and options by their headings."""
+    """Prints the summary, usage and examples, then the commands, arguments and options under their headings."""
     from minrl.core.terminal import open_console  # here, as packages are imported when a command runs
 
     console = open_console(markup=True)
@@ -70,9 +70,9 @@ def print_help(command: Any, context: Any) -> None:
 
 
 def usage(command: Any, context: Any) -> str:
-    """``minrl sweep [OPTIONS] [FILE] [SETTINGS]...``"""
+    """Returns the usage line, such as ``minrl sweep [OPTIONS] [FILE] [SETTINGS]...``."""
     words = [context.command_path, "[OPTIONS]"]
-    words += [_argument_name(each) for each in command.params if isinstance(each, TyperArgument)]
+    words += [_argument_name(parameter) for parameter in command.params if isinstance(parameter, TyperArgument)]
     if isinstance(command, TyperGroup):
         words.append("<COMMAND>")
     return " ".join(words)
@@ -82,13 +82,13 @@ def _entries(command: Any, context: Any) -> Iterator[tuple[str, str, str]]:
     """The heading, name and text of everything that help lists."""
     if isinstance(command, TyperGroup):
         for name in command.list_commands(context):
-            listed = command.commands[name]
-            yield _heading(listed, "Commands"), name, inspect.cleandoc(listed.help or "").partition("\n")[0]
-    shown = [each for each in command.get_params(context) if not each.hidden]
-    for argument in shown:
+            subcommand = command.commands[name]
+            yield _heading(subcommand, "Commands"), name, inspect.cleandoc(subcommand.help or "").partition("\n")[0]
+    visible = [parameter for parameter in command.get_params(context) if not parameter.hidden]
+    for argument in visible:
         if isinstance(argument, TyperArgument):
             yield "Arguments", _argument_name(argument), argument.help or ""
-    options = [each for each in shown if not isinstance(each, TyperArgument)]
+    options = [parameter for parameter in visible if not isinstance(parameter, TyperArgument)]
     options.sort(key=lambda option: _heading(option, "") != "")  # the command's own options come first
     for option in options:
         yield _heading(option, "Options"), _option_name(option), _option_text(option)
@@ -125,7 +125,7 @@ def _option_text(option: Any) -> str:
 
 
 def _print_rows(console: Console, rows: Sequence[tuple[str, str]]) -> None:
-    """Names at the left, and their texts wrapped in a column at the right."""
+    """Prints names on the left, and their wrapped help texts on the right."""
     from rich.text import Text  # as in `print_help`
 
     indent = 4 + max((len(name) for name, _ in rows if len(name) <= _LONGEST_NAME), default=_LONGEST_NAME)

@@ -43,12 +43,12 @@ def literature_command(
     check_folder(out)
     runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
     sources = found_sources("literature", sweeps, reading.options(), runs_dir, tracking_uri, announces_draft=False)
-    judged = judge_literature(settled(read_runs(sources, (*KEY_PATTERNS, *SPENT), PrintedNotes()), "a verdict"))
+    paper_verdicts = judge_literature(settled(read_runs(sources, (*KEY_PATTERNS, *SPENT), PrintedNotes()), "a verdict"))
     folder = out or runs_dir / "claims"
     folder.mkdir(parents=True, exist_ok=True)
     for path, text in (
-        (folder / "literature.html", literature_html(judged)),
-        (folder / "literature.md", literature_markdown(judged)),
+        (folder / "literature.html", literature_html(paper_verdicts)),
+        (folder / "literature.md", literature_markdown(paper_verdicts)),
     ):
         write_atomically(path, text)
         typer.echo(str(path))

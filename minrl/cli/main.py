@@ -30,12 +30,12 @@ _SWEEPS = "Manage sweeps"
 COMMANDS = {
     "init": ("init:init_command", _FIRST, "Write a sweep file from a built-in sweep."),
     "sweep": ("sweep:sweep_command", _FIRST, "Train every variant of a sweep file with every seed."),
-    "compare": ("compare:compare_command", _FIRST, "Compare variants: of a sweep, or of your own logs."),
+    "compare": ("compare:compare_command", _FIRST, "Compare variants: of a sweep, or of your logs."),
     "report": ("report:report_command", _FIRST, "Write the results as one HTML file, to read or send."),
     "dashboard": ("dashboard:dashboard_command", _FIRST, "Follow a running sweep in the browser."),
     "figures": ("figures:figures_command", _FIRST, "Draw figures as PNG, PDF and HTML, with their data."),
     "explain": ("explain:explain_command", _RESULTS, "Compare the variants' updates, from one run."),
-    "audit": ("audit:audit_command", _RESULTS, "Find out which algorithm your own trainer computes."),
+    "audit": ("audit:audit_command", _RESULTS, "Find out which algorithm your trainer computes."),
     "claims": ("claims:claims_command", _RESULTS, "Test the claims of a claims file on your runs."),
     "literature": ("literature:literature_command", _RESULTS, "Test published papers' claims on your runs."),
     "describe": ("describe:describe_command", _RESULTS, "Save how your files are read, to edit it."),
@@ -56,7 +56,7 @@ COMMANDS = {
     "base": ("base:base_command", "Models and data", "Train the base model, and show its accuracy."),
     "evaluate": ("evaluate:evaluate_command", "Models and data", "Measure the accuracy of a model."),
     "model": ("model:model_app", "Models and data", "Download a model before training."),
-    "data": ("data:data_app", "Models and data", "Prepare data sets."),
+    "data": ("data:data_app", "Models and data", "Prepare datasets."),
 }
 # The other commands need the full installation.
 ON_RESULTS = (
@@ -80,12 +80,12 @@ class LazyGroup(Group):
     """Lists all commands from `COMMANDS` alone and imports a command's package when that command is called."""
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
-        name, listed, rest = super().resolve_command(ctx, args)
+        name, placeholder, rest = super().resolve_command(ctx, args)
         if name in COMMANDS and name not in ON_RESULTS and not set(HELP_FLAGS) & set(rest):
             from minrl.core.installation import require_full  # here, as packages are imported when a command runs
 
             require_full(f"minrl {name}", in_new_environment=name == "audit")
-        return name, (_load(name) if name in COMMANDS else listed), rest
+        return name, (_load(name) if name in COMMANDS else placeholder), rest
 
     def make_context(self, *arguments: Any, **options: Any) -> Any:
         with _plain_usage_errors():
@@ -120,8 +120,8 @@ app = application(
 )
 
 
-def _version(asked: bool) -> None:
-    if asked:
+def _version(is_requested: bool) -> None:
+    if is_requested:
         import minrl
 
         print(f"minrl {minrl.__version__}")
@@ -142,38 +142,38 @@ def front_door(
 
 
 def _listed(name: str, panel: str, summary: str) -> None:
-    def stand_in() -> NoReturn:
+    def placeholder() -> NoReturn:
         raise AssertionError(f"{name} is resolved by LazyGroup")
 
-    app.command(name, help=summary, rich_help_panel=panel)(stand_in)
+    app.command(name, help=summary, rich_help_panel=panel)(placeholder)
 
 
 def _load(name: str) -> Any:
-    """The real command of that name; Typer makes of an application with one function a command, not a group."""
+    """Imports a command from its module. Typer turns an application with one function into a command, not a group."""
     module, _, attribute = COMMANDS[name][0].partition(":")
-    found: Any = getattr(importlib.import_module(f"minrl.cli.{module}"), attribute)
-    if isinstance(found, typer.Typer):  # a group of commands
-        return typer.main.get_command(found)
-    alone = application()
-    alone.command(name, cls=Command)(found)
-    return typer.main.get_command(alone)
+    command: Any = getattr(importlib.import_module(f"minrl.cli.{module}"), attribute)
+    if isinstance(command, typer.Typer):  # a group of commands
+        return typer.main.get_command(command)
+    single_command_app = application()
+    single_command_app.command(name, cls=Command)(command)
+    return typer.main.get_command(single_command_app)
 
 
 for _name, (_, _panel, _summary) in COMMANDS.items():
     _listed(_name, _panel, _summary)
 
 
-OF_A_PATH = (FileExistsError, NotADirectoryError, IsADirectoryError, PermissionError)  # one that was given
-OF_A_DISK = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS)  # full, or not to be written to
+OF_A_PATH = (FileExistsError, NotADirectoryError, IsADirectoryError, PermissionError)  # the user's path is wrong
+OF_A_DISK = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS)  # the disk is full or read-only
 
 
 def main() -> None:
-    """Runs the command line. Exit codes: 0 well, 1 something failed, 2 wrong input, 128 + a signal that stopped it."""
+    """Runs the command line. Exit codes: 0 success, 1 failure, 2 invalid input, 128 + N after signal N."""
     from minrl.core.signals import repeat_lost_interrupts  # here, as packages are imported when a command runs
 
     repeat_lost_interrupts()
-    spoken = locale.getpreferredencoding(False).lower()
-    if spoken not in ("utf-8", "utf8") and os.environ.get("PYTHONUTF8") != "1":  # files are in UTF-8 on every machine
+    encoding = locale.getpreferredencoding(False).lower()
+    if encoding not in ("utf-8", "utf8") and os.environ.get("PYTHONUTF8") != "1":  # files are in UTF-8 on every machine
         _restart_in_utf8()
     if os.path.expanduser("~") == "~":  # no HOME, and a user without a name
         os.environ["HOME"] = "/"  # as container runtimes set it; MLflow raises without one
@@ -191,14 +191,17 @@ def main() -> None:
 
 @contextmanager
 def _collecting_rarely() -> Iterator[None]:
-    """Imports make many objects and little garbage. Searching them, and again at the exit, slows a short command."""
-    before = gc.get_threshold()
+    """Makes the garbage collector run rarely, and skip existing objects at exit.
+
+    Imports create many objects and little garbage. Scanning them slows a short command.
+    """
+    previous_thresholds = gc.get_threshold()
     gc.set_threshold(500_000)
     atexit.register(gc.freeze)
     try:
         yield
     finally:
-        gc.set_threshold(*before)
+        gc.set_threshold(*previous_thresholds)
 
 
 def _restart_in_utf8() -> NoReturn:
@@ -212,7 +215,7 @@ def _restart_in_utf8() -> NoReturn:
 
 
 def _add_manual_hint(message: str) -> str:
-    """An installation without a clone has no folder docs/."""
+    """Adds how to get the manual if the message cites a missing page. Only a clone has the folder docs/."""
     page = re.search(r"docs/(reference/\w+|guides/\w+|troubleshooting)\.md", message)
     return f"{message}. `minrl init docs` writes the manual" if page and not os.path.isfile(page[0]) else message
 

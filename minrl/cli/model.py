@@ -66,17 +66,17 @@ def merge_command(
     policy = folder if (folder / ADAPTER).is_dir() else folder / "policy"
     if not (policy / ADAPTER / "adapter_config.json").is_file():
         raise ConfigError(f"{folder} holds no LoRA adapter: give the folder of a trial with model.lora_rank")
-    policies = [each for each in (policy, folder / AVERAGED_POLICY) if (each / ADAPTER).is_dir()]
-    left = [each for each in policies if not (each / "config.json").is_file()]
-    if not left:
+    policies = [policy_dir for policy_dir in (policy, folder / AVERAGED_POLICY) if (policy_dir / ADAPTER).is_dir()]
+    unmerged = [policy_dir for policy_dir in policies if not (policy_dir / "config.json").is_file()]
+    if not unmerged:
         print(f"{policy} holds the merged model already")
         return
     trial = TrialRecord(policy.parent.parent if policy.parent.name == POLICIES else policy.parent)
     base = base or base_of(policy, trial)
     from minrl.trainer.models.lora_files import merge_saved
 
-    for each in left:
-        merge_saved(each, base)
+    for policy_dir in unmerged:
+        merge_saved(policy_dir, base)
     if (trial.path / SUMS).is_file():
         write_sums(trial.path, trial.kept_files())
-    print(*left, sep="\n")
+    print(*unmerged, sep="\n")

@@ -18,29 +18,31 @@ if TYPE_CHECKING:
 
 
 class PrintedNotes(Notes):
-    """Prints notes, and warnings to stderr. If `are_held`, they and logged warnings wait for `flush` or a block's end.
+    """Prints notes to stdout and warnings to stderr.
 
-    to_stderr: the standard output is for programs.
+    Args:
+        are_held: Buffers notes and logged warnings until `flush` or the end of the `with` block.
+        to_stderr: Prints notes to stderr too, because a program reads stdout.
     """
 
     def __init__(self, are_held: bool = False, to_stderr: bool = False) -> None:
         self._are_held, self._to_stderr = are_held, to_stderr
-        self._waiting: list[Callable[[], object]] = []
+        self._pending_output: list[Callable[[], object]] = []
         handlers = (*logging.getLogger().handlers, logging.lastResort) if are_held else ()
-        self._filters = {each: partial(self._hold, each) for each in handlers if each}
+        self._filters = {handler: partial(self._buffer_log_record, handler) for handler in handlers if handler}
 
     def add(self, line: str) -> None:
-        self._print(line, self._to_stderr)
+        self._print_or_buffer(line, self._to_stderr)
 
     def warn(self, line: str) -> None:
-        self._print(f"warning: {line}", to_stderr=True)
+        self._print_or_buffer(f"warning: {line}", to_stderr=True)
 
     def add_paragraph(self, lines: Sequence[str]) -> None:
         if lines:
             self.add("\n".join([*lines, ""]))
 
     def add_draft(self, sources: Sequence[Runs]) -> None:
-        """Also prints a description of the files, and the command that saves it."""
+        """Prints the open questions of a draft, a description of its files, and the command that saves it."""
         from minrl.analysis.runs import drafts
 
         if questions := drafts.heading(sources):
@@ -49,25 +51,25 @@ class PrintedNotes(Notes):
     def progress(self) -> AbstractContextManager[Progress | None]:
         return progress_bar("reading runs")
 
-    def _print(self, text: str, to_stderr: bool) -> None:
-        self._waiting.append(partial(typer.echo, text.rstrip("\n") if self._are_held else text, err=to_stderr))
+    def _print_or_buffer(self, text: str, to_stderr: bool) -> None:
+        self._pending_output.append(partial(typer.echo, text.rstrip("\n") if self._are_held else text, err=to_stderr))
         if not self._are_held:
             self.flush()
 
-    def _hold(self, handler: logging.Handler, record: logging.LogRecord) -> bool:
-        self._waiting.append(partial(handler.handle, record))
+    def _buffer_log_record(self, handler: logging.Handler, record: logging.LogRecord) -> bool:
+        self._pending_output.append(partial(handler.handle, record))
         return False
 
     def flush(self) -> None:
-        """Prints what has waited. Later warnings are printed at once."""
-        for handler, held in self._filters.items():
-            handler.removeFilter(held)
-        while self._waiting:
-            self._waiting.pop(0)()
+        """Prints the buffered output. Warnings that are logged later appear at once."""
+        for handler, log_filter in self._filters.items():
+            handler.removeFilter(log_filter)
+        while self._pending_output:
+            self._pending_output.pop(0)()
 
     def __enter__(self) -> PrintedNotes:
-        for handler, held in self._filters.items():
-            handler.addFilter(held)
+        for handler, log_filter in self._filters.items():
+            handler.addFilter(log_filter)
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -18,7 +18,9 @@ _KIND = inspect.Parameter.POSITIONAL_OR_KEYWORD
 def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
     """Shows Typer the fields of each parameter that is a dataclass, and passes their values as that dataclass."""
     declared = inspect.signature(command, eval_str=True).parameters
-    groups: dict[str, Any] = {name: it.annotation for name, it in declared.items() if is_dataclass(it.annotation)}
+    groups: dict[str, Any] = {
+        name: parameter.annotation for name, parameter in declared.items() if is_dataclass(parameter.annotation)
+    }
     parameters = []
     for name, parameter in declared.items():
         parameters += _parameters(groups[name]) if name in groups else [parameter.replace(kind=_KIND)]
@@ -27,14 +29,14 @@ def with_option_groups(command: Callable[..., None]) -> Callable[..., None]:
     @wraps(command)
     def call(*arguments: Any, **options: Any) -> None:
         values = dict(signature.bind(*arguments, **options).arguments)
-        filled = {
+        group_instances = {
             name: group(**{field.name: values.pop(field.name, field.default) for field in fields(group)})
             for name, group in groups.items()
         }
-        command(**values, **filled)
+        command(**values, **group_instances)
 
     call.__signature__ = signature  # type: ignore[attr-defined]
-    call.__annotations__ = {each.name: each.annotation for each in parameters}
+    call.__annotations__ = {parameter.name: parameter.annotation for parameter in parameters}
     return call
 
 
@@ -48,13 +50,13 @@ def _parameters(group: Any) -> list[inspect.Parameter]:
 
 
 def _under(heading: str | None, annotation: Any) -> Any:
-    """The same option, which help lists under this heading unless it has its own."""
-    kind, option = get_args(annotation)
+    """Returns the option's annotation with this help heading, unless it already has one."""
+    value_type, option = get_args(annotation)
     if heading is None or option.rich_help_panel is not None:
         return annotation
     option = copy.copy(option)  # other commands use the original
     option.rich_help_panel = heading
-    return Annotated[kind, option]
+    return Annotated[value_type, option]
 
 
 def values_of(*groups: object) -> dict[str, Any]:

@@ -56,13 +56,13 @@ def reevaluate_command(
 
     console = open_console()
     records = [TrialRecord(row.path) for row in read_ledger(runs_dir / named_sweep(sweep, runs_dir))]
-    allowed = allow_recorded(allow_code or [], records, runs_dir)
+    allowed_code = allow_recorded(allow_code or [], records, runs_dir)
     size = Size(k, problems, tuple(overrides or ()))
     if storage and address:
         raise ConfigError("--storage evaluates on this machine: leave out --address")
-    there = Storage(storage) if storage else None
-    code = reevaluate(sweep, size, runs_dir, console, concurrency, address, allowed, there)
-    if code < 2 and not offline:
-        code = max(code, sync([sweep], runs_dir, tracking_uri or default_uri(runs_dir), console))
-    if code:
-        raise typer.Exit(code)
+    object_storage = Storage(storage) if storage else None
+    exit_code = reevaluate(sweep, size, runs_dir, console, concurrency, address, allowed_code, object_storage)
+    if exit_code < 2 and not offline:
+        exit_code = max(exit_code, sync([sweep], runs_dir, tracking_uri or default_uri(runs_dir), console))
+    if exit_code:
+        raise typer.Exit(exit_code)

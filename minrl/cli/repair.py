@@ -42,16 +42,21 @@ def doctor_command(
     if not folder.is_dir():
         raise ConfigError(f"there is no folder {folder}: name the runs folder, as in `minrl doctor runs`")
     console = open_console()
-    left = found = 0
+    num_unrepaired = num_faults = 0
     for fault in chain(examine(folder), examine_store(folder, tracking_uri)):
-        found += 1
+        num_faults += 1
         failure = repair(fault) if fix else None
-        left += failure is not None or not fix
+        if failure is not None or not fix:
+            num_unrepaired += 1
         console.print(f"{fault.path} {fault.what}: {failure or fault.remedy}", soft_wrap=True)
-    if left:
-        console.print(f"{left} problems: `minrl doctor --fix` repairs them" if not fix else f"{left} problems are left")
+    if num_unrepaired:
+        console.print(
+            f"{num_unrepaired} problems: `minrl doctor --fix` repairs them"
+            if not fix
+            else f"{num_unrepaired} problems are left"
+        )
         raise typer.Exit(1)
-    console.print(f"{found} problems repaired: run their sweeps again" if found else "nothing is wrong")
+    console.print(f"{num_faults} problems repaired: run their sweeps again" if num_faults else "nothing is wrong")
 
 
 def sync_command(
@@ -80,6 +85,6 @@ def sync_command(
     from minrl.core.terminal import open_console
     from minrl.sweeps.running.repair.syncing import sync
 
-    code = sync(sweeps or (), runs_dir, tracking_uri or default_uri(runs_dir), open_console(), policy or ())
-    if code:
-        raise typer.Exit(code)
+    exit_code = sync(sweeps or (), runs_dir, tracking_uri or default_uri(runs_dir), open_console(), policy or ())
+    if exit_code:
+        raise typer.Exit(exit_code)

@@ -46,18 +46,18 @@ def report_command(
     tracking_uri = location.tracking_uri
     metrics = main_result.metric or ()
     sources = found_sources("report", sweeps, reading.options(metrics), runs_dir, tracking_uri)
-    shown = Session(sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics)
-    if log and len(shown.stored) < len(sweeps):
+    session = Session(sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics)
+    if log and len(session.stored) < len(sweeps):
         raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
     notes = PrintedNotes()
-    notes.add_draft(shown.fixed[: len(shown.fixed) - len(sources.others)])
-    warn_of_imports(shown.fixed, notes)
-    path = report_file(shown, out)
-    write_page(shown, path)
+    notes.add_draft(session.fixed[: len(session.fixed) - len(sources.others)])
+    warn_of_imports(session.fixed, notes)
+    path = report_file(session, out)
+    write_page(session, path)
     typer.echo(str(path))
     if log:
         from minrl.trainer.records.tracking.parent import attach  # only here, because importing MLflow takes seconds
 
-        for sweep in shown.stored:
-            attach(shown.tracking_uri, sweep, [path])
-            attach(shown.tracking_uri, sweep, sorted((runs_dir / sweep / "figures").glob("*.png")), "figures")
+        for sweep in session.stored:
+            attach(session.tracking_uri, sweep, [path])
+            attach(session.tracking_uri, sweep, sorted((runs_dir / sweep / "figures").glob("*.png")), "figures")

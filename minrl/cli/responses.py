@@ -17,19 +17,23 @@ COLOURS = {Verdict.correct: "green", Verdict.wrong: "red"}
 ENDINGS = {"stop": "", "turns": ", out of turns"}  # by finish reason
 
 
-def show_responses(console: Console, plan: EvaluationPlan, found: EvaluationResult, count: int) -> None:
+def show_responses(console: Console, plan: EvaluationPlan, result: EvaluationResult, count: int) -> None:
     """Prints `count` responses of each model, from different problems if possible."""
-    for subject, groups in zip(plan.subjects, found.groups, strict=True):
+    for subject, groups in zip(plan.subjects, result.groups, strict=True):
         # The named parts of the score, if the task returns any.
-        parts = {id(r): named for group in groups for r, named in zip(group.rollouts, group.parts, strict=False)}
+        score_parts = {
+            id(rollout): scores
+            for group in groups
+            for rollout, scores in zip(group.rollouts, group.parts, strict=False)
+        }
         for rollout, verdict in chosen(groups, count):
             problem = rollout.problem
-            ended = ENDINGS.get(rollout.finish_reason, ", cut off")
+            finish_label = ENDINGS.get(rollout.finish_reason, ", cut off")
             head = Text(f"\n{subject.name}  {problem.id} [{rollout.sample_index}]  ")
             head.append(str(verdict), COLOURS.get(verdict, "yellow"))
-            for name, value in parts.get(id(rollout), {}).items():
+            for name, value in score_parts.get(id(rollout), {}).items():
                 head.append(f"  {escape_all(name)} {value:g}")
-            head.append(f"  reference {shortened(problem.answer)}  {len(rollout.response_ids)} tokens{ended}")
+            head.append(f"  reference {shortened(problem.answer)}  {len(rollout.response_ids)} tokens{finish_label}")
             console.print(head)
             if problem.system is not None:
                 console.print(Text(shortened(problem.system), "dim italic"))
@@ -49,18 +53,22 @@ def _show_turns(console: Console, rollout: Rollout) -> None:
 
 
 def chosen(groups: Sequence[Group], count: int) -> list[tuple[Rollout, Verdict]]:
-    """Correct and wrong responses in turn while there are both.
+    """Selects `count` responses, alternating between correct and wrong ones while there are both.
 
     A problem's second response comes after all first ones.
     """
-    right, wrong = (list(_of(groups, is_right)) for is_right in (True, False))
-    in_turn = chain.from_iterable(zip_longest(right, wrong))
-    return [pair for pair in in_turn if pair is not None][:count]
+    correct, wrong = (list(_of(groups, is_correct)) for is_correct in (True, False))
+    interleaved = chain.from_iterable(zip_longest(correct, wrong))
+    return [pair for pair in interleaved if pair is not None][:count]
 
 
-def _of(groups: Sequence[Group], is_right: bool) -> Iterator[tuple[Rollout, Verdict]]:
+def _of(groups: Sequence[Group], is_correct: bool) -> Iterator[tuple[Rollout, Verdict]]:
     by_problem = [
-        [pair for pair in zip(group.rollouts, group.verdicts, strict=True) if (pair[1] is Verdict.correct) == is_right]
+        [
+            pair
+            for pair in zip(group.rollouts, group.verdicts, strict=True)
+            if (pair[1] is Verdict.correct) == is_correct
+        ]
         for group in groups
     ]
     for layer in zip_longest(*by_problem):

@@ -24,9 +24,9 @@ SOURCES = (
 Sweeps = Annotated[list[str], typer.Argument(metavar="SOURCE...", help=SOURCES, show_default=False)]
 
 
-def _option(flag: str, metavar: str | None, text: str, **more: Any) -> Any:
+def _option(flag: str, metavar: str | None, help_text: str, **kwargs: Any) -> Any:
     panel = "Reading runs of other tools"
-    return typer.Option(flag, metavar=metavar, help=text, show_default=False, rich_help_panel=panel, **more)
+    return typer.Option(flag, metavar=metavar, help=help_text, show_default=False, rich_help_panel=panel, **kwargs)
 
 
 @dataclass(frozen=True)
@@ -61,7 +61,7 @@ class Reading:
     ] = False
 
     def options(self, metrics: Sequence[str] | None = None) -> ReadOptions:
-        """metrics: those of --metric. Such columns are read as metrics, whatever their names suggest."""
+        """Converts these options. The columns in `metrics` (--metric) are read as metrics, whatever their names."""
         from minrl.analysis.imports.opening import ReadOptions
 
         return ReadOptions(**values_of(self) | {"axes": tuple(self.axes or ()), "metrics": tuple(metrics or ())})

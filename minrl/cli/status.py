@@ -50,15 +50,15 @@ def status_command(
 
         if sweep is None or watch:
             raise ConfigError("--address needs a sweep's name" if sweep is None else "--watch: `minrl logs` follows it")
-        flags = [name for name, given in {"--trials": trials, "--json": as_json}.items() if given]
+        flags = [name for name, is_set in {"--trials": trials, "--json": as_json}.items() if is_set]
         raise typer.Exit(status_there(connect(address), sweep, flags, console))
     if sweep is not None and split_archive(sweep, runs_dir)[0] is not None:
         print_archive(sweep, runs_dir, trials, as_json, console)
         return
     if sweep is None and storage is not None:
         raise ConfigError("--storage needs a sweep's name")
-    shared = None if sweep is None else find_shared(sweep, runs_dir, storage)
-    names = sweep_names(runs_dir) if shared is None else [shared.path.name]
+    shared_folder = None if sweep is None else find_shared(sweep, runs_dir, storage)
+    names = sweep_names(runs_dir) if shared_folder is None else [shared_folder.path.name]
     imported = sorted(file.stem for file in (runs_dir / IMPORTED).glob("*.zip")) if sweep is None else []
     if imported and not as_json:
         console.print(f"imported: {', '.join(imported)}")
@@ -67,12 +67,12 @@ def status_command(
     if sweep is None and (trials or watch):
         raise ConfigError(f"{'--watch' if watch else '--trials'} needs a sweep's name: {', '.join(names)}")
     if as_json:
-        found = [{"sweep": name, **row.plain()} for name in names for row in read_ledger(runs_dir / name)]
-        print(json.dumps(found, indent=1))
-    elif shared is None and names:
+        records = [{"sweep": name, **row.plain()} for name in names for row in read_ledger(runs_dir / name)]
+        print(json.dumps(records, indent=1))
+    elif shared_folder is None and names:
         print_sweeps(runs_dir, console)
-    elif shared is not None and (not watch or watch_sweep(shared, console)):
-        print_sweep(shared.path, trials, console)
+    elif shared_folder is not None and (not watch or watch_sweep(shared_folder, console)):
+        print_sweep(shared_folder.path, trials, console)
 
 
 def note_command(

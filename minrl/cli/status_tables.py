@@ -23,9 +23,9 @@ from minrl.sweeps.storage.shared_folder import SharedFolder
 def print_sweeps(runs_dir: Path, console: Console) -> None:
     """Prints all sweeps, newest first, with their purpose and notes."""
     rows: list[list[Cell]] = []
-    for past in history(runs_dir):
-        trials = Styled(past.problem, "red") if past.problem else count_states(past.rows)
-        rows.append([past.date, past.name, trials, "\n".join(filter(None, [past.about, *past.notes]))])
+    for sweep in history(runs_dir):
+        trials = Styled(sweep.problem, "red") if sweep.problem else count_states(sweep.rows)
+        rows.append([sweep.date, sweep.name, trials, "\n".join(filter(None, [sweep.about, *sweep.notes]))])
     console.print(TextTable(["submitted", "sweep", "trials", "notes"], rows))
 
 
@@ -35,27 +35,27 @@ def print_sweep(sweep_dir: Path, trials: bool, console: Console) -> None:
     print_rows(sweep_dir.name, plan.get("of", ""), rows, trials, console)
 
 
-def print_archive(given: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
+def print_archive(source: str, runs_dir: Path, trials: bool, as_json: bool, console: Console) -> None:
     """Prints the sweeps of an archive, or an imported study, like `print_sweep` or as JSON."""
     from minrl.analysis.runs.names import described  # only here, because pandas takes a second to import
     from minrl.analysis.runs.source import imported_study, open_sources
     from minrl.sweeps.progress.imported import archived_rows
 
-    sweeps = open_sources([given], runs_dir)
+    sweeps = open_sources([source], runs_dir)
     if as_json:
-        found = [{"sweep": runs.sweep, **row.plain()} for runs in sweeps for row in archived_rows(runs)]
-        print(json.dumps(found, indent=1))
+        records = [{"sweep": runs.sweep, **row.plain()} for runs in sweeps for row in archived_rows(runs)]
+        print(json.dumps(records, indent=1))
         return
     for runs in sweeps:
-        of = "imported" if imported_study(runs_dir, given) else described(runs.runs)
-        print_rows(runs.sweep, of, archived_rows(runs), trials, console)
+        description = "imported" if imported_study(runs_dir, source) else described(runs.runs)
+        print_rows(runs.sweep, description, archived_rows(runs), trials, console)
 
 
-def print_rows(name: str, of: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
-    """Prints the trials of a sweep, or the runs of an imported study. `of` describes their models and tasks."""
+def print_rows(name: str, description: str, rows: Sequence[TrialRow], trials: bool, console: Console) -> None:
+    """Prints the trials of a sweep, or the runs of an imported study. `description` names their models and tasks."""
     console.print(f"{name}: {count_states(rows)}", style="bold")
-    if of:
-        console.print(of, style="dim", soft_wrap=True)
+    if description:
+        console.print(description, style="dim", soft_wrap=True)
     console.print(trial_table(rows) if trials else matrix(rows, console.width))
     print_details(rows, console)
 
@@ -65,13 +65,15 @@ def watch_sweep(shared: SharedFolder, console: Console) -> bool:
     sweep_dir = shared.path
     plan = read_plan(sweep_dir)
     assert plan is not None, "who names a sweep has found its plan"
-    known = {"since": plan["submitted_at"], **noted(sweep_dir)}
-    following = SweepProgress(CachedLedger(sweep_dir, plan["trials"]), sweep_dir.name, plan.get("of", ""), **known)
-    if following.of and not console.is_terminal:  # the live table has it as a heading
-        console.print(following.of, soft_wrap=True)
+    progress_options = {"since": plan["submitted_at"], **noted(sweep_dir)}
+    progress = SweepProgress(
+        CachedLedger(sweep_dir, plan["trials"]), sweep_dir.name, plan.get("of", ""), **progress_options
+    )
+    if progress.description and not console.is_terminal:  # the live table has it as a heading
+        console.print(progress.description, soft_wrap=True)
     try:
         with shared.followed():
-            watch(console, following, partial(is_run, shared))
+            watch(console, progress, partial(is_run, shared))
     except KeyboardInterrupt:
         return False
     return True

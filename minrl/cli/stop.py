@@ -50,14 +50,14 @@ def stop_command(
     if storage is not None:
         address = None
     if trial is None and address is None:
-        ended = stop_workers(find_shared(sweep, runs_dir, storage))
-        if not ended:
+        num_workers = stop_workers(find_shared(sweep, runs_dir, storage))
+        if not num_workers:
             raise ConfigError(
                 f"{sweep} has no workers. Add --trial NAME to stop one trial, or --address to stop a submitted sweep. "
                 "To stop a sweep on this machine, press Ctrl-C where it runs"
             )
-        they = "1 worker ends after its" if ended == 1 else f"{ended} workers end after their"
-        console.print(f"{they} current step: run `minrl work` again to resume")
+        subject = "1 worker ends after its" if num_workers == 1 else f"{num_workers} workers end after their"
+        console.print(f"{subject} current step: run `minrl work` again to resume")
         return
     if address is not None and (trial is None or sweep not in sweep_names(runs_dir)):
         from minrl.sweeps.ray_tune.clusters.jobs import connect, job_of, run_there, stop_job
@@ -72,8 +72,8 @@ def stop_command(
         console.print(f"{sweep} is stopped: the same `minrl submit` continues it")
         return
     assert trial is not None
-    shared = find_shared(sweep, runs_dir, storage)
-    row = find_trial(read_ledger(shared.path), trial)
-    with shared.changing(row.path):
-        said = resume_trial(row) if undo else stop_trial(row, reason)
-    console.print(said, soft_wrap=True)
+    shared_folder = find_shared(sweep, runs_dir, storage)
+    row = find_trial(read_ledger(shared_folder.path), trial)
+    with shared_folder.changing(row.path):
+        message = resume_trial(row) if undo else stop_trial(row, reason)
+    console.print(message, soft_wrap=True)

@@ -16,7 +16,7 @@ File = Annotated[
     str | None, typer.Argument(help="Sweep file, or name of a built-in sweep; without it, lists the built-in sweeps.")
 ]
 Rehearse = Annotated[
-    bool, typer.Option("--rehearse", help="Try in minutes what could end a trial late, and measure time and memory.")
+    bool, typer.Option("--rehearse", help="Run a smoke test: find late failures, and measure time and memory.")
 ]
 ReuseStale = Annotated[
     bool, typer.Option("--reuse-stale", hidden=True, help="No effect: finished trials are always kept.")
@@ -99,7 +99,7 @@ def sweep_command(
     [bold]minrl sweep demo[/]                                     run a built-in sweep
     [bold]minrl sweep my_ablation.yaml --dry-run[/]               list the trials and what they need
     [bold]minrl sweep my_ablation.yaml --dry-run --machine 8xH100[/]
-    [bold]minrl sweep my_ablation.yaml --rehearse[/]              will it survive on this machine?
+    [bold]minrl sweep my_ablation.yaml --rehearse[/]              a smoke test on this machine
     [bold]minrl sweep paper --seeds 0-2 trainer.steps=20[/]       change a sweep without editing it
     [bold]minrl sweep paper_ablation --add-seeds 10-14[/]         train five more seeds
     [bold]minrl sweep clipping --add-seeds 10-19 --confirm 4[/]   test claim 4 on new seeds
@@ -129,9 +129,9 @@ def sweep_command(
 
         print_plan(request.submission(), open_console(), request.machine)
         return
-    _, code = run_sweep(request)
-    if code:
-        raise typer.Exit(code)
+    _, exit_code = run_sweep(request)
+    if exit_code:
+        raise typer.Exit(exit_code)
 
 
 def print_built_in_sweeps() -> None:

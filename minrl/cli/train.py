@@ -32,6 +32,6 @@ def train_command(
     """
     from minrl.trainer.trial.single import train_single
 
-    _, code = train_single(overrides or [], name, runs_dir, tracking_uri, offline)
-    if code:
-        raise typer.Exit(code)
+    _, exit_code = train_single(overrides or [], name, runs_dir, tracking_uri, offline)
+    if exit_code:
+        raise typer.Exit(exit_code)

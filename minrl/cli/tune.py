@@ -52,6 +52,6 @@ def tune_command(
     if dry_run:
         print_plan(first_tuning(request, values, seeds), open_console())
         return
-    *_, code = run_tuning(request, values, seeds)
-    if code:
-        raise typer.Exit(code)
+    *_, exit_code = run_tuning(request, values, seeds)
+    if exit_code:
+        raise typer.Exit(exit_code)

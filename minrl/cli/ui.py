@@ -63,10 +63,10 @@ def ui_command(
         _tell(console, f"The store is a server with its own pages: {public(uri).rstrip('/')}/{page}")
         return
     _check_store(uri)
-    chosen = free_port(port, DEFAULT_PORT)
-    with _server(uri, chosen) as server:
+    server_port = free_port(port, DEFAULT_PORT)
+    with _server(uri, server_port) as server:
         page = _page(uri, sweep, runs_dir, console)  # while the server starts
-        address = f"http://{HOST}:{chosen}"
+        address = f"http://{HOST}:{server_port}"
         _wait_until_up(server, address)
         _tell(console, f"MLflow's pages: {address}/{page}")
         _tell(console, f"They show {public(uri)} until Ctrl-C.")
@@ -86,16 +86,16 @@ def _page(uri: str, sweep: str | None, runs_dir: Path, console: Console) -> str:
     )
     from minrl.trainer.records.tracking.view import PAGE, sweep_page
 
-    chosen = sweep or (newest_sweep(runs_dir) if sweep_names(runs_dir) else None)
+    sweep_name = sweep or (newest_sweep(runs_dir) if sweep_names(runs_dir) else None)
     try:
-        page, trials = sweep_page(uri, chosen)
+        page, num_trials = sweep_page(uri, sweep_name)
     except store_errors() as error:
         _tell(console, f"MLflow cannot show the sweep: {one_line(error, uri)}")
         return ""
-    if sweep and not trials:
+    if sweep and not num_trials:
         raise ConfigError(f"the MLflow store {public(uri)} has no trial of a sweep {sweep!r}: `minrl sync` sends it")
-    if trials > PAGE:
-        _tell(console, f"MLflow draws {PAGE} of the {trials} trials until you click `Load more` below their list.")
+    if num_trials > PAGE:
+        _tell(console, f"MLflow draws {PAGE} of the {num_trials} trials until you click `Load more` below their list.")
     return page
 
 
@@ -135,14 +135,14 @@ def _server(uri: str, port: int) -> Iterator[subprocess.Popen[bytes]]:
     server = subprocess.Popen(
         command, env={**os.environ, **ENVIRONMENT, STORE: uri}, stdout=subprocess.DEVNULL, start_new_session=True
     )
-    previous = signal.signal(signal.SIGTERM, _interrupt)
+    previous_handler = signal.signal(signal.SIGTERM, _interrupt)
     try:
         yield server
     except KeyboardInterrupt:
         pass  # the usual way to end it
     finally:
         _end(server)
-        signal.signal(signal.SIGTERM, previous)
+        signal.signal(signal.SIGTERM, previous_handler)
 
 
 def _interrupt(_signal: int, _frame: FrameType | None) -> None:
@@ -151,10 +151,10 @@ def _interrupt(_signal: int, _frame: FrameType | None) -> None:
 
 def _end(server: subprocess.Popen[bytes]) -> None:
     """Ends all processes of the server's group: first with SIGTERM, then with SIGKILL."""
-    for number, patience in ((signal.SIGTERM, STOP_TIMEOUT_S), (signal.SIGKILL, STOP_TIMEOUT_S)):
-        deadline = time.monotonic() + patience
+    for signal_number, timeout in ((signal.SIGTERM, STOP_TIMEOUT_S), (signal.SIGKILL, STOP_TIMEOUT_S)):
+        deadline = time.monotonic() + timeout
         try:
-            os.killpg(server.pid, number)
+            os.killpg(server.pid, signal_number)
             while time.monotonic() < deadline:
                 server.poll()  # collects the leader's exit status, because otherwise the group would never be empty
                 os.killpg(server.pid, 0)
@@ -165,11 +165,11 @@ def _end(server: subprocess.Popen[bytes]) -> None:
 
 
 def _wait_until_up(server: subprocess.Popen[bytes], address: str) -> None:
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # http_proxy is only for other machines
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))  # http_proxy is only for other machines
     deadline = time.monotonic() + START_TIMEOUT_S
     while time.monotonic() < deadline and server.poll() is None:
         try:
-            with direct.open(f"{address}/health", timeout=2):
+            with opener.open(f"{address}/health", timeout=2):
                 return
         except (urllib.error.URLError, TimeoutError, ConnectionError):
             time.sleep(0.2)

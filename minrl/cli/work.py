@@ -47,6 +47,6 @@ def work_command(
     request = SweepRequest(file=file, **values_of(location, reporting, consent))
     submission = request.submission()
     request.check_consent(submission.spec)
-    code = work(submission, open_console())
-    if code:
-        raise typer.Exit(code)
+    exit_code = work(submission, open_console())
+    if exit_code:
+        raise typer.Exit(exit_code)

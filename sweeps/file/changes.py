@@ -20,7 +20,13 @@ AT_ANY_SCALE = ("model.base_seed", "evaluation.mean_of_sets", "evaluation.k", "r
 
 @dataclass(frozen=True)
 class Changes:
-    """seeds: as in ``0-2``. variants: the labels to keep. settings: for all trials; they may include ``scale=NAME``."""
+    """The changes that a command line makes to a sweep file.
+
+    Attributes:
+        seeds: A list or range, as in ``0-2``.
+        variants: The labels to keep.
+        settings: Overrides for all trials. They may include ``scale=NAME``.
+    """
 
     scale: str | None = None
     seeds: str | None = None
@@ -29,7 +35,7 @@ class Changes:
 
     @classmethod
     def of(cls, settings: Sequence[str] | None, scale: str | None, seeds: str | None, variants: str | None) -> Changes:
-        """From the values of a command line, where commas separate the variants."""
+        """Builds the changes from command-line options. Commas separate the variants."""
         labels = () if variants is None else tuple(label.strip() for label in variants.split(","))
         return cls(scale, seeds, labels, tuple(settings or ()))
 
@@ -45,15 +51,19 @@ def changed(spec: SweepSpec, changes: Changes) -> tuple[SweepSpec, list[str]]:
     notes: list[str] = []
     if changes.variants:
         spec = _with_variants(spec, changes.variants)
-    own_scale = spec.scale
-    is_rescaled = scale not in (None, own_scale) and spec.is_built_in
+    original_scale = spec.scale
+    is_rescaled = scale not in (None, original_scale) and spec.is_built_in
     spec = replace(spec, scale=scale or spec.scale)
     if is_rescaled:
-        spec = _fitted_to_scale(spec, own_scale, settings, notes)
-    replaced = {key_of(setting) for setting in settings if not setting.endswith("}")}  # dictionaries are merged
-    kept = [override for override in spec.overrides if key_of(override) not in replaced]
-    typed = replace(spec, overrides=tuple(settings), variants={}, axes={}).code_names  # so the user trusts it
-    spec = replace(spec, overrides=(*kept, *settings), allowed_code=tuple(name.partition(":")[0] for name in typed))
+        spec = _fitted_to_scale(spec, original_scale, settings, notes)
+    replaced_keys = {key_of(setting) for setting in settings if not setting.endswith("}")}  # dictionaries are merged
+    file_overrides = [override for override in spec.overrides if key_of(override) not in replaced_keys]
+    trusted_code = replace(spec, overrides=tuple(settings), variants={}, axes={}).code_names  # so the user trusts it
+    spec = replace(
+        spec,
+        overrides=(*file_overrides, *settings),
+        allowed_code=tuple(name.partition(":")[0] for name in trusted_code),
+    )
     notes += _shadowed(spec, settings)
     if is_rescaled:
         spec = _without_impossible_variants(spec, notes)
@@ -84,49 +94,51 @@ def _with_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
         if label not in spec.variants:
             known = list(spec.variants)
             raise ConfigError(f"{spec.name} has no variant {label!r}{nearest(label, known)}; it has {', '.join(known)}")
-    wanted = spec.with_named(labels)
-    variants = {label: own for label, own in spec.variants.items() if label in wanted}
-    return replace(spec, variants=variants, priority=tuple(label for label in spec.priority if label in wanted))
+    needed_labels = spec.with_named(labels)
+    variants = {label: overrides for label, overrides in spec.variants.items() if label in needed_labels}
+    return replace(spec, variants=variants, priority=tuple(label for label in spec.priority if label in needed_labels))
 
 
-def _fitted_to_scale(spec: SweepSpec, own_scale: str, settings: Sequence[str], notes: list[str]) -> SweepSpec:
+def _fitted_to_scale(spec: SweepSpec, original_scale: str, settings: Sequence[str], notes: list[str]) -> SweepSpec:
     """A built-in sweep without the settings of its own scale, and with data and seeds for the new one."""
     config = compose([f"scale={spec.scale}"])
-    bound = [each for each in spec.overrides if each.lstrip("+~").startswith(OF_THE_SCALE)]
-    bound = [each for each in bound if key_of(each) not in AT_ANY_SCALE]
-    if bound:
-        notes.append(f"left out settings that were chosen for another scale: {', '.join(map(key_of, bound))}")
-    overrides = [each for each in spec.overrides if each not in bound]
+    scale_overrides = [override for override in spec.overrides if override.lstrip("+~").startswith(OF_THE_SCALE)]
+    scale_overrides = [override for override in scale_overrides if key_of(override) not in AT_ANY_SCALE]
+    if scale_overrides:
+        notes.append(f"left out settings that were chosen for another scale: {', '.join(map(key_of, scale_overrides))}")
+    overrides = [override for override in spec.overrides if override not in scale_overrides]
     if config.model.path is not None and OWN_BASES in overrides:
         overrides.remove(OWN_BASES)
-    names_data = any(key_of(each) in ("task", "task.name", "task.params.train") for each in settings)
+    names_data = any(key_of(override) in ("task", "task.name", "task.params.train") for override in settings)
     if config.task.name == "math" and config.task.params["train"] is None and not names_data:
         overrides.append("task=paper_math")
         notes.append(f"scale {spec.scale} has no data, so this uses the paper's. For yours, add task.params.train=FILE")
     if spec.scale.startswith("paper_") and MEAN_OF_SETS not in overrides:
         overrides.append(MEAN_OF_SETS)
-    is_new_to_gpus = config.resources.gpus and not compose([f"scale={own_scale}"]).resources.gpus
+    is_new_to_gpus = config.resources.gpus and not compose([f"scale={original_scale}"]).resources.gpus
     seeds = spec.seeds[:GPU_SEEDS] if is_new_to_gpus else spec.seeds
-    for label, own in spec.variants.items():
-        if any(key_of(each) == "optim.lr" for each in own):
+    for label, variant_overrides in spec.variants.items():
+        if any(key_of(override) == "optim.lr" for override in variant_overrides):
             notes.append(f"variant {label} sets optim.lr, which was chosen for another scale: check it")
     return replace(spec, overrides=tuple(overrides), seeds=seeds, resources={}, concurrency=None, tuned=None)
 
 
 def _shadowed(spec: SweepSpec, settings: Sequence[str]) -> list[str]:
     """Notes on settings of the command line that variants or axes replace."""
-    own = {key_of(each) for overrides in spec.variants.values() for each in overrides} | set(spec.axes)
+    varied_keys = {key_of(setting) for overrides in spec.variants.values() for setting in overrides} | set(spec.axes)
     return [
-        f"{each} applies only where no variant or axis sets {key_of(each)}" for each in settings if key_of(each) in own
+        f"{setting} applies only where no variant or axis sets {key_of(setting)}"
+        for setting in settings
+        if key_of(setting) in varied_keys
     ]
 
 
 def _without_impossible_variants(spec: SweepSpec, notes: list[str]) -> SweepSpec:
-    """Leaves out variants that the scale cannot train, such as PPO with DeepSpeed. Raises the error if that is all."""
+    """Drops variants that the scale cannot train, such as PPO with DeepSpeed. Raises an error if none is left."""
     errors = {}
-    for label, own in spec.variants.items():
+    for label, overrides in spec.variants.items():
         try:
-            compose([f"scale={spec.scale}", *spec.overrides, *own])
+            compose([f"scale={spec.scale}", *spec.overrides, *overrides])
         except ConfigError as error:
             errors[label] = error
     possible = [label for label in spec.variants if label not in errors]

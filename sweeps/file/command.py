@@ -20,7 +20,7 @@ EXAMPLE = "e.g. variants: {grpo: {loss_type: grpo}}"
 
 
 def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None:
-    """The command in a sweep file in `folder`; None if minrl trains."""
+    """Parses the custom trainer's keys of a sweep file in `folder`. Returns None if minrl's trainer runs."""
     if "command" not in content:
         for key in OF_A_COMMAND:
             if key in content:
@@ -53,16 +53,17 @@ def program_of(content: Mapping[str, Any], folder: Path) -> ProgramConfig | None
 
 
 def with_settings(content: Mapping[str, Any]) -> dict[str, Any]:
-    """The keys with the command's settings, from a sweep file that was read as text (`read_yaml`).
+    """Parses `variants`, `overrides` and `axes` of a sweep file that was read as text (`read_yaml`).
 
-    Those of variants become overrides: ``[loss_type=grpo]``. All values stay as they are written.
+    The variants' settings become overrides: ``[loss_type=grpo]``. All values keep their spelling.
     """
     variants, axes = content["variants"], _or_none(content.get("axes"))
     if isinstance(variants, dict):
-        variants = {label: _settings(given, f"variants.{label}") for label, given in variants.items()}
+        variants = {label: _settings(settings, f"variants.{label}") for label, settings in variants.items()}
     if isinstance(axes, dict):
         axes = {
-            key: [_value(it, f"axes.{key}") for it in of] if isinstance(of, list) else of for key, of in axes.items()
+            key: [_value(value, f"axes.{key}") for value in values] if isinstance(values, list) else values
+            for key, values in axes.items()
         }
     return {"variants": variants, "overrides": _settings(content.get("overrides"), "overrides"), "axes": axes}
 
@@ -72,7 +73,7 @@ class NumberSetting(str):
 
 
 def setting(name: str, value: object) -> str:
-    """``name=value``, with the value as it is written."""
+    """Returns ``name=value``, and keeps the value's spelling."""
     is_number = isinstance(value, Unquoted) and written(value) != value and only_spelling(value)
     setting = f"{name}={value if isinstance(value, str) else written(value)}"
     return NumberSetting(setting) if is_number else setting
@@ -80,7 +81,7 @@ def setting(name: str, value: object) -> str:
 
 def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramConfig:
     """The command of one variant. Raises `ConfigError` for settings that it does not use, or that have no value."""
-    used = {
+    used_fields = {
         name
         for command in (program.command, program.resume, program.evaluate)
         if command
@@ -89,52 +90,54 @@ def with_values(program: ProgramConfig, settings: Mapping[str, str]) -> ProgramC
     for name in settings:
         if name in OWN_FIELDS or (name == RESULTS and program.evaluate):
             raise ConfigError(f"{name} is set by minrl: choose another name")
-        if name not in used:
-            raise ConfigError(f"the command does not use {name}{nearest(name, sorted(used))}: add {{{name}}} to it")
+        if name not in used_fields:
+            raise ConfigError(
+                f"the command does not use {name}{nearest(name, sorted(used_fields))}: add {{{name}}} to it"
+            )
     for command in (program.command, program.resume):
         check_fields(command or "", settings)
     check_fields(program.evaluate or "", [*settings, RESULTS])
     return replace(program, values=dict(settings))
 
 
-def _or_none(given: Any) -> Any:
-    return None if isinstance(given, Unquoted) and scalar(given) is None else given
+def _or_none(value: Any) -> Any:
+    return None if isinstance(value, Unquoted) and scalar(value) is None else value
 
 
-def _settings(given: Any, where: str) -> list[Any]:
-    if _or_none(given) is None:
+def _settings(settings: Any, key_path: str) -> list[Any]:
+    if _or_none(settings) is None:
         return []
-    if isinstance(given, list):  # a number in it is no setting
-        return [scalar(each) if isinstance(each, Unquoted) else each for each in given]
-    if not isinstance(given, dict):
-        raise ConfigError(f"{where} must map the command's settings to values, {EXAMPLE}, not {given!r}")
-    return [setting(name, _value(value, f"{where}.{name}")) for name, value in given.items()]
+    if isinstance(settings, list):  # a number in it is no setting
+        return [scalar(entry) if isinstance(entry, Unquoted) else entry for entry in settings]
+    if not isinstance(settings, dict):
+        raise ConfigError(f"{key_path} must map the command's settings to values, {EXAMPLE}, not {settings!r}")
+    return [setting(name, _value(value, f"{key_path}.{name}")) for name, value in settings.items()]
 
 
-def _value(given: Any, where: str) -> Any:
-    """A list becomes several arguments, and a mapping one argument in JSON."""
-    if isinstance(given, dict):
-        return json.dumps(_typed(given), ensure_ascii=False, default=str)
-    if not isinstance(given, list):
-        return given
-    if any(isinstance(each, list) for each in given):
-        raise ConfigError(f"{where} has a list inside a list: write the inner one in quotes")
-    return as_list(str(_value(each, where)) for each in given)
+def _value(value: Any, key_path: str) -> Any:
+    """Encodes a value for the command: a list as several arguments, and a mapping as one JSON argument."""
+    if isinstance(value, dict):
+        return json.dumps(_typed(value), ensure_ascii=False, default=str)
+    if not isinstance(value, list):
+        return value
+    if any(isinstance(element, list) for element in value):
+        raise ConfigError(f"{key_path} has a list inside a list: write the inner one in quotes")
+    return as_list(str(_value(element, key_path)) for element in value)
 
 
-def _typed(given: Any) -> Any:
-    if isinstance(given, dict):
-        return {str(key): _typed(value) for key, value in given.items()}
-    if isinstance(given, list):
-        return list(map(_typed, given))
-    return scalar(given) if isinstance(given, Unquoted) else given
+def _typed(node: Any) -> Any:
+    if isinstance(node, dict):
+        return {str(key): _typed(value) for key, value in node.items()}
+    if isinstance(node, list):
+        return list(map(_typed, node))
+    return scalar(node) if isinstance(node, Unquoted) else node
 
 
-def _logs(given: Any) -> str | None:
+def _logs(value: Any) -> str | None:
     """Converts ``jsonl: PATH`` to one text; None if minrl should search for logs of any kind."""
-    if given is None:
+    if value is None:
         return None
-    kind, path = next(iter(given.items())) if isinstance(given, dict) and len(given) == 1 else (given, "")
+    kind, path = next(iter(value.items())) if isinstance(value, dict) and len(value) == 1 else (value, "")
     if kind not in LOGS or not isinstance(path, str):
-        raise ConfigError(f"metrics must be one of {', '.join(LOGS)}, or {{jsonl: PATH}}, not {given!r}")
+        raise ConfigError(f"metrics must be one of {', '.join(LOGS)}, or {{jsonl: PATH}}, not {value!r}")
     return f"{kind}:{path}"

@@ -12,15 +12,19 @@ _FORMS = {
     "integer": ("concurrency", "retries"),
     "string": ("scale", "notify"),
 }
-_TYPES = {key: [form, "null"] for form, keys in _FORMS.items() for key in keys}
+_TYPES = {key: [json_type, "null"] for json_type, keys in _FORMS.items() for key in keys}
 
 
 def schema() -> dict[str, Any]:
     keys = {
-        name: {"description": f"{text} Example: {example}"} | ({"type": _TYPES[name]} if name in _TYPES else {})
-        for name, (example, text) in KEYS.items()
+        name: {"description": f"{description} Example: {example}"} | ({"type": _TYPES[name]} if name in _TYPES else {})
+        for name, (example, description) in KEYS.items()
     }
     return {
-        **{"$schema": "http://json-schema.org/draft-07/schema#", "title": "A sweep file of minrl", "type": "object"},
-        **{"properties": keys, "required": list(REQUIRED), "additionalProperties": False},
+        "$schema": "http://json-schema.org/draft-07/schema#",
+        "title": "A sweep file of minrl",
+        "type": "object",
+        "properties": keys,
+        "required": list(REQUIRED),
+        "additionalProperties": False,
     }

@@ -151,19 +151,26 @@ class SweepSpec:
 
     def with_named(self, labels: Iterable[str]) -> set[str]:
         """These variants, and those that their settings name, as in ``trainer.start_from=grpo@20``."""
-        found = set(labels)
-        own = (each for label in found for each in self.variants.get(label, ()))
-        values = [*(each.partition("=")[2] for each in own), *itertools.chain.from_iterable(self.axes.values())]
-        named = {at[0] for value in values if (at := at_step(value)) and at[0] in self.variants}
-        return found if named <= found else self.with_named(found | named)
+        needed = set(labels)
+        overrides = (override for label in needed for override in self.variants.get(label, ()))
+        values = [
+            *(override.partition("=")[2] for override in overrides),
+            *itertools.chain.from_iterable(self.axes.values()),
+        ]
+        referenced = {
+            reference[0] for value in values if (reference := at_step(value)) and reference[0] in self.variants
+        }
+        return needed if referenced <= needed else self.with_named(needed | referenced)
 
     @property
     def code_names(self) -> list[str]:
         """All values in the file of settings that may name custom code."""
         overrides = [*self.overrides, *itertools.chain.from_iterable(self.variants.values())]
-        given = [value for key, _, value in (each.partition("=") for each in overrides) if key in NAME_CODE]
-        on_axes = [value for key in NAME_CODE for value in self.axes.get(key, ())]
-        return [name for value in (*given, *on_axes) for name in names_in(str(value))]
+        override_values = [
+            value for key, _, value in (override.partition("=") for override in overrides) if key in NAME_CODE
+        ]
+        axis_values = [value for key in NAME_CODE for value in self.axes.get(key, ())]
+        return [name for value in (*override_values, *axis_values) for name in names_in(str(value))]
 
 
 def shipped_specs() -> list[str]:
@@ -186,9 +193,9 @@ def built_in_modules(spec: SweepSpec) -> list[Path]:
 def what_for(file: Path) -> str:
     """The first sentence of the comment at the beginning of a sweep file; "" without a comment."""
     lines = itertools.takewhile(lambda line: line.startswith("#"), decoded(file.read_bytes()).splitlines())
-    words = " ".join(line.removeprefix("#").strip() for line in lines)
+    comment = " ".join(line.removeprefix("#").strip() for line in lines)
     # The sentence does not end after "Dr." in "Dr. GRPO".
-    return re.split(r"(?<=[A-Za-z@1)]{3}\.|.{3}\?) (?=[A-Z\"])", words)[0]
+    return re.split(r"(?<=[A-Za-z@1)]{3}\.|.{3}\?) (?=[A-Z\"])", comment)[0]
 
 
 def find_spec(name: str) -> Path:
@@ -198,8 +205,8 @@ def find_spec(name: str) -> Path:
         return path
     if name in shipped_specs():
         return SPECS_DIR / f"{name}.yaml"
-    beside = [str(file) for file in path.parent.glob("*.y*ml")] if path.parent.is_dir() else []
-    hint = nearest(str(path), beside) or nearest(name, shipped_specs())
+    sibling_files = [str(file) for file in path.parent.glob("*.y*ml")] if path.parent.is_dir() else []
+    hint = nearest(str(path), sibling_files) or nearest(name, shipped_specs())
     raise ConfigError(f"no sweep file {name!r}{hint}: give a path, or one of {', '.join(shipped_specs())}")
 
 
@@ -209,7 +216,7 @@ def load_spec(path: Path) -> SweepSpec:
 
 
 def parse_spec(content: Any, source: str) -> SweepSpec:
-    """The same for content from `source`, which need not be a sweep file."""
+    """Parses and checks the content of a sweep. Errors name `source`, which need not be a sweep file."""
     try:
         return _parse(content, source)
     except ConfigError as error:
@@ -251,14 +258,14 @@ def _parse(content: Any, source: str) -> SweepSpec:
     )
 
 
-def _label(given: Any, where: str) -> str:
-    text = str(given) if isinstance(given, int | float) and not isinstance(given, bool) else given  # name: 2024
+def _label(value: Any, key_path: str) -> str:
+    text = str(value) if isinstance(value, int | float) and not isinstance(value, bool) else value  # name: 2024
     if not isinstance(text, str) or not LABEL.fullmatch(text) or text.startswith("."):
         raise ConfigError(
-            f"{where} {text!r} is not a valid label: use ASCII letters, digits and _ . + -, e.g. raftpp_clip-0.1"
+            f"{key_path} {text!r} is not a valid label: use ASCII letters, digits and _ . + -, e.g. raftpp_clip-0.1"
         )
     if len(text) > LONGEST_LABEL:
-        raise ConfigError(f"{where} {text[:20]}... has {len(text)} characters: use at most {LONGEST_LABEL}")
+        raise ConfigError(f"{key_path} {text[:20]}... has {len(text)} characters: use at most {LONGEST_LABEL}")
     return text
 
 
@@ -285,17 +292,19 @@ def _scale(value: Any) -> str:
 
 def _variants(value: Any) -> dict[str, tuple[str, ...]]:
     expect(isinstance(value, dict) and bool(value), "variants", value)
-    return {_label(label, "variant"): _overrides(given, f"variants.{label}") for label, given in value.items()}
+    return {_label(label, "variant"): _overrides(overrides, f"variants.{label}") for label, overrides in value.items()}
 
 
-def _overrides(value: Any, where: str) -> tuple[str, ...]:
+def _overrides(value: Any, key_path: str) -> tuple[str, ...]:
     if value is None:
         return ()
-    expect(isinstance(value, list) and all(isinstance(item, str) for item in value), "overrides", value, where)
-    for item in value:
-        key = item.split("=", 1)[0].lstrip("+~")
+    expect(
+        isinstance(value, list) and all(isinstance(override, str) for override in value), "overrides", value, key_path
+    )
+    for override in value:
+        key = override.split("=", 1)[0].lstrip("+~")
         if key in ("seed", "scale"):
-            raise ConfigError(f"{where}: {item!r} does not belong here: use the sweep's own key {_own_key(key)}")
+            raise ConfigError(f"{key_path}: {override!r} does not belong here: use the sweep's own key {_own_key(key)}")
     return tuple(value)
 
 
@@ -304,13 +313,13 @@ def _own_key(key: str) -> str:
 
 
 def _seeds(value: Any) -> tuple[int, ...]:
-    valid = isinstance(value, list) and all(type(item) is int and 0 <= item <= LARGEST_SEED for item in value)
-    expect(valid, "seeds", value)
+    is_valid = isinstance(value, list) and all(type(seed) is int and 0 <= seed <= LARGEST_SEED for seed in value)
+    expect(is_valid, "seeds", value)
     if not value:
         raise ConfigError("seeds is empty: write at least one, e.g. seeds: [0, 1, 2]")
     if len(value) > MOST_TRIALS:
         raise ConfigError(f"seeds has {len(value):,}: a sweep has {MOST_TRIALS:,} trials at most")
-    repeated = sorted({item for item in value if value.count(item) > 1})
+    repeated = sorted({seed for seed in value if value.count(seed) > 1})
     if repeated:
         raise ConfigError(f"seeds has {repeated[0]} more than once: write each seed once")
     return tuple(value)
@@ -321,7 +330,7 @@ def _axes(value: Any) -> dict[str, tuple[Scalar, ...]]:
     for key, values in (value or {}).items():
         if key in ("seed", "scale"):
             raise ConfigError(f"axes.{key}: use the sweep's own key {_own_key(key)}")
-        if not isinstance(values, list) or not values or not all(isinstance(v, Scalar) for v in values):
+        if not isinstance(values, list) or not values or not all(isinstance(element, Scalar) for element in values):
             raise ConfigError(f"axes.{key} must be a list of values, e.g. axes: {{{key}: [4, 8]}}, not {values!r}")
     return {key: tuple(values) for key, values in (value or {}).items()}
 

@@ -11,7 +11,8 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.core.values import scalar
 
 LARGEST = 1e12
-RETRIES, MOST_RETRIES = 3, 100
+RETRIES = 3
+MOST_RETRIES = 100
 MOST_TRIALS = 10_000
 SECONDS = {"hours": 3600.0, "minutes": 60.0, "seconds": 1.0}
 UNITS = {"h": "hours", "min": "minutes", "s": "seconds"}
@@ -34,10 +35,10 @@ VALUES = {  # key: description of valid values, with an example
 }
 
 
-def expect(valid: bool, key: str, value: Any, where: str | None = None) -> None:
-    """Raises `ConfigError` unless the value of `key` is valid. `where` is a more precise name for the error message."""
-    if not valid:
-        raise ConfigError(f"{where or key} must be {VALUES[key]}, not {value!r}")
+def expect(is_valid: bool, key: str, value: Any, label: str | None = None) -> None:
+    """Raises `ConfigError` unless the value of `key` is valid. `label` is a more precise name for the error message."""
+    if not is_valid:
+        raise ConfigError(f"{label or key} must be {VALUES[key]}, not {value!r}")
 
 
 @dataclass(frozen=True)
@@ -48,7 +49,7 @@ class Price:
     currency: str
 
     def of(self, hours: float) -> str:
-        """``1,040 EUR``, with cents below a hundred."""
+        """Formats the cost of these GPU-hours, as in ``1,040 EUR``. Amounts below 100 have cents."""
         cost = self.amount * hours
         return f"{cost:,.{0 if cost >= 100 else 2}f} {self.currency}"
 
@@ -68,18 +69,18 @@ def is_number(value: Any) -> bool:
     return isinstance(value, int | float) and not isinstance(value, bool) and abs(value) <= LARGEST
 
 
-def whole(value: Any, key: str, least: int, most: int) -> int:
-    expect(type(value) is int and least <= value <= most, key, value)
+def whole(value: Any, key: str, minimum: int, maximum: int) -> int:
+    expect(type(value) is int and minimum <= value <= maximum, key, value)
     return int(value)
 
 
 def price(value: Any) -> Price | None:
     if value is None:
         return None
-    written = re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})?) ([^\W\d_]{1,9}|[$€£¥])", value) if isinstance(value, str) else None
-    expect(written is not None, "price", value)
-    assert written is not None
-    return Price(float(written[1]), written[2])
+    match = re.fullmatch(r"(\d{1,9}(?:\.\d{1,9})?) ([^\W\d_]{1,9}|[$€£¥])", value) if isinstance(value, str) else None
+    expect(match is not None, "price", value)
+    assert match is not None
+    return Price(float(match[1]), match[2])
 
 
 def notify(value: Any) -> str | None:
@@ -98,22 +99,28 @@ class StopRules:
     @property
     def settings(self) -> list[str]:
         """The same rules as overrides of a trial's configuration."""
-        named = {"stop_at": self.at_least, "stop_below": self.below}
-        return [f"trainer.{name}.{metric}={bound}" for name, rules in named.items() for metric, bound in rules.items()]
+        by_setting = {"stop_at": self.at_least, "stop_below": self.below}
+        return [
+            f"trainer.{name}.{metric}={bound}" for name, rules in by_setting.items() for metric, bound in rules.items()
+        ]
 
 
 def stop(value: Any) -> StopRules:
     """Reads limits of metrics: ``0.95`` is a value to reach, ``< 0.01`` is one to fall below."""
     expect(value is None or isinstance(value, dict), "stop", value)
-    at_least, below = dict[str, float](), dict[str, float]()
+    at_least: dict[str, float] = {}
+    below: dict[str, float] = {}
     for metric, bound in (value or {}).items():
-        falls = isinstance(bound, str) and bound.startswith("<")
-        number: Any = scalar(bound[1:].strip()) if falls else bound
+        is_lower_limit = isinstance(bound, str) and bound.startswith("<")
+        number: Any = scalar(bound[1:].strip()) if is_lower_limit else bound
         if not is_number(number):
             raise ConfigError(
                 f"stop: {metric} must be a number to reach, e.g. 0.95, or to fall below, e.g. < 0.01, not {bound!r}"
             )
-        (below if falls else at_least)[metric] = float(number)
+        if is_lower_limit:
+            below[metric] = float(number)
+        else:
+            at_least[metric] = float(number)
     return StopRules(at_least, below)
 
 
@@ -121,8 +128,8 @@ def duration(value: Any, key: str) -> float | None:
     """Converts ``90 s``, ``30 min``, ``2 h``, or a mapping such as {hours: 1, minutes: 30}, to seconds."""
     if value is None:
         return None
-    if isinstance(value, str) and (written := re.fullmatch(r"(\S+) (h|min|s)", value)):
-        value = {UNITS[written[2]]: scalar(written[1])}
+    if isinstance(value, str) and (match := re.fullmatch(r"(\S+) (h|min|s)", value)):
+        value = {UNITS[match[2]]: scalar(match[1])}
     expect(isinstance(value, dict), key, value)
     seconds = sum(SECONDS[unit] * number for unit, number in numbers(value, key, tuple(SECONDS)).items())
     if seconds <= 0:
@@ -134,8 +141,10 @@ def duration(value: Any, key: str) -> float | None:
 class Tuned:
     """How `minrl tune` chose the settings of a sweep.
 
-    over: the values of each tuned setting. seeds: those of the trials, which no trial of the sweep may have. cost: the
-    number of trials, their generated tokens and their seconds.
+    Attributes:
+        over: The values that it tried for each setting.
+        seeds: The seeds of the tuning trials. The tuned sweep must not use them.
+        cost: The number of trials, their generated tokens and their seconds.
     """
 
     over: Mapping[str, Sequence[Any]]
@@ -143,7 +152,7 @@ class Tuned:
     cost: Mapping[str, float] = field(default_factory=dict)
 
     def plain(self) -> dict[str, Any]:
-        """As in the sweep file and in plan.json."""
+        """Returns the record in the form that the sweep file and plan.json store."""
         over = {key: list(values) for key, values in self.over.items()}
         return {"over": over, "seeds": list(self.seeds), "cost": dict(self.cost)}
 
@@ -151,11 +160,11 @@ class Tuned:
 def tuned(value: Any) -> Tuned | None:
     if value is None:
         return None
-    known = isinstance(value, dict) and {"over", "seeds"} <= value.keys() <= {"over", "seeds", "cost"}
+    has_valid_keys = isinstance(value, dict) and {"over", "seeds"} <= value.keys() <= {"over", "seeds", "cost"}
     expect(
-        known
+        has_valid_keys
         and isinstance(value["over"], dict)
-        and all(isinstance(each, list) for each in (*value["over"].values(), value["seeds"]))
+        and all(isinstance(values, list) for values in (*value["over"].values(), value["seeds"]))
         and all(type(seed) is int for seed in value["seeds"])
         and isinstance(value.get("cost", {}), dict),
         "tuned",

@@ -38,9 +38,9 @@ def commented_text(original: SweepSpec, spec: SweepSpec, notes: Sequence[str]) -
         blocks[key] = "" if value is None else _block(key, value)
     if spec.program is None and not spec.overrides:
         blocks["overrides"] = "overrides: []\n"
-    first = [key for key in ("name", "scale", "overrides") if key in blocks]
+    leading_keys = [key for key in ("name", "scale", "overrides") if key in blocks]
     parts = [heading + "".join(_comment(f"Note: {note}.") for note in notes)]
-    for key in dict.fromkeys([*first, *blocks]):
+    for key in dict.fromkeys([*leading_keys, *blocks]):
         if blocks[key]:
             parts.append(_comment(COMMENTS.get(key, "")) + blocks[key])
     return "\n".join(parts)
@@ -93,16 +93,19 @@ def _differences(original: SweepSpec, spec: SweepSpec) -> dict[str, Any]:
 
 def _blocks(text: str) -> tuple[str, dict[str, str]]:
     """The comment at the top, and the lines of each key, with the comments right above it."""
-    heading, waiting, key = "", "", None
+    heading = ""
+    pending_comments = ""
+    key = None
     blocks: dict[str, str] = {}
     for line in text.splitlines(keepends=True):
-        if found := _KEY.match(line):
-            key = found[1]
-            blocks[key], waiting = waiting + line, ""
+        if match := _KEY.match(line):
+            key = match[1]
+            blocks[key] = pending_comments + line
+            pending_comments = ""
         elif key is None:
             heading += line
         elif line.startswith("#"):
-            waiting += line
+            pending_comments += line
         else:
             blocks[key] += line
     return heading, blocks
@@ -110,9 +113,11 @@ def _blocks(text: str) -> tuple[str, dict[str, str]]:
 
 def _block(key: str, value: Any) -> str:
     if key == "overrides":
-        return "overrides:\n" + "".join(f"  - {_on_one_line(each)}\n" for each in value)
+        return "overrides:\n" + "".join(f"  - {_on_one_line(override)}\n" for override in value)
     if isinstance(value, Mapping):
-        return f"{key}:\n" + "".join(f"  {_on_one_line(name)}: {_on_one_line(each)}\n" for name, each in value.items())
+        return f"{key}:\n" + "".join(
+            f"  {_on_one_line(name)}: {_on_one_line(entry)}\n" for name, entry in value.items()
+        )
     return f"{key}: {_on_one_line(value)}\n"
 
 

@@ -31,26 +31,26 @@ def check_consent(spec: SweepSpec, runs_dir: Path, allowed: bool) -> None:
     agreed_to: list[object] = [program_code(program), program.resume, *code]
     if program.evaluate:
         agreed_to.append(program.evaluate)
-    mark = f"command {digest(agreed_to)}"
-    if Path(spec.source).parent == SPECS_DIR or mark in entries(runs_dir / ALLOWED):
+    consent_key = f"command {digest(agreed_to)}"
+    if Path(spec.source).parent == SPECS_DIR or consent_key in entries(runs_dir / ALLOWED):
         return
     if not allowed:
         ask(spec)
     runs_dir.mkdir(parents=True, exist_ok=True)
-    write_atomically(runs_dir / ALLOWED, json.dumps({**entries(runs_dir / ALLOWED), mark: True}, indent=1))
+    write_atomically(runs_dir / ALLOWED, json.dumps({**entries(runs_dir / ALLOWED), consent_key: True}, indent=1))
 
 
 def ask(spec: SweepSpec) -> None:
     """Shows the command and asks. Raises `ConfigError` unless the answer is yes."""
     source, program = spec.source, spec.program
     assert program is not None
-    commands = [escape_all(each) for each in (program.command, program.resume, program.evaluate) if each]
-    code = [escape_all(each) for each in _values_that_run(spec)]
+    commands = [escape_all(command) for command in (program.command, program.resume, program.evaluate) if command]
+    code = [escape_all(value) for value in _values_that_run(spec)]
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         values = f" with {', '.join(code)}" if code else ""
         raise ConfigError(f"{source} runs the command `{commands[0]}`{values}: add {ALLOW_COMMAND} if you trust it")
     typer.echo(
-        "\n  ".join([f"{source} runs in {program.folder}:", *commands, *(f"with {each}" for each in code)]), err=True
+        "\n  ".join([f"{source} runs in {program.folder}:", *commands, *(f"with {value}" for value in code)]), err=True
     )
     if not typer.confirm("Run it?", err=True):
         raise ConfigError("the command was not run")
@@ -60,8 +60,8 @@ def _values_that_run(spec: SweepSpec) -> list[str]:
     """The settings that name a program or script, or that a second shell reads, such as ``launcher=torchrun``."""
     assert spec.program is not None
     commands = spec.program.command or "", spec.program.resume or "", spec.program.evaluate or ""
-    names = {each.name for command in commands for each in placeholders(command) if each.place.runs}
-    settings = [*spec.overrides, *(each for own in spec.variants.values() for each in own)]
+    names = {field.name for command in commands for field in placeholders(command) if field.place.runs}
+    settings = [*spec.overrides, *(override for overrides in spec.variants.values() for override in overrides)]
     settings += [setting(name, value) for name, values in spec.axes.items() for value in values]
     settings += [setting("variant", label) for label in spec.variants]
-    return sorted({str(each) for each in settings if each.partition("=")[0] in names})
+    return sorted({str(override) for override in settings if override.partition("=")[0] in names})

@@ -51,13 +51,13 @@ def shell(command: str) -> list[str]:
 
 
 def main(command: str, lock: str | None = None, temporary: str | None = None) -> int:
-    for request in _REQUESTS:  # they are for minrl, which passes them on through standard input
-        signal.signal(request, signal.SIG_IGN)
+    for stop_signal in _REQUESTS:  # they are for minrl, which passes them on through standard input
+        signal.signal(stop_signal, signal.SIG_IGN)
     if lock is not None and not _has_locked(lock):
         return 128 + signal.SIGTERM
     _adopt_orphans()
-    if inner := os.fork():
-        code = _exit_code(os.waitpid(inner, 0)[1])
+    if inner_pid := os.fork():
+        code = _exit_code(os.waitpid(inner_pid, 0)[1])
     else:
         os.setsid()
         _adopt_orphans()
@@ -90,27 +90,33 @@ def _adopt_orphans() -> None:
 def _watch(command: str) -> int:
     """Runs the command until all of its processes have ended, or their time is over. Returns the shell's exit code."""
     arguments = shell(command)
-    empty = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
+    null_stdin = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
     # Blocked and ignored signals are inherited, and Ray's workers have both.
-    usual = (*_REQUESTS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
-    first = os.posix_spawn(
-        arguments[0], arguments, os.environ, file_actions=empty, setsigmask=(), setsigdef=usual, setsid=True
+    default_signals = (*_REQUESTS, signal.SIGQUIT, signal.SIGPIPE, signal.SIGXFSZ)
+    shell_pid = os.posix_spawn(
+        arguments[0],
+        arguments,
+        os.environ,
+        file_actions=null_stdin,
+        setsigmask=(),
+        setsigdef=default_signals,
+        setsid=True,
     )
     signals: list[int] = []
-    for request in _REQUESTS:
-        signal.signal(request, lambda number, _: signals.append(number))
+    for stop_signal in _REQUESTS:
+        signal.signal(stop_signal, lambda number, _: signals.append(number))
     signal.pthread_sigmask(signal.SIG_SETMASK, ())
     code = None
     inputs = [0]
     has_line = False
     is_signalled = False
-    leftovers = orphaned = float("inf")  # when the processes are killed
-    while time.monotonic() < min(orphaned, float("inf") if signals or has_line else leftovers):
+    leftover_deadline = orphan_deadline = float("inf")  # when the processes are killed
+    while time.monotonic() < min(orphan_deadline, float("inf") if signals or has_line else leftover_deadline):
         try:
             while (ended := os.waitpid(-1, os.WNOHANG))[0]:
-                if ended[0] == first:
+                if ended[0] == shell_pid:
                     code = _exit_code(ended[1])
-                    leftovers = time.monotonic() + LEFTOVERS_S
+                    leftover_deadline = time.monotonic() + LEFTOVERS_S
         except ChildProcessError:  # no process is left
             break
         if select.select(inputs, [], [], POLL_S)[0]:
@@ -118,7 +124,7 @@ def _watch(command: str) -> int:
                 has_line = True
             else:
                 inputs = []
-                orphaned = time.monotonic() + (0 if has_line else PATIENCE_S)
+                orphan_deadline = time.monotonic() + (0 if has_line else PATIENCE_S)
         if not is_signalled and (signals or has_line or not inputs or code is not None):
             is_signalled = True
             _terminate()
@@ -165,10 +171,10 @@ def _descendants() -> set[int]:
         with suppress(OSError, IndexError):  # it has ended meanwhile
             parent = Path(f"/proc/{name}/stat").read_bytes().rpartition(b")")[2].split()[1]
             children.setdefault(int(parent), []).append(int(name))
-    found = children.pop(os.getpid(), [])
-    for pid in found:
-        found += children.pop(pid, [])
-    return set(found)
+    pids = children.pop(os.getpid(), [])
+    for pid in pids:
+        pids += children.pop(pid, [])
+    return set(pids)
 
 
 def _send(pids: set[int], number: signal.Signals) -> None:

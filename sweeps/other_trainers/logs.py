@@ -22,18 +22,26 @@ Steps = dict[int, dict[str, float]]
 
 
 class Logs:
-    """Reads the logs of a command, which are in `folder` or in its output `printed`. where: `ProgramConfig.metrics`.
+    """Reads the metrics that a command has logged to `folder`, or printed to `stdout_file`.
 
-    resumes: each attempt may have logs of its own. arguments: the words of the command.
+    Args:
+        log_source: The value of `ProgramConfig.metrics`.
+        resumes: Whether each attempt may have separate logs.
+        arguments: The words of the command.
     """
 
     def __init__(
-        self, where: str | None, folder: Path, printed: Path, resumes: bool = False, arguments: Sequence[str] = ()
+        self,
+        log_source: str | None,
+        folder: Path,
+        stdout_file: Path,
+        resumes: bool = False,
+        arguments: Sequence[str] = (),
     ) -> None:
-        kind, _, path = (where or "").partition(":")
-        self._kind = KINDS.get(kind, kind) or None
+        kind, _, path = (log_source or "").partition(":")
+        self._log_format = KINDS.get(kind, kind) or None
         self._source = folder / path.removeprefix("{dir}/")
-        self._printed = printed if kind in ("verl", "") else None
+        self._stdout_file = stdout_file if kind in ("verl", "") else None
         self._names: dict[str, str] = {}
         self._resumes, self._arguments = resumes, arguments
         self.not_finite: str | None = None  # which metric has turned NaN for good, and when
@@ -41,32 +49,35 @@ class Logs:
 
     def read(self) -> Steps:
         """Returns all metrics logged so far. Raises `ConfigError` if there are no readable logs."""
-        runs = [with_token_entropy(run, self._arguments) for run in self._runs()]
+        runs = [with_token_entropy(run, self._arguments) for run in self._read_attempts()]
         self.steps = int(runs[-1].settings.get("max_steps", 0))
         self._names = {**our_names(runs), **self._names}  # a metric keeps its first name
         self.not_finite = _not_finite(runs[-1])
-        return reduce(continued, map(self._by_step, runs))
+        return reduce(continued, map(self._group_by_step, runs))
 
     def with_own_names(self, metrics: Mapping[str, float]) -> dict[str, float]:
         """The metrics under minrl's names, and also under those of the trainer."""
-        return {**{theirs: metrics[ours] for theirs, ours in self._names.items() if ours in metrics}, **metrics}
+        return {
+            **{original: metrics[renamed] for original, renamed in self._names.items() if renamed in metrics},
+            **metrics,
+        }
 
-    def _by_step(self, run: LoggedRun) -> Steps:
-        found: Steps = defaultdict(dict)
+    def _group_by_step(self, run: LoggedRun) -> Steps:
+        by_step: Steps = defaultdict(dict)
         for key, (steps, values) in run.metrics.items():
             for step, value in zip(steps.tolist(), values.tolist(), strict=True):
                 if math.isfinite(value):
-                    found[step][self._names.get(key, key)] = value
-        return dict(found)
+                    by_step[step][self._names.get(key, key)] = value
+        return dict(by_step)
 
-    def _runs(self) -> list[LoggedRun]:
+    def _read_attempts(self) -> list[LoggedRun]:
         """The logs of each attempt, oldest first."""
         try:
-            runs = read_logs(self._source, self._kind)
+            runs = read_logs(self._source, self._log_format)
         except ConfigError:
-            if self._printed is None:
+            if self._stdout_file is None:
                 raise
-            return [_printed(self._printed)]
+            return [_printed(self._stdout_file)]
         if len(runs) > 1 and not self._resumes:
             names = ", ".join(run.name for run in runs[:5])
             raise ConfigError(
@@ -80,14 +91,14 @@ def continued(earlier: Steps, later: Steps) -> Steps:
 
     Step 0 does not show where an attempt began, because trainers log settings and first evaluations there.
     """
-    first = min((step for step in later if step), default=math.inf)
-    again = {key for metrics in later.values() for key in metrics}
-    kept = {
-        step: metrics if step <= first else {key: value for key, value in metrics.items() if key not in again}
+    first_step = min((step for step in later if step), default=math.inf)
+    relogged = {key for metrics in later.values() for key in metrics}
+    retained = {
+        step: metrics if step <= first_step else {key: value for key, value in metrics.items() if key not in relogged}
         for step, metrics in earlier.items()
     }
-    kept = {step: metrics for step, metrics in kept.items() if metrics}
-    return kept | {step: kept.get(step, {}) | metrics for step, metrics in later.items()}
+    retained = {step: metrics for step, metrics in retained.items() if metrics}
+    return retained | {step: retained.get(step, {}) | metrics for step, metrics in later.items()}
 
 
 def _changed_at(run: LoggedRun) -> tuple[float, int]:
@@ -96,13 +107,18 @@ def _changed_at(run: LoggedRun) -> tuple[float, int]:
 
 
 def _not_finite(run: LoggedRun) -> str | None:
-    """With mixed precision, the gradient of a single step can overflow without any harm."""
-    ends = {key: int(steps[-1]) for key, (steps, values) in run.metrics.items() if not math.isfinite(values[-1])}
-    ends = {
-        key: step for key, step in ends.items() if VITAL.fullmatch(key) and ("grad" not in key or step < run.last_step)
+    """Names the first vital metric that ends with NaN or infinity, if there is one.
+
+    A gradient at the last step does not count. With mixed precision, a single step can overflow without any harm.
+    """
+    bad_steps = {key: int(steps[-1]) for key, (steps, values) in run.metrics.items() if not math.isfinite(values[-1])}
+    bad_steps = {
+        key: step
+        for key, step in bad_steps.items()
+        if VITAL.fullmatch(key) and ("grad" not in key or step < run.last_step)
     }
-    key = min(ends, key=ends.__getitem__, default=None)
-    return None if key is None else f"{key} is not finite from step {ends[key]} on"
+    key = min(bad_steps, key=bad_steps.__getitem__, default=None)
+    return None if key is None else f"{key} is not finite from step {bad_steps[key]} on"
 
 
 def _printed(file: Path) -> LoggedRun:

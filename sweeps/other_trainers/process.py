@@ -34,13 +34,13 @@ class Command:
             return self._process.wait(seconds)
         return None
 
-    def stop(self, patience: float | None) -> None:
-        """Sends SIGTERM, and returns when all processes have ended. They are killed after `patience` seconds."""
+    def stop(self, grace_s: float | None) -> None:
+        """Sends SIGTERM, and returns when all processes have ended. They are killed after `grace_s` seconds."""
         assert self._process.stdin is not None
         if self._process.poll() is None:
             with suppress(BrokenPipeError):
                 self._process.stdin.write(b"stop\n")
-            self.wait(patience)
+            self.wait(grace_s)
         self._process.stdin.close()
         self._process.wait()
 
@@ -63,13 +63,13 @@ def guarded(
 
     output: a file for all that it prints; by default it prints like this process.
     """
-    temporary = tempfile.mkdtemp(prefix="t")
-    arguments = [sys.executable, "-I", "-S", str(GUARD), text, str(lock), temporary]
+    temp_dir = tempfile.mkdtemp(prefix="t")
+    arguments = [sys.executable, "-I", "-S", str(GUARD), text, str(lock), temp_dir]
     process = subprocess.Popen(
         arguments,
         bufsize=0,
         cwd=folder,
-        env={**variables, "TMPDIR": temporary},
+        env={**variables, "TMPDIR": temp_dir},
         stdin=subprocess.PIPE,
         stdout=output,
         stderr=output,
@@ -87,12 +87,12 @@ def wait_for_earlier(path: Path) -> None:
     if (path / LOCK).exists():
         with subprocess.Popen(
             [sys.executable, "-I", "-S", str(GUARD), ":", str(path / LOCK)], stdin=subprocess.PIPE
-        ) as it:
-            it.wait()
+        ) as guard:
+            guard.wait()
 
 
 def _variables(config: TrialConfig, output: Path, port: int) -> dict[str, str]:
-    """If no other environment is active, `python` is that of minrl's environment.
+    """Builds the command's environment variables. If no other environment is active, `python` is minrl's.
 
     A trainer that uses Ray starts its own: on the sweep's Ray it would wait for the GPUs that its trial has reserved.
     """
@@ -112,11 +112,11 @@ def _variables(config: TrialConfig, output: Path, port: int) -> dict[str, str]:
 def _own_port() -> Iterator[int]:
     """A free port. No other trial on this machine gets it during the block, even before the command opens it."""
     for port in random.SystemRandom().sample(PORTS, 200):
-        with socket.socket(socket.AF_UNIX) as claim:
+        with socket.socket(socket.AF_UNIX) as reservation:
             try:
-                claim.bind(f"\0minrl-port-{port}")  # a name without a file, which ends with this process
-                with socket.socket() as tried:
-                    tried.bind(("127.0.0.1", port))
+                reservation.bind(f"\0minrl-port-{port}")  # a name without a file, which ends with this process
+                with socket.socket() as probe:
+                    probe.bind(("127.0.0.1", port))
             except OSError:
                 continue
             yield port

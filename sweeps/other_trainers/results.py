@@ -28,8 +28,8 @@ _MOST_RESPONSES = 256
 log = logging.getLogger(__name__)
 
 
-def record_results(record: TrialRecord, folder: Path, step: int, asked: Mapping[str, str]) -> None:
-    """Each metric gets the prefix final/. Raises `ConfigError` unless the folder has the results of one model.
+def record_results(record: TrialRecord, folder: Path, step: int, request: Mapping[str, str]) -> None:
+    """Records the metrics in `folder` under final/. Raises `ConfigError` unless they are those of one model.
 
     If the results have no overall accuracy, it is the mean over all problems, or without these over the benchmarks.
     """
@@ -42,38 +42,38 @@ def record_results(record: TrialRecord, folder: Path, step: int, asked: Mapping[
         raise ConfigError(f"{folder} has the results of {len(study.cells)} models ({names}): evaluate only one")
     logged = study.runs().metrics.drop_duplicates("key", keep="last")
     values = {str(key): float(value) for key, value in zip(logged["key"], logged["value"], strict=True)}
-    if broken := [key for key, value in values.items() if not math.isfinite(value)]:
-        log.warning("left out of the final evaluation, because they are not finite: %s", ", ".join(broken))
-    values = {key: value for key, value in values.items() if key not in broken}
+    if non_finite := [key for key, value in values.items() if not math.isfinite(value)]:
+        log.warning("left out of the final evaluation, because they are not finite: %s", ", ".join(non_finite))
+    values = {key: value for key, value in values.items() if key not in non_finite}
     metrics = {f"final/{key.removeprefix('val/')}": value for key, value in values.items()}
-    sets = {found["set"]: found for key in values if (found := _ACCURACY.fullmatch(key))}
-    parts = {name: found for name, found in sets.items() if name != keys.VAL_ALL} or sets
+    sets = {match["set"]: match for key in values if (match := _ACCURACY.fullmatch(key))}
+    benchmarks = {name: match for name, match in sets.items() if name != keys.VAL_ALL} or sets
     problems = study.problems()
-    solved = _solved(problems, {name: found[0] for name, found in parts.items()})
+    solved = _solved(problems, {name: match[0] for name, match in benchmarks.items()})
     if solved is None and problems is not None:
         log.warning("the results for each problem are not kept: each benchmark needs an accuracy for every problem")
     if sets and keys.VAL_ALL not in sets:
         sizes = None if solved is None else [(solved["split_set"] == name).sum() for name in sets]
-        overall = keys.final(keys.VAL_ALL, keys.average_at(min(int(found["k"]) for found in sets.values())))
-        metrics[overall] = float(np.average([values[found[0]] for found in sets.values()], weights=sizes))
+        overall = keys.final(keys.VAL_ALL, keys.average_at(min(int(match["k"]) for match in sets.values())))
+        metrics[overall] = float(np.average([values[match[0]] for match in sets.values()], weights=sizes))
     if solved is not None:
         metrics[keys.final(keys.VAL_ALL, keys.PROBLEMS)] = float(len(solved))
         (record.path / FINAL).mkdir(exist_ok=True)
         write_table(
             record.path / FINAL / f"step_{step}.parquet", pa.Table.from_pandas(solved, SCHEMA, preserve_index=False)
         )
-    write_metrics(record, MetricLine(step, time.time_ns() // 1_000_000, metrics), asked)
+    write_metrics(record, MetricLine(step, time.time_ns() // 1_000_000, metrics), request)
 
 
-def _solved(problems: pa.Table | None, key_of: Mapping[str, str]) -> pd.DataFrame | None:
+def _solved(problems: pa.Table | None, keys_by_set: Mapping[str, str]) -> pd.DataFrame | None:
     """The rows of `trainer.records.solve_counts`.
 
     None unless each set has results, and these are shares of few responses.
     """
-    if problems is None or not key_of:
+    if problems is None or not keys_by_set:
         return None
     table = problems.to_pandas()
-    parts = [table[table["key"] == key].assign(split_set=name) for name, key in key_of.items()]
+    parts = [table[table["key"] == key].assign(split_set=name) for name, key in keys_by_set.items()]
     if any(part.empty for part in parts):
         return None
     rows = pd.concat(part[part["step"] == part["step"].max()] for part in parts)

@@ -54,12 +54,12 @@ class CommandError(RuntimeError):
 
 
 def run_external(
-    config: TrialConfig, identity: TrialIdentity, path: Path, printed: Path, tracking: Tracking | None
+    config: TrialConfig, identity: TrialIdentity, path: Path, stdout_file: Path, tracking: Tracking | None
 ) -> Generator[Status, None, None]:
     """Runs a trial's command until it ends, and yields the trial's status repeatedly.
 
-    All output goes to `printed`. An interrupted trial continues with the command `resume`. It starts again if there is
-    none, or if that fails before it has logged anything. Closing the generator sends SIGTERM, and waits until the
+    All output goes to `stdout_file`. An interrupted trial continues with the command `resume`. It starts again if there
+    is none, or if that fails before it has logged anything. Closing the generator sends SIGTERM, and waits until the
     command has ended.
     """
     with owned(path):
@@ -71,35 +71,35 @@ def run_external(
         if not record.exists:
             program = {**program_code(config.program), NAMED: named_files(config, identity.variant)}
             record.create(config, identity, {**environment(), PROGRAM: program})
-        with heartbeat(path) as note:
+        with heartbeat(path) as report_phase:
             wait_for_earlier(path)
             if status is not None and (status.state is State.done or record.environment().get(TRAINED)):
                 reason = status.reason if status.state is State.done else record.environment()[TRAINED]["reason"]
-                attempt = _Attempt(config, record, printed, tracking, resumes=True, reads=False)
-                yield from attempt.steps(note, End(State.done, reason or ""))
+                attempt = _Attempt(config, record, stdout_file, tracking, resumes=True, reads=False)
+                yield from attempt.steps(report_phase, End(State.done, reason or ""))
                 return
             _note_trained(record, None)
             if config.program.resume is None or status is None or not any((path / OUTPUT).glob("*")):
                 for name in (*_OF_AN_ATTEMPT, MIRROR, "status.json"):
                     _remove(path / name)
-                yield from _Attempt(config, record, printed, tracking, resumes=False).steps(note)
+                yield from _Attempt(config, record, stdout_file, tracking, resumes=False).steps(report_phase)
                 return
             for _ in range(RESUMES):
                 try:
-                    yield from _Attempt(config, record, printed, tracking, resumes=True).steps(note)
+                    yield from _Attempt(config, record, stdout_file, tracking, resumes=True).steps(report_phase)
                     return
                 except CommandError as error:
                     if error.has_trained:
                         raise
                     log.warning("could not resume: %s", error)
             log.warning("starts again, and keeps the earlier files in %s", ABANDONED)
-            yield from _again(config, record, printed, tracking, note)
+            yield from _again(config, record, stdout_file, tracking, report_phase)
 
 
 def _is_due(config: TrialConfig, record: TrialRecord) -> bool:
     """Whether the trial lacks the results of its command `evaluate`."""
-    wanted = evaluation_id(config, record.identity().variant)
-    return wanted is not None and wanted != (asked(record) or {}).get("evaluate")
+    command_id = evaluation_id(config, record.identity().variant)
+    return command_id is not None and command_id != (asked(record) or {}).get("evaluate")
 
 
 def _note_trained(record: TrialRecord, end: End | None) -> None:
@@ -109,20 +109,24 @@ def _note_trained(record: TrialRecord, end: End | None) -> None:
 
 
 def _again(
-    config: TrialConfig, record: TrialRecord, printed: Path, tracking: Tracking | None, note: Callable[[str], None]
+    config: TrialConfig,
+    record: TrialRecord,
+    stdout_file: Path,
+    tracking: Tracking | None,
+    report_phase: Callable[[str], None],
 ) -> Generator[Status, None, None]:
     """Starts from the beginning. If this fails at once too, the checkpoints were not the cause, and are put back."""
     path = record.path
-    kept = record.path / ABANDONED / time.strftime("%Y%m%d-%H%M%S")
-    kept.mkdir(parents=True, exist_ok=True)
-    _move(path, kept)
+    backup_dir = record.path / ABANDONED / time.strftime("%Y%m%d-%H%M%S")
+    backup_dir.mkdir(parents=True, exist_ok=True)
+    _move(path, backup_dir)
     _remove(path / MIRROR)
     try:
-        yield from _Attempt(config, record, printed, tracking, resumes=False).steps(note)
+        yield from _Attempt(config, record, stdout_file, tracking, resumes=False).steps(report_phase)
     except CommandError as error:
         if not error.has_trained:
-            _move(kept, path)
-            kept.rmdir()
+            _move(backup_dir, path)
+            backup_dir.rmdir()
         raise
 
 
@@ -133,79 +137,81 @@ class _Attempt:
         self,
         config: TrialConfig,
         record: TrialRecord,
-        printed: Path,
+        stdout_file: Path,
         tracking: Tracking | None,
         resumes: bool,
         reads: bool = True,
     ) -> None:
-        """reads: whether the trainer's logs may have anything new."""
-        self._reads = reads
+        """Prepares the attempt. Set `reads` to False if the trainer's logs cannot have anything new."""
+        self._reads_logs = reads
         self._config = config
         self._program = config.program
         self._record = record
-        self._printed = printed
+        self._stdout_file = stdout_file
         self._tracking = tracking
         self._resumes = resumes
         self._variant = record.identity().variant
         (record.path / OUTPUT).mkdir(exist_ok=True)
         arguments = read_words(command_of(config, self._variant, record.path))
-        self._logs = Logs(config.program.metrics, record.path / OUTPUT, printed, resumes, arguments)
-        self._recording = Recording(record)
+        self._logs = Logs(config.program.metrics, record.path / OUTPUT, stdout_file, resumes, arguments)
+        self._metrics_writer = Recording(record)
         self._mirror = BackgroundMirror(tracking, record) if tracking else None
-        self._started_at, self._has_trained = time.time(), False
-        self._ending: End | None = None  # what a rule of `stop` asks for
+        self._started_at = time.time()
+        self._has_trained = False
+        self._early_stop: End | None = None  # what a rule of `stop` asks for
         if resumes:
-            self._take(whole=True)  # what an attempt has logged after minrl was killed
+            self._record_new_logs(include_last=True)  # what an attempt has logged after minrl was killed
             self._has_trained = False
-        self._heard = 0, time.monotonic()  # the size of the output, and when it last grew
+        self._last_output = 0, time.monotonic()  # the size of the output, and when it last grew
 
-    def steps(self, note: Callable[[str], None], end: End | None = None) -> Generator[Status, None, None]:
+    def steps(self, report_phase: Callable[[str], None], end: End | None = None) -> Generator[Status, None, None]:
         """Yields until the commands have ended. Raises an error if one failed. end: of the training, if it is over."""
         if end is not None:
             _note_trained(self._record, end)
-        yield self._status(State.running)
+        yield self._update_status(State.running)
         try:
             if end is None:
-                note("running its command")
+                report_phase("running its command")
                 end = yield from self._train()
             if end.state is State.done and _is_due(self._config, self._record):
-                note("evaluating")
+                report_phase("evaluating")
                 end = yield from self._evaluate(end)
         except GeneratorExit:
-            self._take(whole=True)
-            self._end(End(State.interrupted, ""))
+            self._record_new_logs(include_last=True)
+            self._finish(End(State.interrupted, ""))
             raise
         except Exception as error:
-            self._end(End(State.failed, str(error).splitlines()[0]))
+            self._finish(End(State.failed, str(error).splitlines()[0]))
             raise
-        yield self._end(end)
+        yield self._finish(end)
 
     def _train(self) -> Generator[Status, None, End]:
         files = named_files(self._config, self._variant)
         if not self._resumes:
             note_read(self._record, files)
         try:
-            ended = yield from self._run(self._program.resume if self._resumes else self._program.command)
+            result = yield from self._run_command(self._program.resume if self._resumes else self._program.command)
         finally:
             note_written(self._record, files, named_files(self._config, self._variant))
-        if isinstance(ended, End):
-            return ended
-        self._take(whole=True, required=not ended)
+        if isinstance(result, End):
+            return result
+        self._record_new_logs(include_last=True, required=not result)
         if self._logs.not_finite is not None:
             return End(State.diverged, self._logs.not_finite)
-        self._check("the command", ended)
+        self._check_exit_code("the command", result)
         rules = {*self._config.trainer.stop_at, *self._config.trainer.stop_below}
-        if unknown := rules - set(self._logs.with_own_names(self._recording.newest)):
+        if unknown := rules - set(self._logs.with_own_names(self._metrics_writer.newest)):
             log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
         return End(State.done, "")
 
     def _evaluate(self, end: End) -> Generator[Status, None, End]:
         """Replaces an earlier evaluation. A failure does not lose the training."""
-        record, folder = self._record, self._record.path / RESULTS
-        wanted = evaluation_id(self._config, self._variant)
+        record = self._record
+        folder = record.path / RESULTS
+        command_id = evaluation_id(self._config, self._variant)
         _note_trained(record, end)
-        self._reads = False
-        self._ending = None
+        self._reads_logs = False
+        self._early_stop = None
         self._has_trained = True
         if record.config().program != self._program:
             record.write_config(self._config)
@@ -213,82 +219,85 @@ class _Attempt:
         drop(record)
         _remove(folder)
         folder.mkdir()
-        ended = yield from self._run(self._program.evaluate)
-        if isinstance(ended, End):
-            return ended
-        self._check("evaluate", ended)
-        record_results(record, folder, self._recording.step, {"evaluate": str(wanted)})
+        result = yield from self._run_command(self._program.evaluate)
+        if isinstance(result, End):
+            return result
+        self._check_exit_code("evaluate", result)
+        record_results(record, folder, self._metrics_writer.step, {"evaluate": str(command_id)})
         if self._mirror is not None:
             self._mirror.log(all_lines(record)[-1])
             self._mirror.log_artifacts(record.artifacts())
         return end
 
-    def _run(self, text: str | None) -> Generator[Status, None, End | int]:
+    def _run_command(self, text: str | None) -> Generator[Status, None, End | int]:
         """The command's exit code, or the end that a rule or the user has asked for."""
         with started(self._config, self._variant, self._record.path, text) as command:
             log.info("runs in %s: %s", self._program.folder, command.text)
             try:
-                return (yield from self._follow(command))
+                return (yield from self._monitor_command(command))
             except GeneratorExit:
                 command.stop(self._program.grace)
                 raise
 
-    def _follow(self, command: Command) -> Generator[Status, None, End | int]:
-        read_at, begun = 0.0, time.monotonic()
-        self._heard = 0, begun
+    def _monitor_command(self, command: Command) -> Generator[Status, None, End | int]:
+        next_read_at = 0.0
+        started_at = time.monotonic()
+        self._last_output = 0, started_at
         while (code := command.wait(POLL_S)) is None:
             is_new = False
-            if (reading := time.monotonic()) >= read_at:
-                is_new = self._take(whole=False)
-                read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - reading))
-            end = self._ending or end_of({}, self._config.trainer, self._record.path)
-            if (error := self._overdue(begun, is_new)) or end:
+            if (read_start := time.monotonic()) >= next_read_at:
+                is_new = self._record_new_logs(include_last=False)
+                next_read_at = time.monotonic() + max(READ_EVERY_S, 20 * (time.monotonic() - read_start))
+            end = self._early_stop or end_of({}, self._config.trainer, self._record.path)
+            if (error := self._find_timeout_error(started_at, is_new)) or end:
                 command.stop(self._program.grace or PATIENCE_S)
-                self._take(whole=True)
+                self._record_new_logs(include_last=True)
                 if end is not None:
                     return end
                 assert error is not None
                 raise error
-            yield self._status(State.running, kept=is_new)
+            yield self._update_status(State.running, save=is_new)
         if code in SIGNALLED:  # if minrl has got the signal too, the trial is interrupted here
             time.sleep(POLL_S)
-            yield self._status(State.running, kept=False)
+            yield self._update_status(State.running, save=False)
         return code
 
-    def _overdue(self, begun: float, has_logged: bool) -> Exception | None:
+    def _find_timeout_error(self, started_at: float, has_logged: bool) -> Exception | None:
         """The error of a command that takes too long. One that hangs may succeed in another attempt."""
         limit = self._program.time_limit
         silence = self._program.silence
         now = time.monotonic()
-        size = self._heard[0]
+        size = self._last_output[0]
         with suppress(FileNotFoundError):  # a log that was removed is no reason to fail
-            size = self._printed.stat().st_size
-        if size != self._heard[0] or has_logged:
-            self._heard = size, now
-        if limit is not None and now - begun > limit:
+            size = self._stdout_file.stat().st_size
+        if size != self._last_output[0] or has_logged:
+            self._last_output = size, now
+        if limit is not None and now - started_at > limit:
             return TimeoutError(f"the command was stopped after its time_limit of {limit:g} s")
-        if silence is not None and now - self._heard[1] > silence:
+        if silence is not None and now - self._last_output[1] > silence:
             return RankDiedError(f"the command was stopped, because it printed and logged nothing for {silence:g} s")
         return None
 
-    def _check(self, what: str, code: int) -> None:
+    def _check_exit_code(self, command_name: str, code: int) -> None:
         if code in SIGNALLED:  # for example because of too little memory; another attempt may have more
-            raise RankDiedError(f"{what} was killed")
+            raise RankDiedError(f"{command_name} was killed")
         if code:
-            raise CommandError(f"{what} ended with exit code {code}: {self._last_line()}", self._has_trained)
+            raise CommandError(
+                f"{command_name} ended with exit code {code}: {self._read_last_output_line()}", self._has_trained
+            )
 
-    def _last_line(self) -> str:
-        with open(self._printed, "rb") as file:
-            file.seek(max(0, self._printed.stat().st_size - 4096))
+    def _read_last_output_line(self) -> str:
+        with open(self._stdout_file, "rb") as file:
+            file.seek(max(0, self._stdout_file.stat().st_size - 4096))
             lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
         return lines[-1].strip() if lines and f" {log.name}: " not in lines[-1] else "it printed nothing"
 
-    def _take(self, whole: bool, required: bool = False) -> bool:
+    def _record_new_logs(self, include_last: bool, required: bool = False) -> bool:
         """Records the logs, and returns whether anything has changed. required: it is an error if there are none.
 
-        whole: also the last step. While the command runs, more of its metrics may follow.
+        include_last: also the last step. While the command runs, more of its metrics may follow.
         """
-        if not self._reads:
+        if not self._reads_logs:
             return False
         try:
             logged = self._logs.read()
@@ -296,18 +305,18 @@ class _Attempt:
             if required:
                 raise ConfigError(f"the command ended, and minrl found no metrics of it: {error}") from error
             return False
-        if not whole and (last := max(logged, default=0)) > self._recording.step:
+        if not include_last and (last := max(logged, default=0)) > self._metrics_writer.step:
             del logged[last]
-        new = self._recording.take(logged)
-        for line in new:
+        new_lines = self._metrics_writer.take(logged)
+        for line in new_lines:
             metrics = self._logs.with_own_names(line.metrics)
-            self._ending = self._ending or end_of(metrics, self._config.trainer, self._record.path)
+            self._early_stop = self._early_stop or end_of(metrics, self._config.trainer, self._record.path)
             if self._mirror is not None:
                 self._mirror.log(line)
-        self._has_trained = self._has_trained or bool(new)
-        return bool(new)
+        self._has_trained = self._has_trained or bool(new_lines)
+        return bool(new_lines)
 
-    def _end(self, end: End) -> Status:
+    def _finish(self, end: End) -> Status:
         state, reason = end.state, end.reason or None
         if state is State.done:
             write_sums(self._record.path, self._record.kept_files())
@@ -317,15 +326,17 @@ class _Attempt:
             _remove(self._record.path / MIRROR)
             if self._tracking is not None:
                 Mirror(self._tracking, self._record).finish(state, reason)
-        return self._status(state, reason)
+        return self._update_status(state, reason)
 
-    def _status(self, state: State, reason: str | None = None, kept: bool = True) -> Status:
-        step = self._recording.step
+    def _update_status(self, state: State, reason: str | None = None, save: bool = True) -> Status:
+        step = self._metrics_writer.step
         now = time.time()
         host = socket.gethostname()
         steps = step if state is State.done and reason is None else self._logs.steps
-        status = Status(state, step, steps, self._started_at, now, os.getpid(), host, reason, self._recording.newest)
-        if kept:
+        status = Status(
+            state, step, steps, self._started_at, now, os.getpid(), host, reason, self._metrics_writer.newest
+        )
+        if save:
             self._record.write_status(status)
         return status
 
@@ -358,28 +369,28 @@ class Recording:
         self._record = record
         self._lines = {line.step: line for line in record.repair_metrics()}
         self._earlier: Steps = {step: dict(line.metrics) for step, line in self._lines.items() if line.metrics}
-        self._sum_up()
+        self._update_newest()
 
-    def _sum_up(self) -> None:
+    def _update_newest(self) -> None:
         self.step = max(self._lines, default=0)
         self.newest = {key: value for step in sorted(self._lines) for key, value in self._lines[step].metrics.items()}
 
     def take(self, logged: Steps) -> list[MetricLine]:
         """Records what the logs have now, after the earlier steps that they no longer have. Returns changed lines."""
-        wanted = continued(self._earlier, logged)
+        merged = continued(self._earlier, logged)
         now = time.time_ns() // 1_000_000
-        new = [
+        new_lines = [
             MetricLine(step, now, metrics)
-            for step, metrics in sorted(wanted.items())
+            for step, metrics in sorted(merged.items())
             if step not in self._lines or self._lines[step].metrics != metrics
         ]
-        are_later = not new or new[0].step > max(self._lines, default=-1)
-        is_added = self._lines.keys() <= wanted.keys() and are_later
-        if is_added and len(new) <= _APPENDED:
-            new = [self._record.append_metrics(line.step, line.metrics) for line in new]
-        kept = {step: line for step, line in self._lines.items() if step in wanted}
-        self._lines = kept | {line.step: line for line in new}
-        if not is_added or len(new) > _APPENDED:
+        are_later = not new_lines or new_lines[0].step > max(self._lines, default=-1)
+        is_append_only = self._lines.keys() <= merged.keys() and are_later
+        if is_append_only and len(new_lines) <= _APPENDED:
+            new_lines = [self._record.append_metrics(line.step, line.metrics) for line in new_lines]
+        retained = {step: line for step, line in self._lines.items() if step in merged}
+        self._lines = retained | {line.step: line for line in new_lines}
+        if not is_append_only or len(new_lines) > _APPENDED:
             self._record.replace_metrics(self._lines[step] for step in sorted(self._lines))
-        self._sum_up()
-        return new
+        self._update_newest()
+        return new_lines

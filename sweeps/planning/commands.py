@@ -29,29 +29,33 @@ Scalar = str | int | float | bool | None
 
 def keys_in_config(program: ProgramConfig | None, settings: Sequence[str]) -> list[str]:
     """Renames settings of a sweep file to those of a trial's configuration, such as ``program.values.lr=1e-5``."""
-    return [f"program.values.{each}" if program else each for each in settings]
+    return [f"program.values.{override}" if program else override for override in settings]
 
 
 def configs(
     program: ProgramConfig,
     settings: Iterable[str],
     axes: Mapping[str, object],
-    reserved: Iterable[str],
+    resource_settings: Iterable[str],
     seeds: Iterable[int],
     stop: StopRules | None = None,
 ) -> dict[int, TrialConfig]:
-    """The configuration for each seed.
+    """Builds the configuration for each seed. Raises `ConfigError` for a setting that the command does not use.
 
-    settings: the command's own, such as ``lr=1e-5``. reserved: those of ``resources``.
-
-    Raises `ConfigError` for a setting that the command does not use.
+    Args:
+        settings: The command's settings, such as ``lr=1e-5``.
+        resource_settings: Overrides of ``resources``.
     """
-    given = dict(each.partition("=")[::2] for each in (*settings, *(setting(*item) for item in axes.items())))
-    values = with_values(program, given)
-    common = compose([f"model.path={MODEL}", *reserved])
+    axis_settings = [setting(key, axis_value) for key, axis_value in axes.items()]
+    values = {}
+    for override in (*settings, *axis_settings):
+        name, _, value = override.partition("=")
+        values[name] = value
+    bound_program = with_values(program, values)
+    common = compose([f"model.path={MODEL}", *resource_settings])
     rules = stop or StopRules()
     trainer = replace(common.trainer, steps=0, stop_at=dict(rules.at_least), stop_below=dict(rules.below))
-    common = replace(common, program=values, trainer=trainer)
+    common = replace(common, program=bound_program, trainer=trainer)
     return {seed: replace(common, seed=seed) for seed in seeds}
 
 
@@ -61,10 +65,10 @@ def command_of(config: TrialConfig, variant: str, path: Path, resumes: bool = Fa
 
 
 def text_of(command: str | None, config: TrialConfig, variant: str, path: Path, port: int = USUAL_PORT) -> str:
-    """The same for any of its commands."""
-    unless_given = {PORT: str(port), RESULTS: str(path / RESULTS)}
-    names = {"seed": str(config.seed), "dir": str(path / OUTPUT), "variant": variant}
-    return filled(command or "", {**unless_given, **config.program.values, **names})
+    """Fills the placeholders of one of the trial's commands. `path` is the trial's folder."""
+    defaults = {PORT: str(port), RESULTS: str(path / RESULTS)}
+    trial_values = {"seed": str(config.seed), "dir": str(path / OUTPUT), "variant": variant}
+    return filled(command or "", {**defaults, **config.program.values, **trial_values})
 
 
 def training_values(program: ProgramConfig) -> dict[str, str]:
@@ -79,31 +83,31 @@ def evaluation_id(config: TrialConfig, variant: str) -> str | None:
     program = config.program
     if program.evaluate is None:
         return None
-    alone = replace(config, program=replace(program, command=program.evaluate))
+    evaluate_config = replace(config, program=replace(program, command=program.evaluate))
     values = {name: program.values.get(name) for name in fields_of(program.evaluate)}
-    return digest([program_code(alone.program), values, named_files(alone, variant)])
+    return digest([program_code(evaluate_config.program), values, named_files(evaluate_config, variant)])
 
 
 def axis(values: Sequence[Scalar]) -> list[tuple[Scalar, Scalar]]:
-    """Each value of an axis for the command, and in the names and records of trials.
+    """Returns a pair for each value of an axis: what the command gets, and its label in names and records.
 
     Numbers that differ only in their spelling count as text here, so that they are different trials.
     """
     texts = {value for value in values if isinstance(value, str)}
-    alike = Counter(map(written, texts))
-    confused = {text for text in texts if alike[written(text)] > 1 and written(text) != text}
-    found: list[tuple[Scalar, Scalar]] = []
+    spelling_counts = Counter(map(written, texts))
+    ambiguous = {text for text in texts if spelling_counts[written(text)] > 1 and written(text) != text}
+    pairs: list[tuple[Scalar, Scalar]] = []
     for value in values:
         if not isinstance(value, str):
-            found.append((value, value))
-        elif isinstance(value, Unquoted) and value not in confused and only_spelling(value):
-            found.append((value, scalar(value)))
+            pairs.append((value, value))
+        elif isinstance(value, Unquoted) and value not in ambiguous and only_spelling(value):
+            pairs.append((value, scalar(value)))
         else:
             name = kept_as_text(str(value))
             while name in {kept_as_text(other) for other in texts - {value}} and (name == value or value[0] == "'"):
                 name = f"'{name}'"
-            found.append((str(value), name))
-    return found
+            pairs.append((str(value), name))
+    return pairs
 
 
 def identified(config: TrialConfig, settings: Iterable[str]) -> TrialConfig:
@@ -114,34 +118,34 @@ def identified(config: TrialConfig, settings: Iterable[str]) -> TrialConfig:
     """
     program = config.program
     values = training_values(program)
-    for name, last in {each.partition("=")[0]: each for each in settings}.items():
-        if isinstance(last, NumberSetting) and name in values:
+    for name, last_override in {override.partition("=")[0]: override for override in settings}.items():
+        if isinstance(last_override, NumberSetting) and name in values:
             values[name] = written(values[name])
-    known = {"port": "0", **values, "seed": str(config.seed), "variant": "a", "dir": "/"}
-    if not all(_arrived(each.place, known[each.name]) for each in placeholders(program.command or "")):
+    field_values = {"port": "0", **values, "seed": str(config.seed), "variant": "a", "dir": "/"}
+    if not all(_arrived(field.place, field_values[field.name]) for field in placeholders(program.command or "")):
         values[UNCHANGED] = ""
     return replace(config, program=replace(program, values=values))
 
 
 def with_inputs(config: TrialConfig, variant: str, files: Mapping[str, str]) -> TrialConfig:
-    """Adds to an `identified` configuration what else decides the result: the label if it is used, files, and rules."""
+    """Adds the other inputs of the trial's id: the variant's label if it is used, file hashes, and stop rules."""
     rules = {"stop at": config.trainer.stop_at, "stop below": config.trainer.stop_below}
-    more = {f"file {name}": file_hash for name, file_hash in files.items()}
-    more |= {f"{kind} {key}": repr(bound) for kind, bounds in rules.items() for key, bound in bounds.items()}
+    extra_values = {f"file {name}": file_hash for name, file_hash in files.items()}
+    extra_values |= {f"{kind} {key}": repr(bound) for kind, bounds in rules.items() for key, bound in bounds.items()}
     if "variant" in fields_of(config.program.command or ""):
-        more["its label"] = variant
-    return replace(config, program=replace(config.program, values={**config.program.values, **more}))
+        extra_values["its label"] = variant
+    return replace(config, program=replace(config.program, values={**config.program.values, **extra_values}))
 
 
-def _arrived(place: Place, value: str) -> bool:
-    """Whether the trainer got the value if it was quoted with `shlex.quote`, whatever was around its place."""
-    inner, quoted = place.inner, shlex.quote(value)
-    if any(each is not None and each.after_name for each in (place, inner)) and re.match(r"\w", quoted):
+def _arrived(context: Place, value: str) -> bool:
+    """Whether the value reached the trainer intact in releases that always quoted it with `shlex.quote`."""
+    inner, quoted = context.inner, shlex.quote(value)
+    if any(level is not None and level.after_name for level in (context, inner)) and re.match(r"\w", quoted):
         return False
-    if quoted == value or place.parser is not None or place.quotes is Quotes.comment:
+    if quoted == value or context.parser is not None or context.quotes is Quotes.comment:
         return True
-    if place.quotes is Quotes.single:  # the two pairs of quotes cancel each other
+    if context.quotes is Quotes.single:  # the two pairs of quotes cancel each other
         return not re.search(r"""[\s'"\\$`;&|<>()]""", value) and (inner is None or value != "")
     if inner is not None:
-        return place.quotes is Quotes.double and inner.quotes is Quotes.none and not re.search(r"""['"\\$`]""", value)
-    return place.quotes is Quotes.none and not place.escaped
+        return context.quotes is Quotes.double and inner.quotes is Quotes.none and not re.search(r"""['"\\$`]""", value)
+    return context.quotes is Quotes.none and not context.escaped

@@ -1,4 +1,4 @@
-"""Prepares all data sets that a sweep needs, from the Hub or from local copies."""
+"""Prepares all datasets that a sweep needs, from the Hub or from local copies."""
 
 from __future__ import annotations
 
@@ -39,74 +39,75 @@ class DataOptions:
 
 
 def prepare_for(spec: SweepSpec, options: DataOptions, console: Console) -> list[Path]:
-    """Prepares the sets that are not there yet, held-out ones first. Returns the folders of all sets.
+    """Prepares the missing datasets, held-out ones first. Returns the folders of all datasets.
 
     Raises `ConfigError` before anything is written for a source that cannot be opened, and for a set that is there but
     does not fit the task. Replacing it would give other ids to the trials that have used it.
     """
-    stated = _sets_of(spec)
-    given = _find_given_sources(stated, options.sources)
-    needed = [replace(one, source=given.get(one.folder, one.source)) for one in stated]
-    if not needed:
-        console.print(f"{spec.name} has no data set to prepare")
+    declared = _sets_of(spec)
+    sources = _find_given_sources(declared, options.sources)
+    datasets = [replace(dataset, source=sources.get(dataset.folder, dataset.source)) for dataset in declared]
+    if not datasets:
+        console.print(f"{spec.name} has no dataset to prepare")
         return []
     to_prepare: list[NeededSet] = []
-    for each in needed:
-        is_there = read_manifest(each.folder) is not None
-        fault = None
-        if is_there:
-            fault = (
-                _fault(each, [other.folder for other in to_prepare])
-                or _compare_source(each, is_given=each.folder in given)
-                or _compare_options(_request(each, options))
+    for dataset in datasets:
+        is_prepared = read_manifest(dataset.folder) is not None
+        mismatch = None
+        if is_prepared:
+            mismatch = (
+                _fault(dataset, [other.folder for other in to_prepare])
+                or _compare_source(dataset, is_given=dataset.folder in sources)
+                or _compare_options(_request(dataset, options))
             )
-        if fault is not None and not options.replace:
+        if mismatch is not None and not options.replace:
             raise ConfigError(
-                f"{each.folder} {fault}: add --replace to prepare it again. Sweeps that have used it would then train "
-                "anew; to avoid that, work in another folder"
+                f"{dataset.folder} {mismatch}: add --replace to prepare it again. Sweeps that have used it would "
+                "then train anew; to avoid that, work in another folder"
             )
-        if fault is not None or not is_there:
-            _open_checked(each)
-            to_prepare.append(each)
-    for each in to_prepare:
-        console.print(f"preparing {each.folder}", style="bold", soft_wrap=True)
-        prepare_and_show(_request(each, options), console)
+        if mismatch is not None or not is_prepared:
+            _open_checked(dataset)
+            to_prepare.append(dataset)
+    for dataset in to_prepare:
+        console.print(f"preparing {dataset.folder}", style="bold", soft_wrap=True)
+        prepare_and_show(_request(dataset, options), console)
         console.print()
-    for each in needed:
-        console.print(_summary(each, is_new=each in to_prepare), soft_wrap=True)
-    return [each.folder for each in needed]
+    for dataset in datasets:
+        console.print(_summary(dataset, is_new=dataset in to_prepare), soft_wrap=True)
+    return [dataset.folder for dataset in datasets]
 
 
 def _sets_of(spec: SweepSpec) -> list[NeededSet]:
     """The sets of all tasks. A training set that several share excludes the held-out sets of all."""
     if spec.program is not None:
         return []
-    sets: dict[Path, NeededSet] = {}
+    datasets: dict[Path, NeededSet] = {}
     for task in tasks_of(spec):
-        for needed in needed_sets(task):
-            first = sets.setdefault(needed.folder, needed)
-            if (first.source, first.split) != (needed.source, needed.split):
+        for dataset in needed_sets(task):
+            first = datasets.setdefault(dataset.folder, dataset)
+            if (first.source, first.split) != (dataset.source, dataset.split):
                 raise ConfigError(
-                    f"{spec.source} needs two sources or splits in {needed.folder}: give each its own folder"
+                    f"{spec.source} needs two sources or splits in {dataset.folder}: give each its own folder"
                 )
-            if first.settings != needed.settings:
-                raise ConfigError(f"{spec.source} reads the columns of {needed.folder} in two ways: use two folders")
-            sets[needed.folder] = replace(first, exclude=tuple(dict.fromkeys(first.exclude + needed.exclude)))
+            if first.settings != dataset.settings:
+                raise ConfigError(f"{spec.source} reads the columns of {dataset.folder} in two ways: use two folders")
+            datasets[dataset.folder] = replace(first, exclude=tuple(dict.fromkeys(first.exclude + dataset.exclude)))
         for parameter in data_parameters(task.name):
             for path in data_paths(task, parameter).values():
-                if path not in sets and not path.exists():
+                if path not in datasets and not path.exists():
                     raise ConfigError(
                         f"there is no {path}, and its source is unknown: correct task.params.{parameter} in "
                         f"{spec.source}, or add task.data.{path.name}.source=PATH"
                     )
-    return sorted(sets.values(), key=lambda needed: needed.is_training)
+    return sorted(datasets.values(), key=lambda dataset: dataset.is_training)
 
 
-def _find_given_sources(needed: Sequence[NeededSet], sources: Sequence[str]) -> dict[Path, str]:
+def _find_given_sources(datasets: Sequence[NeededSet], sources: Sequence[str]) -> dict[Path, str]:
     """The sources that --source gives, by the folder of their set. A set also has the name of its repository."""
-    names = [each.folder.name for each in needed]
-    repositories = [Path(one.source).name for one in needed]
-    named, folders = {}, []
+    names = [dataset.folder.name for dataset in datasets]
+    repositories = [Path(dataset.source).name for dataset in datasets]
+    paths_by_name = {}
+    folders = []
     for source in sources:
         name, is_pair, path = source.partition("=")
         if local_path(source, "--source").is_dir():
@@ -114,58 +115,60 @@ def _find_given_sources(needed: Sequence[NeededSet], sources: Sequence[str]) -> 
         elif not is_pair:
             raise ConfigError(f"--source {source} is no folder: for one set, write --source SET=PATH")
         elif name not in names and repositories.count(name) == 1:
-            named[names[repositories.index(name)]] = path
+            paths_by_name[names[repositories.index(name)]] = path
         elif name not in names:
             raise ConfigError(
                 f"--source {source}: no set {name!r}{nearest(name, names)}; the sweep has {', '.join(names)}"
             )
         else:
-            named[name] = path
-    given = {one.folder: named.get(one.folder.name) or _copy_in(folders, one) for one in needed}
-    return {folder: source for folder, source in given.items() if source}
+            paths_by_name[name] = path
+    by_folder = {
+        dataset.folder: paths_by_name.get(dataset.folder.name) or _copy_in(folders, dataset) for dataset in datasets
+    }
+    return {folder: source for folder, source in by_folder.items() if source}
 
 
-def _copy_in(folders: Sequence[Path], needed: NeededSet) -> str | None:
+def _copy_in(folders: Sequence[Path], dataset: NeededSet) -> str | None:
     """The file or folder that is named like the set or its repository, perhaps with the split: gsm8k_test.jsonl."""
-    names = {_letters(name) for name in (needed.folder.name, needed.kind, Path(needed.source).name, needed.source)}
-    names |= {name + _letters(needed.split) for name in names}
+    names = {_letters(name) for name in (dataset.folder.name, dataset.kind, Path(dataset.source).name, dataset.source)}
+    names |= {name + _letters(dataset.split) for name in names}
     entries = [entry for folder in folders for entry in sorted(folder.iterdir()) if read_manifest(entry) is None]
-    found = [entry for entry in entries if _letters(entry.name.partition(".")[0]) in names]
-    other_sets = set(DATA_SETS) - {needed.kind, needed.folder.name}  # two versions can share a repository's name
-    found = [entry for entry in found if entry.name.partition(".")[0] not in other_sets] or found
-    if len(found) > 1:
-        name = needed.folder.name
-        raise ConfigError(f"both {found[0]} and {found[1]} may be {name}: choose with --source {name}=PATH")
-    return str(found[0]) if found else None
+    matches = [entry for entry in entries if _letters(entry.name.partition(".")[0]) in names]
+    other_sets = set(DATA_SETS) - {dataset.kind, dataset.folder.name}  # two versions can share a repository's name
+    matches = [entry for entry in matches if entry.name.partition(".")[0] not in other_sets] or matches
+    if len(matches) > 1:
+        name = dataset.folder.name
+        raise ConfigError(f"both {matches[0]} and {matches[1]} may be {name}: choose with --source {name}=PATH")
+    return str(matches[0]) if matches else None
 
 
 def _letters(name: str) -> str:
     return re.sub(r"[\W_]", "", name).casefold()
 
 
-def _fault(needed: NeededSet, changing: Sequence[Path]) -> str | None:
+def _fault(dataset: NeededSet, changing: Sequence[Path]) -> str | None:
     """Why a set that is already prepared does not fit the task. `changing` are the folders that will be written."""
-    split = split_of(needed.folder)
-    if split not in (None, needed.split):
-        return f"has the {split} split, but the task needs the {needed.split} split"
-    for folder in needed.exclude:
-        if folder in changing or not was_excluded(folder, needed.folder):
+    split = split_of(dataset.folder)
+    if split not in (None, dataset.split):
+        return f"has the {split} split, but the task needs the {dataset.split} split"
+    for folder in dataset.exclude:
+        if folder in changing or not was_excluded(folder, dataset.folder):
             return f"was prepared without excluding {folder}"
     return None
 
 
-def _compare_source(needed: NeededSet, is_given: bool) -> str | None:
+def _compare_source(dataset: NeededSet, is_given: bool) -> str | None:
     """How the source of a prepared set differs from the wanted one. `is_given`: whether --source names that one."""
-    manifest = read_manifest(needed.folder) or {}
-    before = manifest.get("source", "an unknown source")
-    if needed.has_usual_source and not is_given:
-        kind = other_set(needed)
-        return None if kind is None else f"has {kind} from {before}, but the task needs {needed.kind}"
-    path = local_path(needed.source, "--source")
-    has_same_name = path.resolve() == Path(before).resolve()
+    manifest = read_manifest(dataset.folder) or {}
+    recorded_source = manifest.get("source", "an unknown source")
+    if dataset.has_usual_source and not is_given:
+        kind = other_set(dataset)
+        return None if kind is None else f"has {kind} from {recorded_source}, but the task needs {dataset.kind}"
+    path = local_path(dataset.source, "--source")
+    has_same_name = path.resolve() == Path(recorded_source).resolve()
     is_same = has_same_name
     if path.exists():
-        source = _open_checked(needed)
+        source = _open_checked(dataset)
         if "source_sha256" in manifest:
             is_same = source.hash_files() == manifest["source_sha256"]
         elif has_same_name:  # earlier releases recorded no hashes
@@ -173,8 +176,8 @@ def _compare_source(needed: NeededSet, is_given: bool) -> str | None:
     if is_same:
         return None
     if has_same_name:
-        return f"was prepared before {needed.source} changed"
-    return f"was prepared from {before}, not from {needed.source}"
+        return f"was prepared before {dataset.source} changed"
+    return f"was prepared from {recorded_source}, not from {dataset.source}"
 
 
 def _compare_options(request: Request) -> str | None:
@@ -192,44 +195,46 @@ def _compare_options(request: Request) -> str | None:
     return None
 
 
-def _open_checked(needed: NeededSet) -> Source:
+def _open_checked(dataset: NeededSet) -> Source:
     """Opens the source. Raises `ConfigError` if it cannot be read, or lacks the columns of the set."""
-    described = data_set(needed.kind, NOT_OWN)
+    definition = data_set(dataset.kind, NOT_OWN)
     try:
-        source = open_source(needed.source, described, needed.split, if_any=True, has_header=needed.settings.has_header)
+        source = open_source(
+            dataset.source, definition, dataset.split, if_any=True, has_header=dataset.settings.has_header
+        )
     except ConfigError as error:
-        name = needed.folder.name
+        name = dataset.folder.name
         cause = str(error).removeprefix("--source ").replace("--split", f"task.data.{name}.split")
         raise ConfigError(f"{name}: {cause}. For a local copy, add --source {name}=PATH") from error
-    find_columns(needed.kind, described, source, OwnColumns(settings=needed.settings))
+    find_columns(dataset.kind, definition, source, OwnColumns(settings=dataset.settings))
     return source
 
 
-def _request(needed: NeededSet, options: DataOptions) -> Request:
+def _request(dataset: NeededSet, options: DataOptions) -> Request:
     request = Request(
-        name=needed.kind,
-        source=needed.source,
-        out=needed.folder,
-        split=needed.split,
+        name=dataset.kind,
+        source=dataset.source,
+        out=dataset.folder,
+        split=dataset.split,
         split_if_any=True,
-        exclude=needed.exclude,
+        exclude=dataset.exclude,
         processes=options.processes,
-        allow_loss=needed.allow_loss if options.allow_loss is None else options.allow_loss,
+        allow_loss=dataset.allow_loss if options.allow_loss is None else options.allow_loss,
         test_all=options.test_all,
-        own=OwnColumns(settings=needed.settings),
-        clean_version=needed.clean_version,
+        own=OwnColumns(settings=dataset.settings),
+        clean_version=dataset.clean_version,
     )
-    if needed.is_training:
+    if dataset.is_training:
         return replace(request, tokenizer=options.tokenizer, max_prompt_tokens=options.max_prompt_tokens)
     return replace(request, keep_all=True)
 
 
-def _summary(needed: NeededSet, is_new: bool) -> str:
-    manifest = read_manifest(needed.folder) or {}
-    use = "training" if needed.is_training else "held-out"
+def _summary(dataset: NeededSet, is_new: bool) -> str:
+    manifest = read_manifest(dataset.folder) or {}
+    use = "training" if dataset.is_training else "held-out"
     parts = [f"{manifest.get('problems', 0):,} {use} problems", describe_split(manifest)]
-    if needed.exclude:
-        parts.append(f"without the questions of {', '.join(folder.name for folder in needed.exclude)}")
+    if dataset.exclude:
+        parts.append(f"without the questions of {', '.join(folder.name for folder in dataset.exclude)}")
     if not is_new:
         parts.append(f"prepared before, from {manifest.get('source')}")
-    return f"{needed.folder}: {'; '.join(parts)}"
+    return f"{dataset.folder}: {'; '.join(parts)}"

@@ -42,32 +42,32 @@ AUTHORS_TASKS = {
 
 
 def economical(spec: SweepSpec) -> SweepSpec:
-    """The sweep with these settings for its scale. A setting that it has anywhere already stays as it is."""
+    """Adds the recommended settings for the sweep's scale, except those that the sweep already sets."""
     if spec.program is not None or spec.scale not in BY_SCALE:
         return spec
     savings = list(BY_SCALE[spec.scale])
-    configs = [compose([f"scale={spec.scale}", *spec.overrides, *own]) for own in spec.variants.values()]
+    configs = [compose([f"scale={spec.scale}", *spec.overrides, *overrides]) for overrides in spec.variants.values()]
     if any(config.algorithm.rejected is Rejected.resample for config in configs):
         savings.append(RESAMPLE_AHEAD)
-    of_variants = [setting for own in spec.variants.values() for setting in own]
-    taken = {key_of(setting) for setting in (*spec.overrides, *of_variants)} | set(spec.axes)
-    savings = [*_choose_task(spec, configs, taken), *savings, *_choose_disk_savings(configs)]
-    savings += _choose_less_recomputation(spec, taken)
-    added = [setting for setting in savings if key_of(setting) not in taken]
+    variant_settings = [setting for overrides in spec.variants.values() for setting in overrides]
+    user_keys = {key_of(setting) for setting in (*spec.overrides, *variant_settings)} | set(spec.axes)
+    savings = [*_choose_task(spec, configs, user_keys), *savings, *_choose_disk_savings(configs)]
+    savings += _choose_less_recomputation(spec, user_keys)
+    added = [setting for setting in savings if key_of(setting) not in user_keys]
     return replace(spec, overrides=(*added, *spec.overrides))
 
 
-def _choose_task(spec: SweepSpec, configs: Sequence[TrialConfig], taken: Collection[str]) -> list[str]:
+def _choose_task(spec: SweepSpec, configs: Sequence[TrialConfig], user_keys: Collection[str]) -> list[str]:
     """The authors' data and prompt. With training data of the user's choice, only their instruction."""
     scale = spec.scale
-    if scale not in AUTHORS_TASKS or "task" in taken or any(config.task.name != "math" for config in configs):
+    if scale not in AUTHORS_TASKS or "task" in user_keys or any(config.task.name != "math" for config in configs):
         return []
-    usual = compose([f"scale={scale}"]).task
-    has_own_data = any(key.startswith(("task.params.train", "task.data.numina_math")) for key in taken)
+    default_task = compose([f"scale={scale}"]).task
+    has_custom_data = any(key.startswith(("task.params.train", "task.data.numina_math")) for key in user_keys)
     for config in configs:  # a dictionary can set them, too
-        has_own_data |= config.task.params["train"] != usual.params["train"]
-        has_own_data |= config.task.data.get("numina_math") != usual.data["numina_math"]
-    if has_own_data:
+        has_custom_data |= config.task.params["train"] != default_task.params["train"]
+        has_custom_data |= config.task.data.get("numina_math") != default_task.data["numina_math"]
+    if has_custom_data:
         instruction = compose([f"scale={scale}", AUTHORS_TASKS[scale]]).task.params["instruction"]
         return [f'task.params.instruction="{instruction}"']
     if "task.params.chat" in spec.axes or not all(config.task.params["chat"] for config in configs):
@@ -75,9 +75,9 @@ def _choose_task(spec: SweepSpec, configs: Sequence[TrialConfig], taken: Collect
     return [AUTHORS_TASKS[scale]]
 
 
-def _choose_less_recomputation(spec: SweepSpec, taken: Collection[str]) -> list[str]:
-    """These settings fit only together, so a sweep that has one of them gets none."""
-    if any(key in taken for key in ("engine", *RECOMPUTATION_KEYS)):
+def _choose_less_recomputation(spec: SweepSpec, user_keys: Collection[str]) -> list[str]:
+    """Chooses settings that recompute less. They fit only together, so a sweep that has one of them gets none."""
+    if any(key in user_keys for key in ("engine", *RECOMPUTATION_KEYS)):
         return []
     trials = expand(replace(spec, seeds=spec.seeds[:1]), missing=[])
     with warn_on_error("the estimate of GPU memory"):

@@ -14,22 +14,24 @@ RESAMPLING_FACTOR = 4  # assumed for dynamic sampling: one group in four has bot
 
 def warn_of_sparse_evaluations(trials: Sequence[Trial]) -> Iterator[str]:
     """One line if a variant reaches the tokens of the cheapest one between evaluations that are too far apart."""
-    own = [trial for trial in trials if trial.config.program.command is None and not trial.config.evaluation.tuning]
-    responses = [_count_responses(trial.config) for trial in own]
-    fewest = min(responses, default=0)
-    if not 0 < fewest < max(responses, default=0):
+    built_in_trials = [
+        trial for trial in trials if trial.config.program.command is None and not trial.config.evaluation.tuning
+    ]
+    responses = [_count_responses(trial.config) for trial in built_in_trials]
+    min_responses = min(responses, default=0)
+    if not 0 < min_responses < max(responses, default=0):
         return
     from minrl.analysis.compare.cost_ratio import LARGE_RATIO  # only here, because they bring pandas
     from minrl.analysis.measures.budget import WIDEST
 
     ratios: dict[str, float] = {}
     intervals = []
-    for trial, count in zip(own, responses, strict=True):
-        ratio, steps = count / fewest, trial.config.trainer.steps
-        widest = WIDEST * steps / ratio
-        if ratio >= LARGE_RATIO and trial.config.evaluation.every > max(1, widest):
+    for trial, count in zip(built_in_trials, responses, strict=True):
+        ratio, steps = count / min_responses, trial.config.trainer.steps
+        max_interval = WIDEST * steps / ratio
+        if ratio >= LARGE_RATIO and trial.config.evaluation.every > max(1, max_interval):
             ratios[trial.identity.variant] = max(ratio, ratios.get(trial.identity.variant, 0))
-            intervals.append(max(1, int(widest / 2)))
+            intervals.append(max(1, int(max_interval / 2)))
     if ratios:
         yield (
             f"{few(list(ratios), 3)} may sample {max(ratios.values()):.3g} times as much as the cheapest trial, and "

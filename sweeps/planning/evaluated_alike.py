@@ -14,21 +14,21 @@ _OF_SCORE = ("evaluation.mean_of_sets", "task.correct_by", "task.correct_from")
 
 def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
     """A line for each difference, with the setting that removes it. A custom trainer has its own settings."""
-    of_one_seed = [trial for trial in trials if trial.config.seed == trials[0].config.seed]
-    own = [trial for trial in of_one_seed if trial.config.program.command is None]
-    variants = [trial.identity.variant for trial in own]
-    settings = [{name: written(value) for name, value in flatten(trial.config).items()} for trial in own]
+    first_seed_trials = [trial for trial in trials if trial.config.seed == trials[0].config.seed]
+    built_in_trials = [trial for trial in first_seed_trials if trial.config.program.command is None]
+    variants = [trial.identity.variant for trial in built_in_trials]
+    settings = [{name: written(value) for name, value in flatten(trial.config).items()} for trial in built_in_trials]
     for quantity in QUANTITIES:
-        values = [sampling_of(each)[quantity] for each in settings]
+        values = [sampling_of(flat_config)[quantity] for flat_config in settings]
         if len(set(values)) > 1:
             yield (
                 f"the evaluations would differ in their {quantity.words} ({_listed(_by_variant(variants, values))}), "
                 f"so a trial could win without learning: add {quantity.remedy(values)} for all variants"
             )
     differing = []
-    for name in dict.fromkeys(name for each in settings for name in each):
+    for name in dict.fromkeys(name for flat_config in settings for name in flat_config):
         if role_of(name) in (Role.grading, Role.problems) or name in _OF_SCORE:
-            by_variant = _by_variant(variants, [each.get(name, NOT_SET) for each in settings])
+            by_variant = _by_variant(variants, [flat_config.get(name, NOT_SET) for flat_config in settings])
             if len(set(by_variant.values())) > 1:
                 differing.append(name)
     if differing:
@@ -43,7 +43,7 @@ def _by_variant(variants: Sequence[str], values: Sequence[str]) -> dict[str, str
     sets: dict[str, set[str]] = {}
     for variant, value in zip(variants, values, strict=True):
         sets.setdefault(variant, set()).add(value)
-    return {variant: " or ".join(sorted(of_variant)) for variant, of_variant in sets.items()}
+    return {variant: " or ".join(sorted(variant_values)) for variant, variant_values in sets.items()}
 
 
 def _listed(by_variant: dict[str, str]) -> str:

@@ -45,11 +45,11 @@ ENDED = (*FINISHED, TrialState.failed)
 
 @dataclass(frozen=True)
 class TrialRow:
-    """A planned trial.
+    """The current state and the newest metrics of one trial of a sweep.
 
     metrics: the newest values, and those of the final evaluation.
     started_at, updated_at: seconds since the epoch.
-    other_code: whether the current trainer would compute other results (`record.results`); None if not started.
+    other_code: whether the current trainer would compute other results (`result_versions`); None if not started.
     doing: the current activity of a running trial within a step.
     died: how often the trial's process has died and another one has resumed it.
     ended_at: the last step of a trial that was done, if the sweep now has more steps.
@@ -102,10 +102,10 @@ class TrialRow:
     @property
     def seconds_left(self) -> float | None:
         """The remaining training time, estimated from the trial's own speed; None if unknown."""
-        spent = self.metrics.get(keys.PERF_WALL_TIME)
-        return (
-            None if spent is None or self.step <= 0 or not self.steps else spent / self.step * (self.steps - self.step)
-        )
+        elapsed_s = self.metrics.get(keys.PERF_WALL_TIME)
+        if elapsed_s is None or self.step <= 0 or not self.steps:
+            return None
+        return elapsed_s / self.step * (self.steps - self.step)
 
 
 def sweep_names(runs_dir: Path) -> list[str]:
@@ -166,22 +166,24 @@ class CachedLedger:
 
     def __init__(self, sweep_dir: Path, planned: Sequence[Mapping[str, Any]]) -> None:
         self._sweep_dir = sweep_dir
-        self._planned = {str(sweep_dir / entry["directory"] / "status.json"): entry for entry in planned}
-        self._resting: dict[str, tuple[int | None, TrialRow]] = {}
+        self._entries_by_status_file = {str(sweep_dir / entry["directory"] / "status.json"): entry for entry in planned}
+        self._idle_rows: dict[str, tuple[int | None, TrialRow]] = {}
 
     def __call__(self) -> list[TrialRow]:
-        return [self._row(status, entry) for status, entry in self._planned.items()]
+        return [
+            self._read_cached_row(status_file, entry) for status_file, entry in self._entries_by_status_file.items()
+        ]
 
-    def _row(self, status: str, entry: Mapping[str, Any]) -> TrialRow:
+    def _read_cached_row(self, status_file: str, entry: Mapping[str, Any]) -> TrialRow:
         try:
-            written = os.stat(status).st_mtime_ns
+            mtime_ns = os.stat(status_file).st_mtime_ns
         except FileNotFoundError:
-            written = None
-        before, row = self._resting.get(status, (-1, None))
-        if row is None or before != written:
+            mtime_ns = None
+        cached_mtime_ns, row = self._idle_rows.get(status_file, (-1, None))
+        if row is None or cached_mtime_ns != mtime_ns:
             row = _row(self._sweep_dir, entry, glance=True)
             if row.standing in ENDED or row.standing is TrialState.planned:
-                self._resting[status] = written, row
+                self._idle_rows[status_file] = mtime_ns, row
         return row
 
 
@@ -199,9 +201,9 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
     environment = _environment(record)
     # If this is corrupted, the version of the code is unknown.
     other_code = None if environment is None else _other_code(record, environment)
-    standing = TrialState.failed if fault else _standing(record, status, entry["steps"])
-    if standing is TrialState.done and entry.get("evaluate") not in (None, _evaluated(record)):
-        standing = TrialState.interrupted  # only its evaluation is left
+    state = TrialState.failed if fault else _standing(record, status, entry["steps"])
+    if state is TrialState.done and entry.get("evaluate") not in (None, _evaluated(record)):
+        state = TrialState.interrupted  # only its evaluation is left
     signal_warnings: Sequence[str] = ()
     with warn_on_error("the search for warnings"):
         signal_warnings = trial_warnings(record, status) if status else ()
@@ -212,16 +214,16 @@ def _row(sweep_dir: Path, entry: Mapping[str, Any], glance: bool) -> TrialRow:
         axes=entry["axes"],
         trial_id=entry["trial_id"],
         path=record.path,
-        standing=standing,
+        standing=state,
         step=status.step if status else 0,
         # A custom trainer reports its steps only while it runs.
         steps=entry["steps"] or (status.steps if status else 0),
-        metrics={**(status.metrics if status else {}), **(_final(record) if standing in FINISHED else {})},
-        reason=str(fault) if fault else _reason(record, status, standing),
+        metrics={**(status.metrics if status else {}), **(_final(record) if state in FINISHED else {})},
+        reason=str(fault) if fault else _reason(record, status, state),
         started_at=status.started_at if status else None,
         updated_at=status.updated_at if status else None,
         other_code=other_code,
-        doing=doing(record.path) if standing is TrialState.running else None,
+        doing=doing(record.path) if state is TrialState.running else None,
         died=(environment or {}).get(DIED, 0),
         ended_at=status.step if status and has_more_steps(status, entry["steps"]) else None,
         warnings=(*(environment or {}).get(CODE_WARNINGS, ()), *signal_warnings, *version_warnings),
@@ -258,10 +260,10 @@ def _environment(record: TrialRecord) -> dict[str, Any] | None:
 
 
 def _standing(record: TrialRecord, status: Status | None, steps: int) -> TrialState:
-    standing = _standing_of(record, status, steps)
+    state = _standing_of(record, status, steps)
     # A trial that a user has stopped does not start again, even if its process could not write this state.
-    resumes = standing in (TrialState.planned, TrialState.interrupted, TrialState.failed)
-    return TrialState.stopped if resumes and requested_stop(record.path) is not None else standing
+    resumes = state in (TrialState.planned, TrialState.interrupted, TrialState.failed)
+    return TrialState.stopped if resumes and requested_stop(record.path) is not None else state
 
 
 def _standing_of(record: TrialRecord, status: Status | None, steps: int) -> TrialState:
@@ -274,11 +276,11 @@ def _standing_of(record: TrialRecord, status: Status | None, steps: int) -> Tria
     return TrialState(status.state.value)
 
 
-def _reason(record: TrialRecord, status: Status | None, standing: TrialState) -> str | None:
-    if standing is TrialState.stopped and (status is None or status.state is not State.stopped):
+def _reason(record: TrialRecord, status: Status | None, state: TrialState) -> str | None:
+    if state is TrialState.stopped and (status is None or status.state is not State.stopped):
         return requested_stop(record.path)
     if status is None:
-        return "the disk is full: free some space, and run the sweep again" if standing is TrialState.failed else None
+        return "the disk is full: free some space, and run the sweep again" if state is TrialState.failed else None
     return status.reason
 
 

@@ -23,24 +23,24 @@ _PLACEHOLDER = re.compile(r"{{|}}|{(\w+)(?::([^{}]*))?}")
 
 
 def named_files(config: TrialConfig, variant: str) -> dict[str, str]:
-    """The hash of each such file, by its name. Programs with an absolute path, such as Python, are left out."""
+    """Hashes each file that the command names. Programs with an absolute path, such as Python, are left out."""
     values = {**config.program.values, "seed": str(config.seed), "variant": variant}
 
-    def value_of(found: re.Match[str]) -> str:
-        if found[1] is None:
-            return found[0][0]
-        return shlex.join(texts_of(found[1], values[found[1]], found[2] or "")) if found[1] in values else "\0"
+    def fill_placeholder(match: re.Match[str]) -> str:
+        if match[1] is None:
+            return match[0][0]
+        return shlex.join(texts_of(match[1], values[match[1]], match[2] or "")) if match[1] in values else "\0"
 
-    words = read_words(_PLACEHOLDER.sub(value_of, config.program.command or ""))
+    words = read_words(_PLACEHOLDER.sub(fill_placeholder, config.program.command or ""))
     names = {part.lstrip("@") for word in words for part in (word, *re.split(r"[=,\[\]'\"\s]", word))}
-    places = {name: Path(config.program.folder, name) for name in sorted(names - set(scripts(config.program)))}
-    return hashes({name: place for name, place in places.items() if _is_input(name, place)})
+    paths = {name: Path(config.program.folder, name) for name in sorted(names - set(scripts(config.program)))}
+    return hashes({name: path for name, path in paths.items() if _is_input(name, path)})
 
 
-def _is_input(name: str, place: Path) -> bool:
-    is_program = Path(name).is_absolute() and "\0" not in name and os.access(place, os.X_OK)
+def _is_input(name: str, path: Path) -> bool:
+    is_program = Path(name).is_absolute() and "\0" not in name and os.access(path, os.X_OK)
     is_system = name.startswith(("/dev/", "/proc/", "/sys/"))
-    return not is_program and not is_system and os.path.isfile(place) and os.access(place, os.R_OK)
+    return not is_program and not is_system and os.path.isfile(path) and os.access(path, os.R_OK)
 
 
 def note_read(record: TrialRecord, files: Mapping[str, str]) -> None:
@@ -49,16 +49,16 @@ def note_read(record: TrialRecord, files: Mapping[str, str]) -> None:
     record.write_environment({**environment, PROGRAM: {**environment.get(PROGRAM, {}), NAMED: dict(files)}})
 
 
-def note_written(record: TrialRecord, before: Mapping[str, str], now: Mapping[str, str]) -> None:
+def note_written(record: TrialRecord, before: Mapping[str, str], after: Mapping[str, str]) -> None:
     """Records the named files that have changed while the command ran."""
     environment = record.environment()
     program = environment.get(PROGRAM) or {}
-    wrote = {*program.get(WROTE, ()), *(name for name in before if now.get(name) != before[name])}
-    if wrote:
-        record.write_environment({**environment, PROGRAM: {**program, WROTE: sorted(wrote)}})
+    written_names = {*program.get(WROTE, ()), *(name for name in before if after.get(name) != before[name])}
+    if written_names:
+        record.write_environment({**environment, PROGRAM: {**program, WROTE: sorted(written_names)}})
 
 
-def has_read(program: Mapping[str, Any], now: Mapping[str, str]) -> bool:
-    """Whether the files that a trial has read are as they are `now`. program: its entry `PROGRAM`."""
-    read = {name: found for name, found in program.get(NAMED, {}).items() if name not in program.get(WROTE, ())}
-    return all(now.get(name) == found for name, found in read.items())
+def has_read(program: Mapping[str, Any], current_hashes: Mapping[str, str]) -> bool:
+    """Whether the files that a trial has read still have the same hashes. `program` is from its environment.json."""
+    inputs = {name: digest for name, digest in program.get(NAMED, {}).items() if name not in program.get(WROTE, ())}
+    return all(current_hashes.get(name) == digest for name, digest in inputs.items())

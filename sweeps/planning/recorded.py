@@ -53,20 +53,25 @@ def with_recorded(spec: SweepSpec, trials: Sequence[Trial], sweep_dir: Path) -> 
     if spec.program is not None:  # releases of minrl do not change the settings of other trainers
         return [_as_begun(trial, sweep_dir) for trial in trials]
     plan = read_plan(sweep_dir)
-    began = _began(plan, sweep_dir) if plan else {}
-    if plan is None or not began:
+    recorded = _began(plan, sweep_dir) if plan else {}
+    if plan is None or not recorded:
         return list(trials)
     earlier = _composed_today(plan, spec) if _edited(plan, spec) else None
-    firsts: dict[str, Trial] = {}  # the seeds of a point differ in nothing else
+    first_trials: dict[str, Trial] = {}  # the seeds of a grid cell differ in nothing else
     for trial in trials:
-        firsts.setdefault(_point_of(trial), trial)
+        first_trials.setdefault(_point_of(trial), trial)
     resumed = {
-        point: _resumed(trial, began, earlier, _newly_named(plan, spec, trial)) for point, trial in firsts.items()
+        cell: _resumed(trial, recorded, earlier, _newly_named(plan, spec, trial))
+        for cell, trial in first_trials.items()
     }
-    others = [(each.config, firsts[point].config) for point, each in resumed.items() if each is not None]
-    if None in resumed.values() and (defaults := earlier_defaults(others)):
-        for point, trial in firsts.items():
-            resumed[point] = resumed[point] or Began(with_defaults(trial.config, defaults, _named(spec, trial)), {})
+    config_pairs = [
+        (recorded_cell.config, first_trials[cell].config)
+        for cell, recorded_cell in resumed.items()
+        if recorded_cell is not None
+    ]
+    if None in resumed.values() and (defaults := earlier_defaults(config_pairs)):
+        for cell, trial in first_trials.items():
+            resumed[cell] = resumed[cell] or Began(with_defaults(trial.config, defaults, _named(spec, trial)), {})
     return [_continued(trial, resumed[_point_of(trial)]) for trial in trials]
 
 
@@ -86,18 +91,21 @@ def _as_begun(trial: Trial, sweep_dir: Path) -> Trial:
 def _is_same(trial: Trial, record: TrialRecord) -> bool:
     environment = record.environment()
     config = trial.config
-    then = record.config()
+    recorded_config = record.config()
     program = environment.get(PROGRAM) or {}
-    if (then.trainer.stop_at, then.trainer.stop_below) != (config.trainer.stop_at, config.trainer.stop_below):
+    if (recorded_config.trainer.stop_at, recorded_config.trainer.stop_below) != (
+        config.trainer.stop_at,
+        config.trainer.stop_below,
+    ):
         return False
     if NAMED not in program:  # an earlier release, which may have taken the result of another label
         is_doubtful = "taken_from" in environment and "variant" in fields_of(config.program.command or "")
         return record.identity().trial_id == trial.former_id and not is_doubtful
-    is_alike = (
-        training_values(then.program) == training_values(config.program)
+    has_same_command = (
+        training_values(recorded_config.program) == training_values(config.program)
         and program_code(config.program).items() <= program.items()
     )
-    return is_alike and has_read(program, named_files(config, trial.identity.variant))
+    return has_same_command and has_read(program, named_files(config, trial.identity.variant))
 
 
 def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, rerun_changed: bool) -> list[Trial]:
@@ -105,36 +113,37 @@ def with_kept_bases(trials: Sequence[Trial], sweep_dir: Path, bases_dir: Path, r
 
     rerun_changed: whether trials of an earlier trainer are trained again, so that their base models do not count.
     """
-    kept: dict[str, str] = {}
+    pinned: dict[str, str] = {}
     for trial in trials:
-        if trial.base in kept or not is_trained_first(trial.config.model):
+        if trial.base in pinned or not is_trained_first(trial.config.model):
             continue
         record = TrialRecord(sweep_dir / trial.directory)
         base = kept_base(record, trial.config, bases_dir)
         if base is not None and not (rerun_changed and why_outdated(record)):
-            kept[trial.base] = base
-    return [replace(trial, base=kept.get(trial.base, trial.base)) for trial in trials]
+            pinned[trial.base] = base
+    return [replace(trial, base=pinned.get(trial.base, trial.base)) for trial in trials]
 
 
 def _resumed(
-    trial: Trial, began: Mapping[str, Began], earlier: Mapping[str, TrialConfig] | None, named: Collection[str]
+    trial: Trial, recorded: Mapping[str, Began], earlier: Mapping[str, TrialConfig] | None, new_keys: Collection[str]
 ) -> Began | None:
     """The configuration and ids to resume all seeds of `trial` with; None if there is no earlier submission."""
-    point, config = _point_of(trial), trial.config
-    if point not in began or (earlier is not None and point not in earlier):
+    cell = _point_of(trial)
+    config = trial.config
+    if cell not in recorded or (earlier is not None and cell not in earlier):
         return None
-    first = began[point]
-    now = with_changes(first.config, config if earlier is None else earlier[point], config, named)
-    return Began(now, first.ids if same_experiment(_at(first.config, now), now) else {})
+    original = recorded[cell]
+    updated = with_changes(original.config, config if earlier is None else earlier[cell], config, new_keys)
+    return Began(updated, original.ids if same_experiment(_at(original.config, updated), updated) else {})
 
 
-def _continued(trial: Trial, point: Began | None) -> Trial:
-    if point is None:
+def _continued(trial: Trial, cell: Began | None) -> Trial:
+    if cell is None:
         return trial
-    config = _at(point.config, trial.config)
+    config = _at(cell.config, trial.config)
     ids = ids_of(config)
-    known = point.ids.get(trial.identity.seed)
-    return Trial(replace(trial.identity, trial_id=known or ids.trial), config, ids.base, forks=trial.forks)
+    recorded_id = cell.ids.get(trial.identity.seed)
+    return Trial(replace(trial.identity, trial_id=recorded_id or ids.trial), config, ids.base, forks=trial.forks)
 
 
 def _at(recorded: TrialConfig, config: TrialConfig) -> TrialConfig:
@@ -147,17 +156,19 @@ def _began(plan: Mapping[str, Any], sweep_dir: Path) -> dict[str, Began]:
     entries: dict[str, list[Mapping[str, Any]]] = {}
     for entry in plan["trials"]:
         entries.setdefault(_point(entry["variant"], entry["axes"]), []).append(entry)
-    found = {}
-    for point, planned in entries.items():
+    cells = {}
+    for cell, planned in entries.items():
         record = next(filter(_readable, (TrialRecord(sweep_dir / entry["directory"]) for entry in planned)), None)
         if record is not None:
             settings = plan.get("settings", {})
-            same = _same_contents(record, point in settings.get("ids", {})) or _same_as_planned(settings, point)
-            ids = {entry["seed"]: entry["trial_id"] for entry in planned} if same else {}
-            found[point] = Began(record.config(), ids)
-        elif point in plan.get("settings", {}).get("points", {}):
-            found[point] = Began(from_dict(_of_plan(plan["settings"], point)), {})
-    return found
+            has_same_inputs = _same_contents(record, cell in settings.get("ids", {})) or _same_as_planned(
+                settings, cell
+            )
+            ids = {entry["seed"]: entry["trial_id"] for entry in planned} if has_same_inputs else {}
+            cells[cell] = Began(record.config(), ids)
+        elif cell in plan.get("settings", {}).get("points", {}):
+            cells[cell] = Began(from_dict(_of_plan(plan["settings"], cell)), {})
+    return cells
 
 
 def _named(spec: SweepSpec, trial: Trial) -> set[str]:
@@ -168,8 +179,10 @@ def _named(spec: SweepSpec, trial: Trial) -> set[str]:
 def _newly_named(plan: Mapping[str, Any], spec: SweepSpec, trial: Trial) -> set[str]:
     """The settings and sections that the file has come to name for `trial`, perhaps with today's default."""
     variant = trial.identity.variant
-    before = {*plan["overrides"], *plan["variants"].get(variant, ())}
-    return {key_of(given) for given in (*spec.overrides, *spec.variants[variant]) if given not in before}
+    earlier_overrides = {*plan["overrides"], *plan["variants"].get(variant, ())}
+    return {
+        key_of(override) for override in (*spec.overrides, *spec.variants[variant]) if override not in earlier_overrides
+    }
 
 
 def _readable(record: TrialRecord) -> bool:
@@ -197,14 +210,14 @@ def _same_contents(record: TrialRecord, has_planned_id: bool) -> bool:
         return True
 
 
-def _same_as_planned(settings: Mapping[str, Any], point: str) -> bool:
+def _same_as_planned(settings: Mapping[str, Any], cell: str) -> bool:
     """Whether the data, the model and the task's code have not changed since the last submission.
 
     A trial's own id does not show this if the trial has taken it over from an earlier attempt.
     """
-    planned = settings.get("ids", {}).get(point)
+    planned = settings.get("ids", {}).get(cell)
     try:
-        ids = None if planned is None else ids_of(from_dict(_of_plan(settings, point)))
+        ids = None if planned is None else ids_of(from_dict(_of_plan(settings, cell)))
         return ids is not None and planned in (ids.trial, ids.plain)
     except ConfigError:  # the data or model of that submission is gone
         return False
@@ -212,8 +225,8 @@ def _same_as_planned(settings: Mapping[str, Any], point: str) -> bool:
 
 def _edited(plan: Mapping[str, Any], spec: SweepSpec) -> bool:
     """Whether the sweep file's settings differ from those of the last submission."""
-    now = {"scale": spec.scale, "overrides": spec.overrides, "variants": spec.variants, "axes": spec.axes}
-    return any(json.dumps(plan.get(key)) != json.dumps(value) for key, value in now.items())
+    current = {"scale": spec.scale, "overrides": spec.overrides, "variants": spec.variants, "axes": spec.axes}
+    return any(json.dumps(plan.get(key)) != json.dumps(value) for key, value in current.items())
 
 
 def _composed_today(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, TrialConfig]:
@@ -221,14 +234,14 @@ def _composed_today(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, Trial
 
     Empty if the file is no longer valid.
     """
-    texts = {
+    planned_fields = {
         "scale": plan["scale"],
         "overrides": tuple(plan["overrides"]),
-        "variants": {label: tuple(given) for label, given in plan["variants"].items()},
+        "variants": {label: tuple(overrides) for label, overrides in plan["variants"].items()},
         "axes": {key: tuple(values) for key, values in plan["axes"].items()},
     }
     try:
-        trials = expand(replace(spec, **texts), [plan["seeds"][0]], missing=[])
+        trials = expand(replace(spec, **planned_fields), [plan["seeds"][0]], missing=[])
     except ConfigError:
         return {}
     return {_point_of(trial): trial.config for trial in trials}
@@ -237,18 +250,19 @@ def _composed_today(plan: Mapping[str, Any], spec: SweepSpec) -> dict[str, Trial
 def settings_of(trials: Sequence[Trial]) -> dict[str, Any]:
     """The trials' settings for the plan: one complete configuration, and the differing sections of the others."""
     common = to_dict(trials[0].config)
-    points, ids = {}, {}
+    cells = {}
+    ids = {}
     for trial in trials:
-        point = _point_of(trial)
-        if point not in points:
+        cell = _point_of(trial)
+        if cell not in cells:
             content = to_dict(trial.config)
-            points[point] = {name: section for name, section in content.items() if section != common[name]}
-            ids[point] = trial_id(trial.config)
-    return {"common": common, "points": points, "ids": ids}
+            cells[cell] = {name: section for name, section in content.items() if section != common[name]}
+            ids[cell] = trial_id(trial.config)
+    return {"common": common, "points": cells, "ids": ids}
 
 
-def _of_plan(settings: Mapping[str, Any], point: str) -> dict[str, Any]:
-    return {**settings["common"], **settings["points"][point]}
+def _of_plan(settings: Mapping[str, Any], cell: str) -> dict[str, Any]:
+    return {**settings["common"], **settings["points"][cell]}
 
 
 def _point_of(trial: Trial) -> str:

@@ -22,25 +22,25 @@ def fit_seeds_to_budget(spec: SweepSpec, gpu_hours: float) -> SweepSpec:
         raise ConfigError(f"--gpu-hours must be a number above 0, not {gpu_hours:g}")
     if spec.program is not None:
         raise ConfigError(f"--gpu-hours: {spec.name} runs a custom trainer, whose time is unknown. Use --seeds")
-    one, two = (forecast_totals(expand(_with_seeds(spec, count), missing=[])) for count in (1, 2))
-    if one.seconds is None:
+    one_seed, two_seeds = (forecast_totals(expand(_with_seeds(spec, num_seeds), missing=[])) for num_seeds in (1, 2))
+    if one_seed.seconds is None:
         raise ConfigError(
             f"--gpu-hours: scale {spec.scale} has no GPU of known speed. Add --scale paper_small, or use --seeds"
         )
-    if gpu_hours < one.gpu_hours:
+    if gpu_hours < one_seed.gpu_hours:
         raise ConfigError(
-            f"--gpu-hours {gpu_hours:g} is too little: one seed takes about {one.gpu_hours:,.1f}. "
+            f"--gpu-hours {gpu_hours:g} is too little: one seed takes about {one_seed.gpu_hours:,.1f}. "
             "Raise it, choose fewer --variants, or lower trainer.steps"
         )
     # The first seed costs more, because it also evaluates the base model.
-    count = 1 + math.floor((gpu_hours - one.gpu_hours) / (two.gpu_hours - one.gpu_hours))
-    if count > MAX_SEEDS:
+    num_seeds = 1 + math.floor((gpu_hours - one_seed.gpu_hours) / (two_seeds.gpu_hours - one_seed.gpu_hours))
+    if num_seeds > MAX_SEEDS:
         raise ConfigError(
             f"--gpu-hours {gpu_hours:g} gives more than {MAX_SEEDS} seeds. Raise trainer.steps, or use --seeds"
         )
-    return _with_seeds(spec, count)
+    return _with_seeds(spec, num_seeds)
 
 
-def _with_seeds(spec: SweepSpec, count: int) -> SweepSpec:
+def _with_seeds(spec: SweepSpec, num_seeds: int) -> SweepSpec:
     first = min(spec.seeds)
-    return replace(spec, seeds=tuple(range(first, first + count)))
+    return replace(spec, seeds=tuple(range(first, first + num_seeds)))

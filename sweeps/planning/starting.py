@@ -61,11 +61,11 @@ def start_sweep(
         trials = expand(spec, missing=[])
     except ConfigError as error:
         raise ConfigError(str(error).replace(spec.source, f"{name} at scale {spec.scale}")) from error
-    written = write_new(file, commented_text(original, spec, notes), original)
+    written_files = write_new(file, commented_text(original, spec, notes), original)
     counts = (
         f"{plural(len(spec.variants), 'variant')}, {plural(len(spec.seeds), 'seed')}, {plural(len(trials), 'trial')}"
     )
-    console.print(f"wrote {', '.join(map(str, written))}: {counts}", soft_wrap=True)
+    console.print(f"wrote {', '.join(map(str, written_files))}: {counts}", soft_wrap=True)
     for note in notes:
         warn(note, console)
     with warn_on_error("the cost estimate"):
@@ -88,7 +88,7 @@ def _print_power(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> 
 
 
 def _print_claims(sweep: str, built_in: str, console: Console) -> None:
-    """`minrl claims` finds a sweep's own claims by its name. Under another name, it needs an option."""
+    """Prints the `minrl claims` command. A renamed sweep needs an option to find the built-in sweep's claims."""
     from minrl.analysis.claims.claims_file import claims_option, of_sweeps  # as in `_print_power`
 
     if built_in in of_sweeps():
@@ -117,7 +117,8 @@ def _print_cost(spec: SweepSpec, trials: Sequence[Trial], console: Console) -> N
 
 
 def _print_next(spec: SweepSpec, trials: Sequence[Trial], file: Path, console: Console) -> None:
-    quoted, commands = shlex.quote(str(file)), []
+    quoted = shlex.quote(str(file))
+    commands = []
     if spec.program is None:
         if any(needed_sets(trial.config.task) for trial in trials):
             commands.append(f"minrl data prepare {quoted}")

@@ -80,35 +80,37 @@ def expand(
 ) -> list[Trial]:
     """All trials of a sweep, for the seeds of its file or for `seeds`.
 
-    missing: if given, missing models and data sets are added to this list instead of raising an error.
+    missing: if given, missing models and datasets are added to this list instead of raising an error.
     runs_dir: may contain copies of models that earlier releases installed.
 
     Raises `ConfigError` with the variant's name for an invalid configuration, and if two variants are the same trial.
     """
-    wanted = spec.seeds if seeds is None else tuple(seeds)
-    if spec.tuned is not None and (used := set(wanted) & set(spec.tuned.seeds)):
-        raise ConfigError(f"{spec.source}: seed {min(used)} has chosen the settings of this sweep: use other seeds")
-    number = len(wanted) * len(spec.variants) * math.prod(map(len, spec.axes.values()))
-    if number > MOST_TRIALS:
+    trial_seeds = spec.seeds if seeds is None else tuple(seeds)
+    if spec.tuned is not None and (tuning_seeds := set(trial_seeds) & set(spec.tuned.seeds)):
         raise ConfigError(
-            f"{spec.source}: these are {number:,} trials, and a sweep has {MOST_TRIALS:,} at most: split it"
+            f"{spec.source}: seed {min(tuning_seeds)} has chosen the settings of this sweep: use other seeds"
         )
-    points = _with_trunks(spec, _collect_distinct(spec, _points(spec, wanted, missing, runs_dir)))
-    trials = [_trial(spec, point, seed) for seed in wanted for point in points]
+    num_trials = len(trial_seeds) * len(spec.variants) * math.prod(map(len, spec.axes.values()))
+    if num_trials > MOST_TRIALS:
+        raise ConfigError(
+            f"{spec.source}: these are {num_trials:,} trials, and a sweep has {MOST_TRIALS:,} at most: split it"
+        )
+    cells = _with_trunks(spec, _collect_distinct(spec, _points(spec, trial_seeds, missing, runs_dir)))
+    trials = [_trial(spec, cell, seed) for seed in trial_seeds for cell in cells]
     _reject_equal_trials(spec, trials)
     return trials
 
 
-def _collect_distinct(spec: SweepSpec, points: Iterable[_Point]) -> list[_Point]:
+def _collect_distinct(spec: SweepSpec, cells: Iterable[_Point]) -> list[_Point]:
     """Rejects repeated settings at once, because composing and hashing all other variants can take many seconds."""
     collected = []
     by_settings: dict[str, _Point] = {}
-    for point in points:
-        seed, config = next(iter(point.configs.items()))
-        first = by_settings.setdefault(repr(config), point)
-        if first is not point and not references(config):  # with a trunk or teacher, it has no id yet
-            _reject_equal_trials(spec, [_trial(spec, first, seed), _trial(spec, point, seed)])
-        collected.append(point)
+    for cell in cells:
+        seed, config = next(iter(cell.configs.items()))
+        first = by_settings.setdefault(repr(config), cell)
+        if first is not cell and not references(config):  # with a trunk or teacher, it has no id yet
+            _reject_equal_trials(spec, [_trial(spec, first, seed), _trial(spec, cell, seed)])
+        collected.append(cell)
     return collected
 
 
@@ -117,8 +119,8 @@ def _reject_equal_trials(spec: SweepSpec, trials: Iterable[Trial]) -> None:
     for trial in trials:
         first = seen.setdefault(trial.identity.trial_id, trial)
         if first is not trial:
-            spelling = first.config.program.values != trial.config.program.values
-            advice = "write their numbers in quotes" if spelling else "change what it overrides"
+            differs_in_spelling = first.config.program.values != trial.config.program.values
+            advice = "write their numbers in quotes" if differs_in_spelling else "change what it overrides"
             raise ConfigError(
                 f"{spec.source}: {first.identity.run_name} and {trial.identity.run_name} are the same trial "
                 f"(equal configurations): remove one, or {advice}"
@@ -130,10 +132,10 @@ def tasks_of(spec: SweepSpec) -> list[TaskConfig]:
     tasks: list[TaskConfig] = []
     for variant, overrides in spec.variants.items():
         for values in itertools.product(*spec.axes.values()):
-            at = [as_override(key, value) for key, value in zip(spec.axes, values, strict=True)]
+            axis_overrides = [as_override(key, value) for key, value in zip(spec.axes, values, strict=True)]
             try:
                 task = compose(
-                    [f"scale={spec.scale}", *spec.overrides, *overrides, *at, *_resource_settings(spec)]
+                    [f"scale={spec.scale}", *spec.overrides, *overrides, *axis_overrides, *_resource_settings(spec)]
                 ).task
                 check_code(task, spec.allowed_code, spec.folder)
             except ConfigError as error:
@@ -149,8 +151,8 @@ def _resource_settings(spec: SweepSpec) -> list[str]:
 
 def first_wanted(spec: SweepSpec, trials: Iterable[Trial]) -> list[Trial]:
     """Sorts trials of the variants in `priority` first, in this order. The order of the others does not change."""
-    places = {variant: place for place, variant in enumerate(spec.priority)}
-    return sorted(trials, key=lambda trial: places.get(trial.identity.variant, len(places)))
+    priorities = {variant: index for index, variant in enumerate(spec.priority)}
+    return sorted(trials, key=lambda trial: priorities.get(trial.identity.variant, len(priorities)))
 
 
 def _points(
@@ -165,66 +167,69 @@ def _points(
         yield from _external_points(spec, spec.program, settings, seeds, runs_dir)
         return
     settings += spec.stop.settings
-    before = checks(runs_dir)  # of models, packages and tasks
-    precompose(item.removeprefix("algorithm=") for overrides in spec.variants.values() for item in overrides)
+    trial_checks = checks(runs_dir)  # of models, packages and tasks
+    precompose(override.removeprefix("algorithm=") for overrides in spec.variants.values() for override in overrides)
     for variant, overrides in spec.variants.items():
         for values in itertools.product(*spec.axes.values()):
             axes = dict(zip(spec.axes, values, strict=True))
             try:
-                at = [as_override(key, value) for key, value in axes.items()]
-                configs = compose_seeds([*common, *overrides, *at, *settings], seeds)
+                axis_overrides = [as_override(key, value) for key, value in axes.items()]
+                configs = compose_seeds([*common, *overrides, *axis_overrides, *settings], seeds)
                 config = configs[seeds[0]]  # seeds differ in nothing that is checked
                 refuse_unread(list(spec.axes), unread_in(config))  # an axis that nothing reads would change nothing
                 _tell_missing(partial(check_code, config.task, spec.allowed_code, spec.folder), missing)
                 check_algorithm_code(config, spec.allowed_code, spec.folder)
-                for check in before:
+                for check in trial_checks:
                     _tell_missing(partial(check, config), missing)
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
             yield _Point(variant, axes, configs)
 
 
-def _with_trunks(spec: SweepSpec, points: list[_Point]) -> list[_Point]:
-    """Gives ``VARIANT@STEP`` its meaning: that variant at the same seed and the same values of the axes.
+def _with_trunks(spec: SweepSpec, cells: list[_Point]) -> list[_Point]:
+    """Resolves ``VARIANT@STEP`` to that variant at the same seed and the same values of the axes.
 
     While a sweep is tuned, it means that variant at its `held` values.
     """
-    if not any(references(config) for point in points for config in point.configs.values()):
-        return points
-    by_place = {(point.variant, repr(point.axes)): point for point in points}
-    steps: dict[tuple[str, str], set[int]] = defaultdict(set)
+    if not any(references(config) for cell in cells for config in cell.configs.values()):
+        return cells
+    cells_by_key = {(cell.variant, repr(cell.axes)): cell for cell in cells}
+    fork_steps: dict[tuple[str, str], set[int]] = defaultdict(set)
 
-    def place_of(label: str, point: _Point) -> tuple[str, str]:
-        config = next(iter(point.configs.values()))
+    def find_trunk_key(label: str, cell: _Point) -> tuple[str, str]:
+        config = next(iter(cell.configs.values()))
         held = spec.held.get(label, {})
-        inherited = inherited_axes(config, label, point.axes)
+        inherited = inherited_axes(config, label, cell.axes)
         fixed = {key: value for key, value in held.items() if key not in inherited and value in spec.axes.get(key, ())}
-        return label, repr({**point.axes, **fixed})
+        return label, repr({**cell.axes, **fixed})
 
-    def complete(point: _Point, seed: int, waiting: tuple[str, ...] = ()) -> TrialConfig:
-        def config_of(label: str) -> TrialConfig:
+    def resolve_config(cell: _Point, seed: int, dependents: tuple[str, ...] = ()) -> TrialConfig:
+        def resolve_trunk(label: str) -> TrialConfig:
             if label not in spec.variants:
                 raise ConfigError(f"there is no variant {label!r}{nearest(label, list(spec.variants))} to start from")
-            if label in (*waiting, point.variant):
+            if label in (*dependents, cell.variant):
                 raise ConfigError(f"{label} would need itself: name a variant that does not depend on it")
-            return complete(by_place[place_of(label, point)], seed, (*waiting, point.variant))
+            return resolve_config(cells_by_key[find_trunk_key(label, cell)], seed, (*dependents, cell.variant))
 
-        for label, step in references(point.configs[seed]).values():
-            steps[place_of(label, point)].add(step)
-        return with_trunks(point.configs[seed], config_of)
+        for label, step in references(cell.configs[seed]).values():
+            fork_steps[find_trunk_key(label, cell)].add(step)
+        return with_trunks(cell.configs[seed], resolve_trunk)
 
-    def completed(point: _Point) -> _Point:
+    def resolve_cell(cell: _Point) -> _Point:
         try:
-            return replace(point, configs={seed: complete(point, seed) for seed in point.configs})
+            return replace(cell, configs={seed: resolve_config(cell, seed) for seed in cell.configs})
         except ConfigError as error:
-            raise ConfigError(f"{spec.source}: variant {point.variant}: {error}") from error
+            raise ConfigError(f"{spec.source}: variant {cell.variant}: {error}") from error
 
-    def with_forks(point: _Point) -> _Point:
-        by_label = {at[0]: tuple(sorted(stops)) for at, stops in steps.items() if at == place_of(at[0], point)}
-        own = tuple(sorted(steps.get((point.variant, repr(point.axes)), ())))
-        return replace(point, forks=Forks(own, tuple(by_label.items())))
+    def with_forks(cell: _Point) -> _Point:
+        by_label = {
+            key[0]: tuple(sorted(stops)) for key, stops in fork_steps.items() if key == find_trunk_key(key[0], cell)
+        }
+        cell_steps = tuple(sorted(fork_steps.get((cell.variant, repr(cell.axes)), ())))
+        return replace(cell, forks=Forks(cell_steps, tuple(by_label.items())))
 
-    return list(map(with_forks, list(map(completed, points))))
+    resolved = [resolve_cell(cell) for cell in cells]  # this fills in the steps that `with_forks` reads
+    return [with_forks(cell) for cell in resolved]
 
 
 def inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list[str]:
@@ -236,21 +241,25 @@ def inherited_axes(config: TrialConfig, label: str, axes: Iterable[str]) -> list
 
 
 def _external_points(
-    spec: SweepSpec, program: ProgramConfig, reserved: Sequence[str], seeds: Sequence[int], runs_dir: Path | None
+    spec: SweepSpec, program: ProgramConfig, resources: Sequence[str], seeds: Sequence[int], runs_dir: Path | None
 ) -> Iterator[_Point]:
     """`_points` for a sweep with a custom trainer."""
     folder = runs_dir.resolve() if runs_dir else Path("runs")
-    for variant, own in spec.variants.items():
+    for variant, overrides in spec.variants.items():
         for values in itertools.product(*map(external.axis, spec.axes.values())):
-            at = dict(zip(spec.axes, values, strict=True))
-            settings = [*spec.overrides, *own, *(setting(key, passed) for key, (passed, _) in at.items())]
+            axis_values = dict(zip(spec.axes, values, strict=True))
+            settings = [
+                *spec.overrides,
+                *overrides,
+                *(setting(key, passed) for key, (passed, _) in axis_values.items()),
+            ]
             try:
-                configs = external.configs(program, settings, {}, reserved, seeds, spec.stop)
+                configs = external.configs(program, settings, {}, resources, seeds, spec.stop)
                 for command in (program.command, program.resume, program.evaluate):
                     external.text_of(command, configs[seeds[0]], variant, folder)  # rejects what cannot be passed
             except ConfigError as error:
                 raise ConfigError(f"{spec.source}: variant {variant}: {error}") from error
-            yield _Point(variant, {key: recorded for key, (_, recorded) in at.items()}, configs, settings)
+            yield _Point(variant, {key: recorded for key, (_, recorded) in axis_values.items()}, configs, settings)
 
 
 def _tell_missing(check: Callable[[], None], missing: list[str] | None) -> None:
@@ -263,19 +272,20 @@ def _tell_missing(check: Callable[[], None], missing: list[str] | None) -> None:
             missing.append(str(error))
 
 
-def _trial(spec: SweepSpec, point: _Point, seed: int) -> Trial:
+def _trial(spec: SweepSpec, cell: _Point, seed: int) -> Trial:
     """A trial, with the axes' values taken from its configuration, where they have the types of the schema."""
-    config = point.configs[seed]
+    config = cell.configs[seed]
     settings = flatten(config)
-    axes = {key: settings.get(key, value) for key, value in point.axes.items()}
+    axes = {key: settings.get(key, value) for key, value in cell.axes.items()}
     if spec.program is None:
-        ids, former = ids_of(config), None
+        ids = ids_of(config)
+        former_id = None
     else:
-        plain = external.identified(config, point.settings)
-        ids = ids_of(external.with_inputs(plain, point.variant, named_files(config, point.variant)))
-        former = ids_of(plain).trial
+        id_config = external.identified(config, cell.settings)
+        ids = ids_of(external.with_inputs(id_config, cell.variant, named_files(config, cell.variant)))
+        former_id = ids_of(id_config).trial
     return Trial(
-        TrialIdentity(spec.name, point.variant, config.seed, ids.trial, axes), config, ids.base, former, point.forks
+        TrialIdentity(spec.name, cell.variant, config.seed, ids.trial, axes), config, ids.base, former_id, cell.forks
     )
 
 
@@ -288,7 +298,7 @@ def as_override(key: str, value: Scalar) -> str:
     """An axis value as an override. Text is quoted, so that "4" does not become a number, except names of presets."""
     if not isinstance(value, str) or key in GROUPS:
         return f"{key}={written(value)}"
-    escaped = re.sub(r"(\\*)('|$)", lambda found: found[1] * 2 + ("\\'" if found[2] else ""), value)
+    escaped = re.sub(r"(\\*)('|$)", lambda match: match[1] * 2 + ("\\'" if match[2] else ""), value)
     return f"{key}='{escaped}'"
 
 
@@ -302,19 +312,19 @@ def differences(trials: Sequence[Trial]) -> dict[str, dict[str, str]]:
     }
     names = sorted({key for row in rows.values() for key in row} - {TRUNKS})
     differing = [key for key in names if len({repr(row.get(key)) for row in rows.values()}) > 1]
-    text = written if trials[0].config.program.command is None else str  # a command gets its values as text
-    return {label: {key: text(row.get(key)) for key in differing} for label, row in rows.items()}
+    format_setting = written if trials[0].config.program.command is None else str  # a command gets its values as text
+    return {label: {key: format_setting(row.get(key)) for key in differing} for label, row in rows.items()}
 
 
 def of_what(trials: Sequence[Trial]) -> str:
     """Describes the models, tasks and held-out problems of the trials. Slow: it creates or reads the problems."""
     first_seed = trials[0].identity.seed
-    found: dict[str, Names] = {}
+    names_by_setup: dict[str, Names] = {}
     for config in (trial.config for trial in trials if trial.identity.seed == first_seed):
-        kind = repr((config.model, config.task, config.evaluation))
-        if kind not in found:
-            found[kind] = names_before(config)
-    return description_of(found.values())
+        setup = repr((config.model, config.task, config.evaluation))
+        if setup not in names_by_setup:
+            names_by_setup[setup] = names_before(config)
+    return description_of(names_by_setup.values())
 
 
 # --- plan.json ------------------------------------------------------------------------------------------------------
@@ -328,7 +338,9 @@ def describe(spec: SweepSpec, trials: Sequence[Trial], code_hash: str) -> dict[s
         "about": spec.about,
         "scale": spec.scale,
         "overrides": list(spec.overrides),
-        "variants": {label: external.keys_in_config(spec.program, given) for label, given in spec.variants.items()},
+        "variants": {
+            label: external.keys_in_config(spec.program, overrides) for label, overrides in spec.variants.items()
+        },
         "axes": {key: list(values) for key, values in spec.axes.items()},
         "seeds": list(dict.fromkeys(trial.identity.seed for trial in trials)),
         "added_seeds": sorted({trial.identity.seed for trial in trials} - set(spec.seeds)),
@@ -353,19 +365,17 @@ def entries(trials: Iterable[Trial]) -> list[dict[str, Any]]:
 
 def _entry(trial: Trial) -> dict[str, Any]:
     identity = trial.identity
-    return {
+    entry: dict[str, Any] = {
         "variant": identity.variant,
         "seed": identity.seed,
         "axes": dict(identity.axes),
         "trial_id": identity.trial_id,
         "directory": trial.directory,
         "steps": trial.config.trainer.steps,
-        **(
-            {"evaluate": external.evaluation_id(trial.config, identity.variant)}
-            if trial.config.program.evaluate
-            else {}
-        ),
     }
+    if trial.config.program.evaluate:
+        entry["evaluate"] = external.evaluation_id(trial.config, identity.variant)
+    return entry
 
 
 def all_seeds(spec: SweepSpec, sweep_dir: Path, added: Sequence[int]) -> tuple[int, ...]:

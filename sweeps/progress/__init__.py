@@ -1,1 +1,1 @@
-"""Shows where the trials of a sweep stand, and how long they take."""
+"""Shows the states of a sweep's trials, and the remaining time."""

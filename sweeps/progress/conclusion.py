@@ -30,7 +30,7 @@ from minrl.trainer.records.tracking.store import Tracking
 SEEDS = 5  # enough to show a large difference
 
 
-def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], of: str, tracking: Tracking | None) -> None:
+def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], description: str, tracking: Tracking | None) -> None:
     """Sends missing results to MLflow, and ends the sweep's run there with a summary."""
     if tracking is None or tracking.parent_run_id is None:
         return
@@ -38,18 +38,18 @@ def end_run(rows: Sequence[TrialRow], trials: Sequence[Trial], of: str, tracking
     mirror_sweep(tracking, sweep, (TrialRecord(row.path) for row in rows))
     summary = None
     with warn_on_error("the summary for MLflow"):
-        summary = results(rows, sweep, of, differences(trials))
+        summary = results(rows, sweep, description, differences(trials))
     finish_parent(tracking.uri, tracking.parent_run_id, {row.path.name: final_state(row) for row in rows}, summary)
 
 
 def print_end(
     rows: Sequence[TrialRow],
-    of: str,
+    description: str,
     stop: StopRequest,
     runs_dir: Path,
     uri: str | None,
     console: Console,
-    given: str,
+    sweep_argument: str,
     outcome: Outcome | None,
     test: str | None = None,
 ) -> None:
@@ -61,27 +61,27 @@ def print_end(
     console.print(f"{sweep}: {count_states(rows)}", style="bold")
     with warn_on_error("the table of results"):
         final = (row.metrics.get(keys.final(keys.VAL_ALL, keys.PROBLEMS)) for row in rows)
-        console.print(with_final(of, final), style="dim", soft_wrap=True)
+        console.print(with_final(description, final), style="dim", soft_wrap=True)
         console.print(summary_table(rows, outcome))
     print_details(rows, console)
     if outcome is not None:
         print_finding(outcome, console)
-    failed = any(row.standing is TrialState.failed for row in rows)
-    left = sum(row.standing not in FINISHED for row in rows)
+    has_failed = any(row.standing is TrialState.failed for row in rows)
+    num_left = sum(row.standing not in FINISHED for row in rows)
     if stop.exit_code is not None:
-        console.print(f"stopped with {left} of {len(rows)} trials left: run the same command again to resume")
-    elif stop.over_budget and left:
+        console.print(f"stopped with {num_left} of {len(rows)} trials left: run the same command again to resume")
+    elif stop.over_budget and num_left:
         console.print(
-            f"the budget is used up with {left} of {len(rows)} trials left: run the same command again to resume"
+            f"the budget is used up with {num_left} of {len(rows)} trials left: run the same command again to resume"
         )
-    elif failed:
+    elif has_failed:
         console.print("next: read the logs, then run the same command again for the failed trials")
-    elif left:
-        console.print(f"{left} of {len(rows)} trials left: run the same command again to resume")
+    elif num_left:
+        console.print(f"{num_left} of {len(rows)} trials left: run the same command again to resume")
     elif test is not None:
         print_next([(test, "the verdicts")], runs_dir, uri, console)
     elif not TrialRecord(rows[0].path).config().evaluation.tuning:  # `minrl tune` prints its own next step
-        print_next(next_steps(rows, given, uri is not None, outcome), runs_dir, uri, console)
+        print_next(next_steps(rows, sweep_argument, uri is not None, outcome), runs_dir, uri, console)
 
 
 def print_finding(outcome: Outcome, console: Console) -> None:
@@ -102,42 +102,47 @@ def final_state(row: TrialRow) -> State:
     return State(row.standing.value) if row.standing in (*FINISHED, TrialState.failed) else State.interrupted
 
 
-def more_seeds(seeds: Collection[int], given: str) -> str | None:
-    """The arguments of minrl that add seeds to the sweep `given` until it has `SEEDS`. None if it has enough."""
-    there = set(seeds)
-    first, last = max(there) + 1, max(there) + SEEDS - len(there)
+def more_seeds(seeds: Collection[int], sweep_argument: str) -> str | None:
+    """The arguments of minrl that add seeds up to `RECOMMENDED_SEEDS`. None if the sweep has enough."""
+    existing = set(seeds)
+    first = max(existing) + 1
+    last = max(existing) + SEEDS - len(existing)
     if last < first:
         return None
-    return f"sweep {shlex.quote(given)} --add-seeds {first if first == last else f'{first}-{last}'}"
+    return f"sweep {shlex.quote(sweep_argument)} --add-seeds {first if first == last else f'{first}-{last}'}"
 
 
 def next_steps(
-    rows: Sequence[TrialRow], given: str, tracked: bool, outcome: Outcome | None
+    rows: Sequence[TrialRow], sweep_argument: str, tracked: bool, outcome: Outcome | None
 ) -> Iterator[tuple[str, str]]:
     """Arguments of minrl, with a description of each. tracked: whether MLflow has the results."""
     from minrl.analysis.claims.claims_file import of_sweeps  # only here, because pandas is slow to import
 
     sweep = rows[0].path.parent.name
-    if outcome is not None and not outcome.is_tested and (more := more_seeds([row.seed for row in rows], given)):
-        yield more, "to test the difference"
+    if (
+        outcome is not None
+        and not outcome.is_tested
+        and (add_seeds := more_seeds([row.seed for row in rows], sweep_argument))
+    ):
+        yield add_seeds, "to test the difference"
     if sweep in of_sweeps():
         yield f"claims {sweep}", "the planned tests"
     yield f"report {sweep}", "result, curves and responses"
     yield f"figures {sweep}", "figures as files"
     if len({row.variant for row in rows}) > 1:
-        against = "" if outcome is None else f" --against {shlex.quote(outcome.against)}"
-        yield f"compare {sweep}{against} --details", "all metrics, with the methods"
+        baseline_option = "" if outcome is None else f" --against {shlex.quote(outcome.against)}"
+        yield f"compare {sweep}{baseline_option} --details", "all metrics, with the methods"
     if not tracked:
         yield f"sync {sweep}", "only to browse the results in MLflow"
 
 
 def print_next(steps: Iterable[tuple[str, str]], runs_dir: Path, uri: str | None, console: Console) -> None:
     """Prints each command on one line, so that it can be copied."""
-    commands = {command(arguments, runs_dir, uri): what for arguments, what in steps}
+    commands = {command(arguments, runs_dir, uri): purpose for arguments, purpose in steps}
     width = max(map(len, commands))
     console.print("next:")
-    for text, what in commands.items():
-        console.print(Text.assemble("  ", (text.ljust(width), "bold"), (f"  # {what}", "dim")), soft_wrap=True)
+    for text, purpose in commands.items():
+        console.print(Text.assemble("  ", (text.ljust(width), "bold"), (f"  # {purpose}", "dim")), soft_wrap=True)
 
 
 # --- results ----------------------------------------------------------------------------------------------------------
@@ -155,20 +160,26 @@ _ROOM = 3000  # characters for each of two lists, because MLflow cuts descriptio
 _MARKUP = re.compile(r"([\\`*_{}\[\]()#+.!~=|:-])")
 
 
-def results(rows: Sequence[TrialRow], sweep: str, of: str, differing: Mapping[str, Mapping[str, str]]) -> Results:
+def results(
+    rows: Sequence[TrialRow], sweep: str, description: str, differing: Mapping[str, Mapping[str, str]]
+) -> Results:
     """The results of trials that have ended.
 
-    differing: from `sweeps.planning.trials.differences`. of: a description of their models and tasks.
+    differing: from `sweeps.planning.trials.differences`.
+    description: names the trials' models and tasks.
     """
     late = late_means(rows)
     means = {
-        keys.late(key, point): statistics.fmean(values)
-        for point, metrics in late.items()
+        keys.late(key, label): statistics.fmean(values)
+        for label, metrics in late.items()
         for key, values in metrics.items()
     }
-    ended = sum(row.standing in FINISHED for row in rows)
-    go_on = "" if ended == len(rows) else " Run the same `minrl sweep` again to continue the others."
-    parts = [plain(of), f"{ended} of {len(rows)} trials have ended ({count_states(rows)}).{go_on}"]
+    num_finished = sum(row.standing in FINISHED for row in rows)
+    resume_hint = "" if num_finished == len(rows) else " Run the same `minrl sweep` again to continue the others."
+    parts = [
+        plain(description),
+        f"{num_finished} of {len(rows)} trials have ended ({count_states(rows)}).{resume_hint}",
+    ]
     if means:
         parts += ["Means over the last quarter of the steps:", "\n".join(_table(late, not_done(rows)))]
     parts += [
@@ -187,28 +198,28 @@ def plain(text: str) -> str:
 def _table(late: Late, marks: Mapping[str, str]) -> list[str]:
     logged = {key: None for metrics in late.values() for key in metrics}
     headings = [HEADINGS.get(key, f"held-out accuracy, average@{key.removeprefix(HELD_OUT)}") for key in logged]
-    rows = [_row(point, metrics, list(logged), marks.get(point)) for point, metrics in late.items()]
+    rows = [_row(label, metrics, list(logged), marks.get(label)) for label, metrics in late.items()]
     head, rule, *lines = TextTable(["variant", "seeds", *headings], rows, "lr").markdown().split("\n")
     return [head, rule, *_fitting(lines)]
 
 
-def _row(point: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None) -> list[Cell]:
+def _row(label: str, metrics: Mapping[str, Sequence[float]], logged: Sequence[str], mark: str | None) -> list[Cell]:
     seeds = str(max(map(len, metrics.values()), default=0)) + (f" ({mark})" if mark else "")
     cells = [f"{statistics.fmean(metrics[key]):.3f}" if key in metrics else "-" for key in logged]
-    return [Styled(plain(point), "markdown"), seeds, *cells]  # `plain` also prevents mentions and bare links
+    return [Styled(plain(label), "markdown"), seeds, *cells]  # `plain` also prevents mentions and bare links
 
 
 def _differences(differing: Mapping[str, Mapping[str, str]]) -> list[str]:
-    return [f"**{plain(label)}**: {plain(own) or '-'}" for label, own in common_and_own(differing).items()]
+    return [f"**{plain(label)}**: {plain(settings) or '-'}" for label, settings in common_and_own(differing).items()]
 
 
 def _fitting(lines: Sequence[str]) -> list[str]:
     """As many complete lines as fit."""
-    kept: list[str] = []
-    room = _ROOM
+    fitting_lines: list[str] = []
+    chars_left = _ROOM
     for line in lines:
-        room -= len(line) + 1
-        if room < 0:
-            return [*kept, f"\nand {len(lines) - len(kept)} more"]
-        kept.append(line)
-    return kept
+        chars_left -= len(line) + 1
+        if chars_left < 0:
+            return [*fitting_lines, f"\nand {len(lines) - len(fitting_lines)} more"]
+        fitting_lines.append(line)
+    return fitting_lines

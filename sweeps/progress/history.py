@@ -17,10 +17,13 @@ NOTES = "notes.md"  # one line per note; users may edit this file
 
 @dataclass(frozen=True)
 class Past:
-    """A sweep.
+    """A sweep in a runs folder, with its notes and the states of its trials.
 
-    submitted_at: seconds since the epoch. about: the description in its file. notes: from users, oldest first. problem:
-    why its plan cannot be read; there are then no rows.
+    Attributes:
+        submitted_at: Seconds since the epoch.
+        about: The description in its file.
+        notes: The users' notes, oldest first.
+        problem: Why its plan cannot be read. There are then no rows.
     """
 
     name: str
@@ -43,8 +46,8 @@ def dated(seconds: float) -> str:
 
 def history(runs_dir: Path, glance: bool = False) -> list[Past]:
     """All sweeps that were submitted to the folder. `glance` is as in `sweeps.planning.ledger.read_rows`."""
-    found = (_past(runs_dir / name, glance) for name in sweep_names(runs_dir))
-    return sorted(found, key=lambda past: -past.submitted_at)
+    sweeps = (_past(runs_dir / name, glance) for name in sweep_names(runs_dir))
+    return sorted(sweeps, key=lambda sweep: -sweep.submitted_at)
 
 
 def _past(folder: Path, glance: bool) -> Past:
@@ -69,10 +72,10 @@ def read_notes(folder: Path) -> list[str]:
 
 def add_note(folder: Path, text: str) -> None:
     """Appends a note with today's date. Raises `ConfigError` if it is empty."""
-    words = " ".join(encodable(text).split())
-    if not words:
+    note = " ".join(encodable(text).split())
+    if not note:
         raise ConfigError('the note is empty: write for example "no gain from longer responses"')
-    before = (folder / NOTES).read_text(encoding="utf-8", errors="replace") if (folder / NOTES).exists() else ""
-    start = "" if before.endswith("\n") or not before else "\n"  # an editor may not end the last line
+    existing = (folder / NOTES).read_text(encoding="utf-8", errors="replace") if (folder / NOTES).exists() else ""
+    separator = "" if existing.endswith("\n") or not existing else "\n"  # an editor may not end the last line
     with (folder / NOTES).open("a", encoding="utf-8") as file:
-        file.write(f"{start}{datetime.now(UTC):%Y-%m-%d} {words}\n")
+        file.write(f"{separator}{datetime.now(UTC):%Y-%m-%d} {note}\n")

@@ -21,12 +21,12 @@ def archived_rows(runs: Runs) -> list[TrialRow]:
     """One row for each trial of a sweep from an archive, also for planned trials that have no run."""
     table = runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"]))  # imported runs have none
     trial_ids = dict(zip(table["run_id"], table["trial_id"], strict=True))
-    last = runs.metrics.sort_values("step").groupby(["run_id", "key"], observed=True)["value"].last()
+    last_values = runs.metrics.sort_values("step").groupby(["run_id", "key"], observed=True)["value"].last()
     metrics: dict[str, dict[str, float]] = {}
-    for run_id, key, value in last.reset_index().itertuples(index=False):
+    for run_id, key, value in last_values.reset_index().itertuples(index=False):
         metrics.setdefault(trial_ids[run_id], {})[str(key)] = float(value)
     trials = completeness(replace(runs, runs=table)).fillna({"steps": 0, "reason": ""})
-    longest = int(trials["step"].max())  # stands in for the planned steps of other trainers
+    max_step = int(trials["step"].max())  # stands in for the planned steps of other trainers
     warnings = {trial_ids[run_id]: tuple(lines) for run_id, lines in logged_warnings(runs).items()}
     return [
         TrialRow(
@@ -37,7 +37,7 @@ def archived_rows(runs: Runs) -> list[TrialRow]:
             path=Path(runs.source),
             standing=TrialState.planned if trial["standing"] == "missing" else TrialState(str(trial["standing"])),
             step=int(trial["step"]),
-            steps=int(trial["steps"]) or longest,
+            steps=int(trial["steps"]) or max_step,
             metrics=metrics.get(trial["trial_id"], {}),
             reason=None if trial["reason"] in ("", trial["standing"]) else trial["reason"],
             warnings=warnings.get(trial["trial_id"], ()),

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 HELD_OUT = keys.val(keys.VAL_ALL, keys.AVERAGE_AT)
 SHOWN = (keys.REWARD_ACCURACY, keys.ROLLOUT_ENTROPY, keys.ROLLOUT_KL_K1)
 
-Late = dict[str, dict[str, list[float]]]  # point -> metric -> one mean per trial
+Late = dict[str, dict[str, list[float]]]  # grid cell -> metric -> one mean per trial
 
 
 def late_means(rows: Sequence[TrialRow]) -> Late:
@@ -29,12 +29,12 @@ def late_means(rows: Sequence[TrialRow]) -> Late:
         return _by_point(rows, None, {})
     from minrl.analysis.measures.outcomes import late_by_run
 
-    shown = (*(key for key in runs.logged if key.startswith(HELD_OUT)), *SHOWN)
-    return _by_point(rows, runs, {key: late_by_run(runs, key) for key in shown})
+    metric_keys = (*(key for key in runs.logged if key.startswith(HELD_OUT)), *SHOWN)
+    return _by_point(rows, runs, {key: late_by_run(runs, key) for key in metric_keys})
 
 
 def levels(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool]:
-    """The held-out accuracy at the end, the late entropy and the late KL of each point's finished trials.
+    """The held-out accuracy at the end, the late entropy and the late KL of each grid cell's finished trials.
 
     Also returns whether the accuracy is from the final evaluation.
     """
@@ -47,10 +47,10 @@ def levels(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool
 
     histories = Histories(runs)
     names = (Ends(histories).endpoint(STEADY, list(runs.runs["run_id"])), "entropy_late", "kl_late")
-    found = _by_point(rows, runs, {name: histories.measure(endpoint_of(name)) for name in names})
-    return {label: [values.get(name, []) for name in names] for label, values in found.items()}, names[
-        0
-    ] in EVALUATED_AFTER
+    by_label = _by_point(rows, runs, {name: histories.measure(endpoint_of(name)) for name in names})
+    columns = {label: [values.get(name, []) for name in names] for label, values in by_label.items()}
+    is_final = names[0] in EVALUATED_AFTER
+    return columns, is_final
 
 
 def _finished(rows: Sequence[TrialRow]) -> Runs | None:
@@ -66,9 +66,9 @@ def _finished(rows: Sequence[TrialRow]) -> Runs | None:
 def _by_point(rows: Sequence[TrialRow], runs: Runs | None, measured: Mapping[str, pd.Series[float]]) -> Late:
     """Groups values by run id under the labels of the finished `rows`, without missing values."""
     labels = {row.trial_id: row.label for row in rows if row.standing in FINISHED}
-    found: Late = {label: {} for label in labels.values()}
-    trials = {} if runs is None else dict(zip(runs.runs["run_id"], runs.runs["trial_id"], strict=True))
+    by_label: Late = {label: {} for label in labels.values()}
+    trial_ids = {} if runs is None else dict(zip(runs.runs["run_id"], runs.runs["trial_id"], strict=True))
     for name, values in measured.items():
         for run_id, value in values.dropna().items():
-            found[labels[trials[run_id]]].setdefault(name, []).append(float(value))
-    return found
+            by_label[labels[trial_ids[run_id]]].setdefault(name, []).append(float(value))
+    return by_label

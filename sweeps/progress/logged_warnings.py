@@ -18,20 +18,22 @@ def logged_warnings(runs: Runs) -> dict[str, list[str]]:
 
 
 def _warnings(runs: Runs) -> dict[str, list[str]]:
-    read = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_read(key)])]
-    newest = read.groupby(["run_id", "key"], observed=True)["value"].last().unstack().to_dict("index")
+    metrics = runs.metrics[runs.metrics["key"].isin([key for key in runs.logged if is_read(key)])]
+    newest = metrics.groupby(["run_id", "key"], observed=True)["value"].last().unstack().to_dict("index")
     suspects = [run_id for run_id, values in newest.items() if is_suspect(_known(values))]
-    suspected = runs.runs[runs.runs["run_id"].isin(suspects)].set_index("run_id").to_dict("index") if suspects else {}
-    found = {}
-    for run_id, rows in read[read["run_id"].isin(suspects)].groupby("run_id", observed=True):
+    settings_by_run = (
+        runs.runs[runs.runs["run_id"].isin(suspects)].set_index("run_id").to_dict("index") if suspects else {}
+    )
+    warnings_by_run = {}
+    for run_id, rows in metrics[metrics["run_id"].isin(suspects)].groupby("run_id", observed=True):
         steps: dict[int, dict[str, float]] = {}
         logged = rows.loc[rows["value"].notna(), ["step", "key", "value"]]
         for step, key, value in sorted(logged.to_numpy(dtype=object).tolist()):
             steps.setdefault(step, {})[key] = value
-        settings = _known(suspected[run_id])
+        settings = _known(settings_by_run[run_id])
         if warnings := no_signal(list(steps.values()), settings, settings.get("state") in keys.ENDED):
-            found[str(run_id)] = warnings
-    return found
+            warnings_by_run[str(run_id)] = warnings
+    return warnings_by_run
 
 
 def _known(values: Mapping[Any, Any]) -> dict[str, Any]:

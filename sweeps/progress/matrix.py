@@ -43,42 +43,42 @@ SHORTEST = 16  # minimum length of shortened names; if this is not enough, seeds
 FURTHER = {"last entropy": keys.ROLLOUT_ENTROPY, "last KL": keys.ROLLOUT_KL_K1}  # at the newest step
 
 
-def matrix(rows: Sequence[TrialRow], width: int, lines: int | None = None) -> Group:
-    """The variants in at most `width` columns and `lines` lines, those with running trials first, then a legend."""
+def matrix(rows: Sequence[TrialRow], width: int, max_lines: int | None = None) -> Group:
+    """Renders the table and its legend. If not all variants fit, it prefers those with running trials."""
     by_label: dict[str, list[TrialRow]] = {}
     for row in rows:
         by_label.setdefault(row.label, []).append(row)
     seeds = list(dict.fromkeys(row.seed for row in rows))
-    room = width - NUMBER - SHARE - 2 * GAP  # these two columns are always shown
-    longest = max(len("variant"), *map(len, by_label))
-    in_words = room - longest - len(seeds) * (WORD + GAP)
-    if in_words >= 0:
-        shown = _first(by_label, lines)
-        table = _in_words(shown, seeds, _fitting(in_words))
+    free_width = width - NUMBER - SHARE - 2 * GAP  # these two columns are always shown
+    max_name_width = max(len("variant"), *map(len, by_label))
+    spare_width = free_width - max_name_width - len(seeds) * (WORD + GAP)
+    if spare_width >= 0:
+        visible = _first(by_label, max_lines)
+        table = _in_words(visible, seeds, _fitting(spare_width))
         legend = []
     else:
-        cell = max(MARK, *(len(str(seed)) for seed in seeds)) + 1
-        named = min(longest, max(SHORTEST, room - GAP - len(seeds) * cell))
-        per_line = max(1, (room - GAP - named) // cell)
-        parts = [seeds[at : at + per_line] for at in range(0, len(seeds), per_line)]
-        shown = _first(by_label, lines and lines // len(parts))
-        table = _in_marks(shown, parts, cell, named)
+        cell_width = max(MARK, *(len(str(seed)) for seed in seeds)) + 1
+        name_width = min(max_name_width, max(SHORTEST, free_width - GAP - len(seeds) * cell_width))
+        per_line = max(1, (free_width - GAP - name_width) // cell_width)
+        seed_lines = [seeds[start : start + per_line] for start in range(0, len(seeds), per_line)]
+        visible = _first(by_label, max_lines and max_lines // len(seed_lines))
+        table = _in_marks(visible, seed_lines, cell_width, name_width)
         legend = _legend(rows)
-    if any(_held_out(each)[1] for each in shown.values()):
+    if any(_held_out(variant_rows)[1] for variant_rows in visible.values()):
         legend.append("(0.123) no seed has ended yet")
-    if len(shown) < len(by_label):
-        legend.append(f"and {len(by_label) - len(shown)} more variants")
+    if len(visible) < len(by_label):
+        legend.append(f"and {len(by_label) - len(visible)} more variants")
     if not legend:
         return Group(table)
     return Group(table, Text(_wrapped(legend, width), "dim"))
 
 
-def _fitting(room: int) -> list[str]:
+def _fitting(free_width: int) -> list[str]:
     """As many columns of `FURTHER` as fit."""
     columns = []
     for name in FURTHER:
-        room -= max(NUMBER, len(name)) + GAP
-        if room >= 0:
+        free_width -= max(NUMBER, len(name)) + GAP
+        if free_width >= 0:
             columns.append(name)
     return columns
 
@@ -87,9 +87,11 @@ def told_apart(names: Sequence[str], width: int) -> list[str]:
     """Shortens names to `width` in the middle. If they would not all stay different, returns them unchanged."""
     for head in sorted(range(1, width - 1), key=lambda head: abs(head - width // 2)):
         tail = width - 1 - head
-        cut = [name if len(name) <= width else f"{name[:head]}\N{HORIZONTAL ELLIPSIS}{name[-tail:]}" for name in names]
-        if len(set(cut)) == len(set(names)):
-            return cut
+        shortened = [
+            name if len(name) <= width else f"{name[:head]}\N{HORIZONTAL ELLIPSIS}{name[-tail:]}" for name in names
+        ]
+        if len(set(shortened)) == len(set(names)):
+            return shortened
     return list(names)
 
 
@@ -107,70 +109,74 @@ def mean(values: Iterable[float | None]) -> float | None:
     return statistics.mean(known) if known else None
 
 
-def _first(by_label: Mapping[str, list[TrialRow]], lines: int | None) -> dict[str, list[TrialRow]]:
+def _first(by_label: Mapping[str, list[TrialRow]], max_lines: int | None) -> dict[str, list[TrialRow]]:
     """The variants that fit on the terminal: those with running trials first, then those with unfinished ones."""
-    if lines is None or len(by_label) <= lines:
+    if max_lines is None or len(by_label) <= max_lines:
         return dict(by_label)
 
-    def urgency(label: str) -> int:
-        standings = {row.standing for row in by_label[label]}
-        if TrialState.running in standings:
+    def rank_by_activity(label: str) -> int:
+        states = {row.standing for row in by_label[label]}
+        if TrialState.running in states:
             return 0
-        if standings - set(FINISHED):
+        if states - set(FINISHED):
             return 1
         return 2
 
-    kept = set(sorted(by_label, key=urgency)[: max(lines, 1)])
-    return {label: rows for label, rows in by_label.items() if label in kept}
+    visible = set(sorted(by_label, key=rank_by_activity)[: max(max_lines, 1)])
+    return {label: rows for label, rows in by_label.items() if label in visible}
 
 
-def _in_words(by_label: Mapping[str, list[TrialRow]], seeds: Sequence[int], further: Sequence[str]) -> Table:
+def _in_words(by_label: Mapping[str, list[TrialRow]], seeds: Sequence[int], extra_columns: Sequence[str]) -> Table:
     table = _table()
     for seed in seeds:
         table.add_column(f"seed {seed}", min_width=WORD)
-    for heading in ("held-out", *further):
+    for heading in ("held-out", *extra_columns):
         table.add_column(heading, justify="right", min_width=NUMBER)
     table.add_column("steps", justify="right", min_width=SHARE)
     for label, rows in by_label.items():
-        at = {row.seed: row for row in rows}
-        cells = [Text(_word(at[seed]), _colour(at[seed])) if seed in at else "" for seed in seeds]
+        by_seed = {row.seed: row for row in rows}
+        cells = [Text(_word(by_seed[seed]), _colour(by_seed[seed])) if seed in by_seed else "" for seed in seeds]
         counted = [row for row in rows if row.standing in FINISHED] or rows
-        others = [metric(mean(row.metrics.get(FURTHER[name]) for row in counted)) for name in further]
-        table.add_row(Text(label), *cells, _held_out(rows)[0], *others, _share(rows))
+        extra_cells = [metric(mean(row.metrics.get(FURTHER[name]) for row in counted)) for name in extra_columns]
+        table.add_row(Text(label), *cells, _held_out(rows)[0], *extra_cells, _share(rows))
     return table
 
 
-def _in_marks(by_label: Mapping[str, list[TrialRow]], parts: Sequence[Sequence[int]], cell: int, named: int) -> Table:
-    """A table with one line for each part of the seeds, and names that are `named` characters wide."""
-    table = _table(named)
-    table.add_column("\n".join("".join(f"{seed:>{cell}}" for seed in part) for part in parts), no_wrap=True)
+def _in_marks(
+    by_label: Mapping[str, list[TrialRow]], seed_lines: Sequence[Sequence[int]], cell_width: int, name_width: int
+) -> Table:
+    """Builds a table with a short mark for each seed. Each entry of `seed_lines` gets its own line."""
+    table = _table(name_width)
+    table.add_column("\n".join("".join(f"{seed:>{cell_width}}" for seed in line) for line in seed_lines), no_wrap=True)
     table.add_column("held-out", justify="right", min_width=NUMBER)
     table.add_column("steps", justify="right", min_width=SHARE)
-    for rows, name in zip(by_label.values(), told_apart(list(by_label), named), strict=True):
-        at = {row.seed: row for row in rows}
-        marks = Text("\n").join(Text.assemble(*(_mark(at.get(seed), cell) for seed in part)) for part in parts)
+    for rows, name in zip(by_label.values(), told_apart(list(by_label), name_width), strict=True):
+        by_seed = {row.seed: row for row in rows}
+        marks = Text("\n").join(
+            Text.assemble(*(_mark(by_seed.get(seed), cell_width) for seed in line)) for line in seed_lines
+        )
         table.add_row(Text(name), marks, _held_out(rows)[0], _share(rows))
     return table
 
 
-def _table(named: int | None = None) -> Table:
+def _table(name_width: int | None = None) -> Table:
     """A table without borders, which would take the space of seeds."""
     table = Table(box=None, pad_edge=False, padding=(0, GAP, 0, 0), header_style="bold")
-    table.add_column("variant", overflow="fold", max_width=named)
+    table.add_column("variant", overflow="fold", max_width=name_width)
     return table
 
 
 def _legend(rows: Sequence[TrialRow]) -> list[str]:
     """Explains the marks that are shown."""
-    there = {row.standing for row in rows}
-    running = ["45 running, percent of its steps"] if TrialState.running in there else []
-    return [*(f"{mark} {standing}" for standing, mark in MARKS.items() if standing in there), *running]
+    states = {row.standing for row in rows}
+    running = ["45 running, percent of its steps"] if TrialState.running in states else []
+    return [*(f"{mark} {state}" for state, mark in MARKS.items() if state in states), *running]
 
 
 def _wrapped(items: Sequence[str], width: int) -> str:
     """Wraps lines between items only."""
-    whole = "   ".join(item.replace(" ", NO_BREAK) for item in items)
-    return textwrap.fill(whole, width).replace(NO_BREAK, " ")
+    text = "   ".join(item.replace(" ", NO_BREAK) for item in items)
+    return textwrap.fill(text, width).replace(NO_BREAK, " ")
 
 
 def _share(rows: Sequence[TrialRow]) -> str:
@@ -180,7 +186,7 @@ def _share(rows: Sequence[TrialRow]) -> str:
 
 
 def _percent(row: TrialRow) -> int:
-    """Never 100, because evaluation and saving follow the last step."""
+    """The percentage of completed steps. It is at most 99, because evaluation and saving follow the last step."""
     return min(99, 100 * row.step // row.steps) if row.steps else 0
 
 
@@ -213,5 +219,5 @@ def _held_out(rows: Sequence[TrialRow]) -> tuple[str, bool]:
 
 
 def metric(value: float | None) -> str:
-    """ "" for a metric that was not measured."""
+    """Formats a metric with three decimals. Returns an empty string if it was not measured."""
     return "" if value is None or math.isnan(value) else number(value, ".3f")

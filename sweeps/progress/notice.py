@@ -26,22 +26,22 @@ log = logging.getLogger(__name__)
 
 
 def news(sweep: str, rows: Sequence[TrialRow]) -> str:
-    """``my_ablation: 9 done, 1 failed. grpo, seed 1: out of memory``"""
+    """Sums up a sweep, as in ``my_ablation: 9 done, 1 failed. grpo, seed 1: out of memory``."""
     failed = [f"{row.name}: {row.reason}" for row in rows if row.standing is TrialState.failed]
     more = [f"and {len(failed) - MOST_NAMED} more"] if len(failed) > MOST_NAMED else []
     return ". ".join([f"{sweep}: {count_states(rows)}", *failed[:MOST_NAMED], *more])
 
 
-def tell(to: str | None, sweep: str, text: str) -> None:
+def tell(target: str | None, sweep: str, text: str) -> None:
     """Posts ``{"text": text}`` to a web address, the format of chat services, or runs a command.
 
     The command gets the text as input and in MINRL_TEXT, and the sweep's name in MINRL_SWEEP. Errors only cause a
     warning, so that the sweep continues.
     """
-    if to is None:
+    if target is None:
         return
     with warn_on_error("--notify"):
-        problem = _post(to, text) if to.startswith(WEB) else _run(to, sweep, text)
+        problem = _post(target, text) if target.startswith(WEB) else _run(target, sweep, text)
         if problem is not None:
             log.warning("--notify could not report %s: %s", sweep, problem)
 
@@ -78,5 +78,5 @@ def _run(command: str, sweep: str, text: str) -> str | None:
     if not process.returncode:
         return None
     lines = output.strip().splitlines()
-    last = f": {lines[-1]}" if lines else ""
-    return f"the command ended with exit code {process.returncode}{last}"
+    last_output = f": {lines[-1]}" if lines else ""
+    return f"the command ended with exit code {process.returncode}{last_output}"

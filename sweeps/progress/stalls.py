@@ -18,18 +18,18 @@ class StallWatch:
     """Remembers since when each trial has been in its phase."""
 
     def __init__(self) -> None:
-        self._since: dict[tuple[str, float | None, str | None], float] = {}
+        self._phase_started_at: dict[tuple[str, float | None, str | None], float] = {}
 
     def report_new_stalls(self, rows: Sequence[TrialRow], now: float) -> list[str]:
         """One line for each phase that has just exceeded its limit. `now` is in seconds."""
         running = [row for row in rows if row.standing is TrialState.running and row.doing]
         phases = {(row.trial_id, row.updated_at, row.doing): row for row in running}
-        self._since = {phase: self._since.get(phase, now) for phase in phases}
+        self._phase_started_at = {phase: self._phase_started_at.get(phase, now) for phase in phases}
         lines = []
         for phase, row in phases.items():
-            waited_s = now - self._since[phase]
+            waited_s = now - self._phase_started_at[phase]
             if waited_s > _stall_limit_s(row):
-                self._since[phase] = math.inf
+                self._phase_started_at[phase] = math.inf
                 lines.append(f"{row.name} may hang: it has reported nothing for {duration(waited_s)} ({row.doing})")
         return lines
 

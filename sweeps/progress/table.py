@@ -27,9 +27,9 @@ NAMED = 4  # maximum number of trials that are described individually
 
 def trial_table(rows: Sequence[TrialRow]) -> TextTable:
     """One row per trial: state, step, the newest accuracy, entropy and KL, and the time left."""
-    head = ["\nvariant", "\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"]
+    headings = ["\nvariant", "\nseed", "\nstate", "\nstep", "training\naccuracy", "last\nentropy", "last\nKL"]
     if any(row.standing is TrialState.running for row in rows):
-        head.append("\ntime left")
+        headings.append("\ntime left")
     lines: list[list[Cell]] = []
     for row in rows:
         cells: list[Cell] = [
@@ -42,13 +42,13 @@ def trial_table(rows: Sequence[TrialRow]) -> TextTable:
         if row.standing is TrialState.running:
             cells.append(duration(row.seconds_left))
         lines.append(cells)
-    return TextTable(head, lines, "lrlr")
+    return TextTable(headings, lines, "lrlr")
 
 
 def _state(row: TrialRow) -> str:
     """The current activity if a step takes long. Otherwise nothing in the table would change for minutes."""
-    silent = time.time() - (row.updated_at or 0.0)
-    return row.doing if row.doing and silent > LONG_STEP_S else str(row.standing)
+    silent_s = time.time() - (row.updated_at or 0.0)
+    return row.doing if row.doing and silent_s > LONG_STEP_S else str(row.standing)
 
 
 @dataclass(frozen=True)
@@ -74,7 +74,7 @@ def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> Group:
 
     A note follows if before and after are from different evaluations.
     """
-    numbers = ["\nseeds", "held-out\nbefore", "accuracy\nafter", "\nentropy", "\nKL"]
+    number_headings = ["\nseeds", "held-out\nbefore", "accuracy\nafter", "\nentropy", "\nKL"]
     marks = {**not_done(rows), **(outcome.marks if outcome else {})}
     by_label: dict[str, list[TrialRow]] = {row.label: [] for row in rows}
     for row in rows:
@@ -85,30 +85,30 @@ def summary_table(rows: Sequence[TrialRow], outcome: Outcome | None) -> Group:
     lines = []
     for label, ended in by_label.items():
         if outcome is None:
-            values = [metric(mean(of_trials)) for of_trials in trial_levels.get(label, [[]] * len(SHOWN))]
+            values = [metric(mean(trial_values)) for trial_values in trial_levels.get(label, [[]] * len(SHOWN))]
         else:
             values = list(map(metric, outcome.levels.get(label, [None] * len(SHOWN))))
             is_final = label in outcome.final_variants
-        before = _base_accuracy(ended) if is_final else None
-        if before is None:
-            before = mean(map(_first_accuracy, ended))
-            if is_final and before is not None:
+        initial_accuracy = _base_accuracy(ended) if is_final else None
+        if initial_accuracy is None:
+            initial_accuracy = mean(map(_first_accuracy, ended))
+            if is_final and initial_accuracy is not None:
                 notes = [Text(NO_BASE_EVALUATION, "dim")]
         mark = [marks.get(label, "")] if marks else []
-        lines.append([label, str(len(ended)), metric(before), *values, *mark])
-    head = ["\nvariant", *numbers]
+        lines.append([label, str(len(ended)), metric(initial_accuracy), *values, *mark])
+    headings = ["\nvariant", *number_headings]
     if marks:
-        head.append("\nruns")
-    return Group(TextTable(head, lines, f"l{'r' * len(numbers)}l"), *notes)
+        headings.append("\nruns")
+    return Group(TextTable(headings, lines, f"l{'r' * len(number_headings)}l"), *notes)
 
 
 def not_done(rows: Sequence[TrialRow]) -> dict[str, str]:
     """``1 interrupted, 2 diverged``, for each variant that has trials which are not done."""
-    found: dict[str, list[TrialRow]] = {}
+    by_label: dict[str, list[TrialRow]] = {}
     for row in rows:
         if row.standing is not TrialState.done:
-            found.setdefault(row.label, []).append(row)
-    return {label: count_states(others) for label, others in found.items()}
+            by_label.setdefault(row.label, []).append(row)
+    return {label: count_states(variant_rows) for label, variant_rows in by_label.items()}
 
 
 def _base_accuracy(rows: Sequence[TrialRow]) -> float | None:
@@ -126,16 +126,18 @@ def _first_accuracy(row: TrialRow) -> float | None:
 
 def print_differences(by_variant: Mapping[str, Mapping[str, str]], console: Console) -> None:
     """Prints one line per variant with the settings that differ."""
-    told = common_and_own(by_variant)
-    if not told:
+    settings_by_label = common_and_own(by_variant)
+    if not settings_by_label:
         return
     console.print("settings that differ", style="italic")
     if console.is_terminal:
-        console.print(TextTable(["", "", ""], [("", label, own or "-") for label, own in told.items()]))
+        console.print(
+            TextTable(["", "", ""], [("", label, settings or "-") for label, settings in settings_by_label.items()])
+        )
         return
-    width = max(map(len, told))
-    for label, own in told.items():  # files get complete lines
-        console.print(f"  {label:{width}}  {own or '-'}", soft_wrap=True)
+    width = max(map(len, settings_by_label))
+    for label, settings in settings_by_label.items():  # files get complete lines
+        console.print(f"  {label:{width}}  {settings or '-'}", soft_wrap=True)
 
 
 def common_and_own(by_variant: Mapping[str, Mapping[str, str]]) -> dict[str, str]:
@@ -147,13 +149,13 @@ def common_and_own(by_variant: Mapping[str, Mapping[str, str]]) -> dict[str, str
     names = list(next(iter(by_variant.values())))
     if not names:
         return {}
-    of_most = {name: statistics.mode(values[name] for values in by_variant.values()) for name in names}
-    common = {"most have": of_most} if len(by_variant) > 2 else {}
+    most_common = {name: statistics.mode(values[name] for values in by_variant.values()) for name in names}
+    common = {"most have": most_common} if len(by_variant) > 2 else {}
     return {
         label: "  ".join(
             f"{name}={value}"
             for name, value in values.items()
-            if not common or label in common or value != of_most[name]
+            if not common or label in common or value != most_common[name]
         )
         for label, values in {**common, **by_variant}.items()
     }
@@ -161,16 +163,16 @@ def common_and_own(by_variant: Mapping[str, Mapping[str, str]]) -> dict[str, str
 
 def count_states(rows: Sequence[TrialRow]) -> str:
     """``3 done, 2 running, 7 planned``, in the order of `TrialState`."""
-    counted = {standing: sum(row.standing is standing for row in rows) for standing in TrialState}
-    return ", ".join(f"{count} {standing}" for standing, count in counted.items() if count) or "no trials"
+    counts = {state: sum(row.standing is state for row in rows) for state in TrialState}
+    return ", ".join(f"{count} {state}" for state, count in counts.items() if count) or "no trials"
 
 
 def headline(rows: Sequence[TrialRow], sweep: str, rest: str) -> str:
     """``quickstart: 2 done, 2 running, 4 planned · 130 of 400 steps · about 3 min left``. `rest` is the last part."""
-    taken = sum(row.step for row in rows)
+    steps_done = sum(row.step for row in rows)
     steps = sum(row.steps for row in rows)
-    of = f" of {steps:,}" if all(row.steps for row in rows) else ""
-    done = f"{taken:,}{of} steps" if taken and share_done(rows) < 1 else ""
+    total = f" of {steps:,}" if all(row.steps for row in rows) else ""
+    done = f"{steps_done:,}{total} steps" if steps_done and share_done(rows) < 1 else ""
     return " · ".join(filter(None, (f"{sweep}: {count_states(rows)}", done, rest)))
 
 
@@ -183,9 +185,9 @@ def details(rows: Sequence[TrialRow]) -> list[Text]:
     early = (TrialState.diverged, TrialState.stopped)
     lines += [Text(f"{row.standing}: {row.name}: {_why(row)}") for row in rows if row.standing in early]
     lines += _went_on([row for row in rows if row.died and row.standing is not TrialState.failed])
-    earlier = sum(bool(row.other_code) for row in rows)
-    if earlier:
-        lines.append(Text(f"{earlier} computed by an earlier version of the trainer, whose numbers may differ"))
+    num_outdated = sum(bool(row.other_code) for row in rows)
+    if num_outdated:
+        lines.append(Text(f"{num_outdated} computed by an earlier version of the trainer, whose numbers may differ"))
     for row in rows:
         if row.standing is TrialState.failed:
             log = "" if row.path.is_file() else f"\n  log: {row.path / 'log.txt'}"  # an archive has no logs
@@ -193,11 +195,11 @@ def details(rows: Sequence[TrialRow]) -> list[Text]:
     return lines
 
 
-def _few(rows: Sequence[TrialRow], standing: TrialState, say: Callable[[TrialRow], str]) -> list[Text]:
+def _few(rows: Sequence[TrialRow], state: TrialState, describe_row: Callable[[TrialRow], str]) -> list[Text]:
     """Lines for the first trials with this state, and the number of the others."""
-    found = [row for row in rows if row.standing is standing]
-    lines = [Text(f"{standing}: {row.name}: {say(row)}") for row in found[:NAMED]]
-    return lines + ([Text(f"{standing}: {len(found) - NAMED} more")] if len(found) > NAMED else [])
+    matching = [row for row in rows if row.standing is state]
+    lines = [Text(f"{state}: {row.name}: {describe_row(row)}") for row in matching[:NAMED]]
+    return lines + ([Text(f"{state}: {len(matching) - NAMED} more")] if len(matching) > NAMED else [])
 
 
 def _at(row: TrialRow) -> str:
@@ -220,8 +222,8 @@ def _why(row: TrialRow) -> str:
 
 def warning_lines(rows: Sequence[TrialRow]) -> dict[str, Text]:
     """One line for each distinct warning, with the trials that have it."""
-    found = with_trials((row.name, row.warnings) for row in rows)
-    return {warning: Text(f"warning: {names}: {warning}", "yellow") for warning, names in found.items()}
+    trials_by_warning = with_trials((row.name, row.warnings) for row in rows)
+    return {warning: Text(f"warning: {names}: {warning}", "yellow") for warning, names in trials_by_warning.items()}
 
 
 def with_trials(warnings: Iterable[tuple[str, Sequence[str]]]) -> dict[str, str]:
@@ -230,7 +232,7 @@ def with_trials(warnings: Iterable[tuple[str, Sequence[str]]]) -> dict[str, str]
     for name, lines in warnings:
         for line in lines:
             names.setdefault(line, []).append(name)
-    return {line: few(found, 2, "; ") for line, found in names.items()}
+    return {line: few(trial_names, 2, "; ") for line, trial_names in names.items()}
 
 
 def print_details(rows: Sequence[TrialRow], console: Console) -> None:

@@ -45,16 +45,16 @@ class SweepProgress:
         self,
         read: ReadRows,
         sweep: str,
-        of: str,
+        description: str,
         at_a_time: int | None = None,
         since: float = 0.0,
         expected: float | None = None,
         done_before: float | None = None,
     ) -> None:
-        self.of = of
-        self._read = read
+        self.description = description
+        self._read_rows = read
         self._sweep = sweep
-        self._at_a_time = at_a_time
+        self._concurrency = at_a_time
         self._since = since
         self._expected = expected
         self._done_before = done_before
@@ -64,20 +64,20 @@ class SweepProgress:
         self._stalls = StallWatch()
 
     def note(self, sweep_dir: Path) -> None:
-        """Stores the arguments for `noted`, so that other processes show the same remaining time."""
+        """Saves the inputs of the time estimate, so that other processes show the same remaining time."""
         self._done_before = share_done(self.rows())
-        told = {"at_a_time": self._at_a_time, "since": self._since, "expected": self._expected}
-        write_sealed(sweep_dir / NOTED, {**told, "done_before": self._done_before})
+        timing = {"at_a_time": self._concurrency, "since": self._since, "expected": self._expected}
+        write_sealed(sweep_dir / NOTED, {**timing, "done_before": self._done_before})
 
     def rows(self, now: bool = False) -> list[TrialRow]:
         if now or self._read_at < 0 or time.monotonic() - self._read_at >= 1.0:
-            self._rows = self._read()
+            self._rows = self._read_rows()
             self._read_at = time.monotonic()
         return self._rows
 
     def begun(self) -> bool:
         """Whether any trial has reported progress since this submission started."""
-        return bool(self._begun(self.rows()))
+        return bool(self._select_started(self.rows()))
 
     def new_warnings(self) -> list[Text]:
         """The warnings that no earlier call has returned."""
@@ -90,21 +90,21 @@ class SweepProgress:
     def headline(self) -> str:
         """How many trials and steps are done, and how much time is left."""
         rows = self.rows()
-        left = None
+        seconds_left = None
         with warn_on_error("the estimate of the remaining time"):
-            left = self._seconds_left(rows)
-        return headline(rows, self._sweep, f"about {duration(left)} left" if left else "")
+            seconds_left = self._estimate_seconds_left(rows)
+        return headline(rows, self._sweep, f"about {duration(seconds_left)} left" if seconds_left else "")
 
-    def _seconds_left(self, rows: Sequence[TrialRow]) -> float | None:
+    def _estimate_seconds_left(self, rows: Sequence[TrialRow]) -> float | None:
         """Uses the expected time until a trial has ended, because first steps do not include loading and evaluation."""
-        if self._expected is not None and not any(row.standing in ENDED for row in self._begun(rows)):
+        if self._expected is not None and not any(row.standing in ENDED for row in self._select_started(rows)):
             done = share_done(rows)
             self._done_before = done if self._done_before is None else self._done_before
             return self._expected * (1 - done) / max(1 - self._done_before, 1e-9)
         running = sum(row.standing is TrialState.running for row in rows)
-        return time_left(rows, self._at_a_time or max(running, 1), self._since)
+        return time_left(rows, self._concurrency or max(running, 1), self._since)
 
-    def _begun(self, rows: Sequence[TrialRow]) -> list[TrialRow]:
+    def _select_started(self, rows: Sequence[TrialRow]) -> list[TrialRow]:
         """The trials that have reported progress since this submission started."""
         return [row for row in rows if (row.updated_at or 0.0) > self._since]
 
@@ -120,13 +120,14 @@ def noted(sweep_dir: Path) -> dict[str, Any]:
 class LiveView:
     """A table that a thread redraws every second, because the driver is blocked while Ray starts.
 
-    doing, here and below: what all trials are waiting for, if anything. Its progress follows after a colon.
+    activity, here and below: what all trials are waiting for, if anything. Its progress follows after a colon.
     """
 
-    def __init__(self, console: Console, following: SweepProgress, doing: str = "") -> None:
-        self._console, self._following = console, following
-        self._doing, self._since = doing, time.monotonic()
-        self._live = Live(console=console, get_renderable=self._draw, refresh_per_second=1, transient=True)
+    def __init__(self, console: Console, progress: SweepProgress, activity: str = "") -> None:
+        self._console, self._progress = console, progress
+        self._activity = activity
+        self._since = time.monotonic()
+        self._live = Live(console=console, get_renderable=self._render, refresh_per_second=1, transient=True)
 
     def __enter__(self) -> Self:
         self._live.start(refresh=True)
@@ -134,87 +135,87 @@ class LiveView:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._live.stop()
-        self._following.rows(now=True)
-        _warn(self._console, self._following)
+        self._progress.rows(now=True)
+        _warn(self._console, self._progress)
 
-    def tick(self, doing: str = "") -> None:
-        if _kind(doing) != _kind(self._doing):
+    def tick(self, activity: str = "") -> None:
+        if _kind(activity) != _kind(self._activity):
             self._since = time.monotonic()
-        self._doing = doing
-        _warn(self._console, self._following)
+        self._activity = activity
+        _warn(self._console, self._progress)
 
     def notice(self, text: str) -> None:
         self._console.print(text)
 
-    def _draw(self) -> RenderableType:
+    def _render(self) -> RenderableType:
         with warn_on_error(PROGRESS_DISPLAY):  # an error would end the thread that redraws
             return self._build_table()
         return Text()
 
     def _build_table(self) -> RenderableType:
-        rows = self._following.rows()
-        waited = f"{self._doing}, for {duration(time.monotonic() - self._since)}" if self._doing else ""
+        rows = self._progress.rows()
+        waited = f"{self._activity}, for {duration(time.monotonic() - self._since)}" if self._activity else ""
         detail_lines = details(rows)
         below = detail_lines[:DETAILS]
         if len(detail_lines) > DETAILS:
             below.append(Text(f"and {len(detail_lines) - DETAILS} more"))
-        heading = [Text(self._following.headline(), "bold"), Text(self._following.of, "dim")]
+        heading = [Text(self._progress.headline(), "bold"), Text(self._progress.description, "dim")]
         if waited:
             heading.append(Text(waited, "cyan"))
         size = self._console.size
-        taken = sum(len(text.wrap(self._console, size.width)) for text in (*heading, *below))
-        return Group(*heading, matrix(rows, size.width, max(3, size.height - taken - AROUND)), *below)
+        used_lines = sum(len(text.wrap(self._console, size.width)) for text in (*heading, *below))
+        return Group(*heading, matrix(rows, size.width, max(3, size.height - used_lines - AROUND)), *below)
 
 
 class PlainView:
     """The view for logs: one line for each trial that ends, and a summary every half minute."""
 
-    def __init__(self, console: Console, following: SweepProgress, doing: str = "") -> None:
-        self._console, self._following = console, following
-        self._doing = doing
-        self._summed_up_at = time.monotonic()
-        self._told: set[str] = set()
+    def __init__(self, console: Console, progress: SweepProgress, activity: str = "") -> None:
+        self._console, self._progress = console, progress
+        self._activity = activity
+        self._last_summary_at = time.monotonic()
+        self._printed_ids: set[str] = set()
 
     def __enter__(self) -> Self:
-        self._told = {row.trial_id for row in self._following.rows() if row.standing in ENDED}
-        if self._doing:
-            self.notice(_kind(self._doing))
+        self._printed_ids = {row.trial_id for row in self._progress.rows() if row.standing in ENDED}
+        if self._activity:
+            self.notice(_kind(self._activity))
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
-        self._tell_ended(self._following.rows(now=True))
-        _warn(self._console, self._following)
+        self._print_ended_trials(self._progress.rows(now=True))
+        _warn(self._console, self._progress)
 
-    def tick(self, doing: str = "") -> None:
+    def tick(self, activity: str = "") -> None:
         """Prints immediately what all trials are waiting for. Its progress is part of the next summary."""
-        if doing and _kind(doing) != _kind(self._doing):
-            self.notice(_kind(doing))
-        self._doing = doing
-        self._tell_ended(self._following.rows())
-        _warn(self._console, self._following)
-        if time.monotonic() - self._summed_up_at >= SUMMARY_EVERY_S:
-            self._summed_up_at = time.monotonic()
-            phase = doing or _phases(self._following.rows())
-            self.notice(" · ".join(filter(None, (self._following.headline(), phase))))
+        if activity and _kind(activity) != _kind(self._activity):
+            self.notice(_kind(activity))
+        self._activity = activity
+        self._print_ended_trials(self._progress.rows())
+        _warn(self._console, self._progress)
+        if time.monotonic() - self._last_summary_at >= SUMMARY_EVERY_S:
+            self._last_summary_at = time.monotonic()
+            phase = activity or _phases(self._progress.rows())
+            self.notice(" · ".join(filter(None, (self._progress.headline(), phase))))
 
     def notice(self, text: str) -> None:
         self._console.print(text, soft_wrap=True)
 
-    def _tell_ended(self, rows: Sequence[TrialRow]) -> None:
+    def _print_ended_trials(self, rows: Sequence[TrialRow]) -> None:
         """Prints trials that have ended. One that failed earlier is printed again after this submission has run it."""
         for row in rows:
             if row.standing not in ENDED:
-                self._told.discard(row.trial_id)
-            elif row.trial_id not in self._told:
-                self._told.add(row.trial_id)
+                self._printed_ids.discard(row.trial_id)
+            elif row.trial_id not in self._printed_ids:
+                self._printed_ids.add(row.trial_id)
                 self.notice(_ended_line(row))
 
 
-def view(console: Console, following: SweepProgress, doing: str = "") -> AbstractContextManager[LiveView | PlainView]:
+def view(console: Console, progress: SweepProgress, activity: str = "") -> AbstractContextManager[LiveView | PlainView]:
     """The view for this kind of output."""
     if console.is_terminal:
-        return LiveView(console, following, doing)
-    return PlainView(console, following, doing)
+        return LiveView(console, progress, activity)
+    return PlainView(console, progress, activity)
 
 
 class NonfatalView:
@@ -223,10 +224,10 @@ class NonfatalView:
     def __init__(self, opened: LiveView | PlainView | None) -> None:
         self._view = opened
 
-    def tick(self, doing: str = "") -> None:
+    def tick(self, activity: str = "") -> None:
         if self._view is not None:
             with warn_on_error(PROGRESS_DISPLAY):
-                self._view.tick(doing)
+                self._view.tick(activity)
 
     def notice(self, text: str) -> None:
         if self._view is not None:
@@ -235,21 +236,21 @@ class NonfatalView:
 
 
 @contextmanager
-def open_nonfatal_view(console: Console, following: SweepProgress, doing: str = "") -> Iterator[NonfatalView]:
-    with open_display(PROGRESS_DISPLAY, lambda: view(console, following, doing)) as opened:
+def open_nonfatal_view(console: Console, progress: SweepProgress, activity: str = "") -> Iterator[NonfatalView]:
+    with open_display(PROGRESS_DISPLAY, lambda: view(console, progress, activity)) as opened:
         yield NonfatalView(opened)
 
 
-def watch(console: Console, following: SweepProgress, runs: Callable[[], bool]) -> None:
+def watch(console: Console, progress: SweepProgress, is_running: Callable[[], bool]) -> None:
     """Shows a sweep that another process runs, until it has ended or the user presses Ctrl-C."""
-    with view(console, following) as shown:
-        while runs():
-            shown.tick()
+    with view(console, progress) as display:
+        while is_running():
+            display.tick()
             time.sleep(1.0)
 
 
-def _warn(console: Console, following: SweepProgress) -> None:
-    for line in following.new_warnings():
+def _warn(console: Console, progress: SweepProgress) -> None:
+    for line in progress.new_warnings():
         console.print(line, soft_wrap=True)
 
 
@@ -259,16 +260,16 @@ def _phases(rows: Sequence[TrialRow]) -> str:
     return "; ".join(f"{row.name}: {row.doing}" for row in running[:2])
 
 
-def _kind(doing: str) -> str:
+def _kind(activity: str) -> str:
     """The activity without its progress."""
-    return doing.partition(":")[0]
+    return activity.partition(":")[0]
 
 
 def _ended_line(row: TrialRow) -> str:
-    trained, entropy, kl = (metric(row.metrics.get(key)) for key in SHOWN)
+    train_accuracy, entropy, kl = (metric(row.metrics.get(key)) for key in SHOWN)
     held_out = metric(held_out_accuracy(row.metrics))
-    accuracy = f"held-out accuracy {held_out}" if held_out else f"training accuracy {trained}"
-    known = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
-    numbers = [accuracy, *(f"{name} {value}" for name, value in known.items() if value)]
-    found = ", ".join(numbers) if trained or held_out else "no steps"
-    return f"{row.name}: {row.standing} at step {row.progress}, {row.reason or found}"
+    accuracy = f"held-out accuracy {held_out}" if held_out else f"training accuracy {train_accuracy}"
+    optional_metrics = {"last entropy": entropy, "last KL": kl}  # other trainers may not log them
+    numbers = [accuracy, *(f"{name} {value}" for name, value in optional_metrics.items() if value)]
+    summary = ", ".join(numbers) if train_accuracy or held_out else "no steps"
+    return f"{row.name}: {row.standing} at step {row.progress}, {row.reason or summary}"

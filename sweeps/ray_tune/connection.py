@@ -86,7 +86,7 @@ def _begin_patiently(
 
 
 def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig], concurrency: int | None) -> None:
-    others = psutil.Process().children()
+    earlier_children = psutil.Process().children()
     # After a signal, trials still finish their step. This needs Ray's daemons, so they must not receive SIGTERM. Ray
     # also replaces this process's handler of SIGTERM, so signals are delayed until `stop.install`. SIGINT is delayed
     # too, because a process whose `ray.init` was interrupted crashes when it exits.
@@ -98,7 +98,7 @@ def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig]
             else:
                 _join(address)
         finally:
-            _daemons.extend(each for each in psutil.Process().children() if each not in others)
+            _daemons.extend(child for child in psutil.Process().children() if child not in earlier_children)
             stop.install()
 
 
@@ -107,15 +107,15 @@ def _end() -> None:
 
     `ray.shutdown` waits only for the daemons, and workers may run for some seconds longer on a busy machine.
     """
-    started = {each for daemon in _daemons for each in _family(daemon)}
+    started = {child for daemon in _daemons for child in _family(daemon)}
     _daemons.clear()
     threading.Thread(target=_end_with_raylet, args=(started,), daemon=True).start()
     ray.shutdown()
-    left = _wait_for(started, END_PATIENCE_S)
-    for process in left:
+    alive = _wait_for(started, END_PATIENCE_S)
+    for process in alive:
         with suppress(psutil.NoSuchProcess):
             process.kill()
-    _wait_for(left, END_PATIENCE_S)
+    _wait_for(alive, END_PATIENCE_S)
 
 
 def _family(process: psutil.Process) -> list[psutil.Process]:
@@ -142,9 +142,9 @@ def _end_with_raylet(started: Collection[psutil.Process]) -> None:
 def _wait_for(processes: Collection[psutil.Process], seconds: float) -> list[psutil.Process]:
     """Returns the processes that still run after this time. psutil's own function would also wait for zombies."""
     deadline = time.monotonic() + seconds
-    while (left := [process for process in processes if is_alive(process.pid)]) and time.monotonic() < deadline:
+    while (alive := [process for process in processes if is_alive(process.pid)]) and time.monotonic() < deadline:
         time.sleep(0.02)
-    return left
+    return alive
 
 
 def _name(process: psutil.Process) -> str | None:
@@ -222,24 +222,24 @@ def exposed_addresses(processes: Iterable[psutil.Process]) -> list[str]:
 def _switched_off(name: str) -> Iterator[None]:
     """Sets one of Ray's constants to False in the block. Its variable counts only before Ray is imported."""
     constants = vars(sys.modules[CONSTANTS]) if CONSTANTS in sys.modules else {}
-    before = constants.get(name)
+    previous = constants.get(name)
     constants[name] = False
     try:
         yield
     finally:
-        constants[name] = before
+        constants[name] = previous
 
 
 def _forget_token() -> None:
-    """Ray reads the token only once per process, but an earlier Ray of this process may have had another one."""
+    """Clears Ray's cached token, because an earlier Ray of this process may have had another one."""
     with suppress(ImportError, AttributeError):  # private names, which only a process's second Ray needs
         import_module("ray._raylet").AuthenticationTokenLoader.instance().reset_cache()
 
 
 def _cpus(trials: Sequence[TrialConfig], concurrency: int | None) -> int:
-    each = [trial.resources.cpus * trial.engine.ranks for trial in trials]
-    at_a_time = sum(sorted(each, reverse=True)[:concurrency])
-    return max(1, min(math.ceil(at_a_time), available_cores()))
+    cpus_per_trial = [trial.resources.cpus * trial.engine.ranks for trial in trials]
+    peak_cpus = sum(sorted(cpus_per_trial, reverse=True)[:concurrency])
+    return max(1, min(math.ceil(peak_cpus), available_cores()))
 
 
 def _join(address: str) -> None:

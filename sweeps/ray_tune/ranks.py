@@ -43,43 +43,43 @@ class RayLauncher:
         self._resources = resources
         self._log = log
         self._actors: dict[int, Any] = {}
-        self._lives: dict[int, Any] = {}
+        self._futures: dict[int, Any] = {}
 
     def start(self, seats: Sequence[Seat]) -> None:
         group = get_current_placement_group()
-        for seat in seats:
-            place = PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=seat.rank)
+        for rank_config in seats:
+            strategy = PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=rank_config.rank)
             actor = ray.remote(_Follower).options(
-                num_cpus=self._resources.cpus, num_gpus=self._resources.gpus, scheduling_strategy=place
+                num_cpus=self._resources.cpus, num_gpus=self._resources.gpus, scheduling_strategy=strategy
             )
-            self._actors[seat.rank] = actor.remote()
-            self._lives[seat.rank] = self._actors[seat.rank].follow.remote(seat, self._log)
+            self._actors[rank_config.rank] = actor.remote()
+            self._futures[rank_config.rank] = self._actors[rank_config.rank].follow.remote(rank_config, self._log)
 
     def dead(self) -> list[int]:
-        if not self._lives:
+        if not self._futures:
             return []
-        ended, _ = ray.wait(list(self._lives.values()), num_returns=len(self._lives), timeout=0)
-        return [rank for rank, life in self._lives.items() if life in ended]
+        ended, _ = ray.wait(list(self._futures.values()), num_returns=len(self._futures), timeout=0)
+        return [rank for rank, future in self._futures.items() if future in ended]
 
     def end(self, patience_s: float) -> None:
-        if self._lives:
-            ray.wait(list(self._lives.values()), num_returns=len(self._lives), timeout=patience_s)
+        if self._futures:
+            ray.wait(list(self._futures.values()), num_returns=len(self._futures), timeout=patience_s)
         for actor in self._actors.values():
             ray.kill(actor)
         self._actors.clear()
-        self._lives.clear()
+        self._futures.clear()
 
 
 class _Follower:
     """The process of one rank."""
 
-    def follow(self, seat: Seat, log: Path) -> None:
+    def follow(self, rank_config: Seat, log: Path) -> None:
         hide_no_package()
         log_to(log)
         # Imported in the actor, because a trial with a single rank needs no DeepSpeed.
         from minrl.trainer.trial.rank_worker import follow
 
-        follow(seat)
+        follow(rank_config)
 
 
 def _bundle(resources: ResourcesConfig) -> dict[str, float]:

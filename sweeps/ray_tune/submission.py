@@ -62,11 +62,11 @@ def submit(submission: Submission, console: Console) -> int:
     stop = StopRequest(submission.sweep_dir, submission.spec.budget_s, submission.spec.grace_s)
     stop.install()
     try:
-        with ExitStack() as ray_runs:
+        with ExitStack() as stack:
             # The display's thread must not receive SIGTERM either: Ray's handler would end this process.
             with signals_blocked(), console.status("starting Ray"):
                 to_train = [trial for trial in trials if trial.identity.trial_id not in archived]
-                ray_runs.enter_context(_ray_ahead(submission, to_train, stop))
+                stack.enter_context(_ray_ahead(submission, to_train, stop))
             if submission.uri is not None:
                 with console.status("opening MLflow's store"):  # a new store takes seconds to create
                     prepare_store(submission.uri)
@@ -85,8 +85,8 @@ def _ray_ahead(submission: Submission, trials: Sequence[Trial], stop: StopReques
     """Starts Ray on this machine if there are trials to run."""
     rows = zip(trials, submission.rows(trials), strict=True)
     to_run = [trial.config for trial, row in rows if submission.has_to_run(row)]
-    elsewhere = submission.address or submission.storage  # may add trials, or contain finished ones
-    if not to_run or elsewhere or is_run(SharedFolder(submission.sweep_dir)):
+    is_remote = submission.address or submission.storage  # may add trials, or contain finished ones
+    if not to_run or is_remote or is_run(SharedFolder(submission.sweep_dir)):
         return nullcontext()
     from minrl.sweeps.ray_tune.connection import (
         connected,  # only here, because a finished sweep should not wait for Ray
@@ -98,11 +98,11 @@ def _ray_ahead(submission: Submission, trials: Sequence[Trial], stop: StopReques
 def _submit_locked(
     submission: Submission, trials: list[Trial], archived: Mapping[str, Archived], stop: StopRequest, console: Console
 ) -> int:
-    gathering = None
+    storage_sync = None
     if submission.storage is not None:
-        gathering = StorageSync(submission.storage, submission.sweep_dir)
+        storage_sync = StorageSync(submission.storage, submission.sweep_dir)
         with console.status("reading the sweep from the storage"):
-            gathering.bring()
+            storage_sync.bring()
         if workers(StoredFolder(submission.sweep_dir, submission.storage)):
             raise SweepRunningError(
                 f"{submission.spec.name} is being run by `minrl work`: wait for it, or stop it first"
@@ -110,56 +110,56 @@ def _submit_locked(
         trials = submission.trials()  # includes seeds that were added elsewhere
     rows = without_orphans(lambda: submission.rows(trials), console)
     to_run = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
-    of = ""
+    description = ""
     with warn_on_error("the description of the sweep"):
-        of = of_what(trials)
-    counted = f"{plural(len(trials), 'trial')}, {len(trials) - len(to_run)} done before, {len(to_run)} to run"
-    console.print(f"{submission.spec.name}: {counted}")
-    console.print(of, soft_wrap=True)
-    tracking = announce(submission, trials, of)
+        description = of_what(trials)
+    counts = f"{plural(len(trials), 'trial')}, {len(trials) - len(to_run)} done before, {len(to_run)} to run"
+    console.print(f"{submission.spec.name}: {counts}")
+    console.print(description, soft_wrap=True)
+    tracking = announce(submission, trials, description)
     if submission.address is None:
         with warn_on_error("the search for warnings"):
             print_cautions(to_run, console)
-    left = [row for row in rows if submission.has_to_run(row)]
+    remaining_rows = [row for row in rows if submission.has_to_run(row)]
     with warn_on_error("the list of resumed trials"):
-        for line in what_was_left([row for row in left if not (row.other_code and submission.rerun_changed)]):
+        for line in what_was_left([row for row in remaining_rows if not (row.other_code and submission.rerun_changed)]):
             console.print(line, soft_wrap=True)
-    settle_changed(left, submission, console)
-    taken = _take_finished(submission, to_run, archived, console)
-    shared = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in taken]
+    settle_changed(remaining_rows, submission, console)
+    reused = _take_finished(submission, to_run, archived, console)
+    reused_dirs = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in reused]
     # A trial that is taken over may still lack the results of `evaluate`.
-    due = [trial for trial in to_run if trial.identity.trial_id in taken and trial.config.program.evaluate]
-    done = set(taken) - {row.trial_id for row in submission.rows(due) if submission.has_to_run(row)}
-    to_run = [trial for trial in to_run if trial.identity.trial_id not in done]
+    to_evaluate = [trial for trial in to_run if trial.identity.trial_id in reused and trial.config.program.evaluate]
+    done_ids = set(reused) - {row.trial_id for row in submission.rows(to_evaluate) if submission.has_to_run(row)}
+    to_run = [trial for trial in to_run if trial.identity.trial_id not in done_ids]
     to_run = first_wanted(submission.spec, to_run)
     errors: dict[str, str] = {}
     if to_run:
         try:
             with (
-                gathering.begin(bases_of(to_run)) if gathering else nullcontext(),
-                sent_in_background(shared, tracking),
+                storage_sync.begin(bases_of(to_run)) if storage_sync else nullcontext(),
+                sent_in_background(reused_dirs, tracking),
             ):
-                errors = _run(submission, trials, to_run, tracking, stop, console, of)
+                errors = _run(submission, trials, to_run, tracking, stop, console, description)
         except BaseException:  # after an error of Ray or a second signal, MLflow must not show a running sweep
-            end_run(submission.rows(trials), trials, of, tracking)
+            end_run(submission.rows(trials), trials, description, tracking)
             raise
     rows = [with_error(row, errors.get(row.trial_id)) for row in submission.rows(trials)]
-    return conclude(submission, trials, rows, of, tracking, stop, console)
+    return conclude(submission, trials, rows, description, tracking, stop, console)
 
 
 def _take_finished(
     submission: Submission, to_run: Sequence[Trial], archived: Mapping[str, Archived], console: Console
 ) -> Collection[str]:
     """Copies the trials that other sweeps or archives have finished, and returns their ids."""
-    taken = take_over(to_run, submission.sweep_dir)
+    reused = take_over(to_run, submission.sweep_dir)
     if archived:
         from minrl.sweeps.storage.archives import restore  # only here, because pandas takes a second to import
 
-        taken |= restore(archived, to_run, submission.sweep_dir)
-    submission.report_not_reused([trial for trial in to_run if trial.identity.trial_id not in taken], console)
-    for source, number in Counter(taken.values()).items():
+        reused |= restore(archived, to_run, submission.sweep_dir)
+    submission.report_not_reused([trial for trial in to_run if trial.identity.trial_id not in reused], console)
+    for source, number in Counter(reused.values()).items():
         console.print(f"{number} of them are done in {source}, and are taken over from there", soft_wrap=True)
-    return taken.keys()
+    return reused.keys()
 
 
 def _run(
@@ -169,47 +169,47 @@ def _run(
     tracking: Tracking | None,
     stop: StopRequest,
     console: Console,
-    of: str,
+    description: str,
 ) -> dict[str, str]:
     """Trains the base models and runs the trials, while showing their progress. Returns errors by trial id."""
-    expected = None
+    expected_s = None
     with warn_on_error("the time estimate"):
-        expected = submission.seconds(to_run)
-        if expected is not None:
-            console.print(submission.describe_time(to_run, expected))
-    at_a_time = submission.concurrency or submission.spec.concurrency
+        expected_s = submission.seconds(to_run)
+        if expected_s is not None:
+            console.print(submission.describe_time(to_run, expected_s))
+    concurrency = submission.concurrency or submission.spec.concurrency
     gpus = gpus_to_reserve(to_run, submission.address is not None, console)
     if submission.address is None:
         with warn_on_error("the time estimate"):
-            at_a_time = at_once(to_run[0].config, at_a_time, gpus[to_run[0].identity.trial_id])
-    following = SweepProgress(
+            concurrency = at_once(to_run[0].config, concurrency, gpus[to_run[0].identity.trial_id])
+    progress = SweepProgress(
         CachedLedger(submission.sweep_dir, entries(trials)),
         submission.spec.name,
-        of,
-        at_a_time,
+        description,
+        concurrency,
         time.time(),
-        expected,
+        expected_s,
     )
     with warn_on_error(PROGRESS_DISPLAY):
-        following.note(submission.sweep_dir)
+        progress.note(submission.sweep_dir)
     with (
         BaseTraining(bases_of(to_run), submission.bases_dir) as bases,
-        open_nonfatal_view(console, following, "starting Ray") as shown,
+        open_nonfatal_view(console, progress, "starting Ray") as view,
     ):
-        return _run_trials(submission, to_run, gpus, tracking, stop, partial(_tick, shown, following, bases, stop))
+        return _run_trials(submission, to_run, gpus, tracking, stop, partial(_tick, view, progress, bases, stop))
 
 
-def _tick(shown: NonfatalView, following: SweepProgress, bases: BaseTraining, stop: StopRequest) -> None:
+def _tick(view: NonfatalView, progress: SweepProgress, bases: BaseTraining, stop: StopRequest) -> None:
     """Runs several times per second: starts waiting base models, and shows what the trials are waiting for."""
     if stop.requested():
-        shown.tick("stopping: running trials finish their step and write a checkpoint")
+        view.tick("stopping: running trials finish their step and write a checkpoint")
         return
-    base = bases.progress()
-    if base is not None:
-        shown.tick(f"training base models, each once: {base:.0%}")
+    base_progress = bases.progress()
+    if base_progress is not None:
+        view.tick(f"training base models, each once: {base_progress:.0%}")
     else:
         with warn_on_error(PROGRESS_DISPLAY):
-            shown.tick("" if following.begun() else "starting the trials' processes")
+            view.tick("" if progress.begun() else "starting the trials' processes")
 
 
 def _run_trials(
@@ -225,16 +225,16 @@ def _run_trials(
     from minrl.sweeps.running.central_mirror import sent_from_here
 
     # several machines must not write to the same SQLite file
-    elsewhere = submission.address is not None or submission.storage is not None
-    from_here = tracking if elsewhere and tracking and sqlite_file(tracking.uri) else None
-    own = None if from_here else tracking
-    jobs = [job_of(submission, trial, own, stop.file, gpus[trial.identity.trial_id]) for trial in to_run]
+    is_remote = submission.address is not None or submission.storage is not None
+    driver_tracking = tracking if is_remote and tracking and sqlite_file(tracking.uri) else None
+    trial_tracking = None if driver_tracking else tracking
+    jobs = [job_of(submission, trial, trial_tracking, stop.file, gpus[trial.identity.trial_id]) for trial in to_run]
     concurrency = submission.concurrency or submission.spec.concurrency
 
     def on_failure(index: int, error: str) -> None:
         sweep = submission.spec.name
         tell(submission.notify, sweep, f"{sweep}: {to_run[index].identity.run_name} has failed: {error}")
 
-    with sent_from_here([job.path for job in jobs], from_here):
+    with sent_from_here([job.path for job in jobs], driver_tracking):
         errors = run_jobs(jobs, concurrency, submission.spec.retries, submission.address, stop, on_tick, on_failure)
     return {to_run[index].identity.trial_id: error for index, error in errors.items()}

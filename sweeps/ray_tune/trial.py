@@ -13,7 +13,7 @@ from minrl.trainer.custom_code.loading import hide_no_package
 
 
 class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
-    """Takes the `Steps` of a trial. Its parameter is an index into the jobs.
+    """Lets Tune step a `TrialRunner`. The only parameter in Tune's config is an index into the jobs.
 
     Trials are stopped through a file, not by Tune. Tune kills a process ten seconds after a stop request, which is too
     early for a large model to finish its step and write a checkpoint.
@@ -21,24 +21,24 @@ class SweepTrial(Trainable):  # type: ignore[misc]  # Ray ships no types
     If `step` raises an error, Tune restarts the trial.
     """
 
-    _steps: Steps
+    _runner: Steps
 
     def setup(self, config: dict[str, Any], jobs: Sequence[Job]) -> None:
         hide_no_package()
         self._jobs = jobs
-        self._take(config["index"])
+        self._start_job(config["index"])
 
     def reset_config(self, new_config: dict[str, Any]) -> bool:
         """Runs the next trial in the same process, which saves ten seconds of loading packages."""
         self.config = new_config
-        self._take(new_config["index"])
+        self._start_job(new_config["index"])
         return True
 
     def step(self) -> dict[str, Any]:
-        return self._steps.step()
+        return self._runner.step()
 
     def cleanup(self) -> None:
-        self._steps.close()
+        self._runner.close()
 
-    def _take(self, index: int) -> None:
-        self._steps = Steps(self._jobs[index], RayLauncher, gives_way=True)
+    def _start_job(self, index: int) -> None:
+        self._runner = Steps(self._jobs[index], RayLauncher, gives_way=True)

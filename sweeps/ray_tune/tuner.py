@@ -66,12 +66,12 @@ def _memory_kills_as_deaths() -> Iterator[None]:
     # Needed until tests/upstream/test_ray.py::test_memory_kill fails.
     task_failed = RayActorManager._actor_task_failed
 
-    def as_death(self: Any, tracked_actor_task: Any, exception: Exception) -> None:
+    def on_task_failed(self: Any, tracked_actor_task: Any, exception: Exception) -> None:
         if isinstance(exception, OutOfMemoryError):
             exception = RayActorError()
         task_failed(self, tracked_actor_task, exception)
 
-    RayActorManager._actor_task_failed = as_death
+    RayActorManager._actor_task_failed = on_task_failed
     try:
         yield
     finally:
@@ -79,18 +79,18 @@ def _memory_kills_as_deaths() -> Iterator[None]:
 
 
 def _tuner(
-    jobs: Sequence[Job], chosen: list[int], concurrency: int | None, retries: int, watcher: _Watcher, scratch: str
+    jobs: Sequence[Job], job_indices: list[int], concurrency: int | None, retries: int, watcher: _Watcher, scratch: str
 ) -> tune.Tuner:
-    def resources(config: Mapping[str, Any]) -> tune.PlacementGroupFactory:
+    def get_resources(config: Mapping[str, Any]) -> tune.PlacementGroupFactory:
         job = jobs[config["index"]]
         return placement(job.config, job.gpus)
 
-    reuse = not any(job.needs_new_process for job in jobs)
-    trainable = tune.with_resources(tune.with_parameters(SweepTrial, jobs=list(jobs)), resources)
+    reuse_actors = not any(job.needs_new_process for job in jobs)
+    trainable = tune.with_resources(tune.with_parameters(SweepTrial, jobs=list(jobs)), get_resources)
     return tune.Tuner(
         trainable,
-        param_space={"index": tune.grid_search(chosen)},
-        tune_config=tune.TuneConfig(max_concurrent_trials=concurrency, reuse_actors=reuse),
+        param_space={"index": tune.grid_search(job_indices)},
+        tune_config=tune.TuneConfig(max_concurrent_trials=concurrency, reuse_actors=reuse_actors),
         run_config=tune.RunConfig(
             name="sweep",
             storage_path=scratch,
@@ -139,14 +139,14 @@ class _Watcher(Callback):  # type: ignore[misc]  # Ray ships no types
         if LATER in trial.last_result:
             self.later.add(trial.config["index"])
         if FAILED in trial.last_result:
-            self._fail(trial.config["index"], trial.last_result[FAILED])
+            self._record_failure(trial.config["index"], trial.last_result[FAILED])
 
     def on_trial_error(self, iteration: int, trials: list[Any], trial: Any, **info: Any) -> None:
         index = trial.config["index"]
         self.running.discard(index)
-        self._fail(index, _told(trial))
+        self._record_failure(index, _told(trial))
 
-    def _fail(self, index: int, error: str) -> None:
+    def _record_failure(self, index: int, error: str) -> None:
         if not self.errors:
             self._on_failure(index, error)
         self.errors[index] = error
@@ -154,8 +154,8 @@ class _Watcher(Callback):  # type: ignore[misc]  # Ray ships no types
 
 def _told(trial: Any) -> str:
     """Why a trial failed, in one line. Reads the driver's files, because Tune copies them to its storage later."""
-    raised = trial.pickled_error_file
-    if raised and isinstance(pickle.loads(Path(raised).read_bytes()), RayActorError | OutOfMemoryError):
+    exception_file = trial.pickled_error_file
+    if exception_file and isinstance(pickle.loads(Path(exception_file).read_bytes()), RayActorError | OutOfMemoryError):
         times = f", {trial.num_failures} times" if trial.num_failures > 1 else ""
         return f"its process died{times}: it crashed or was killed, perhaps out of memory"
     lines = [line for line in Path(trial.error_file).read_text().splitlines() if line.strip()]

@@ -23,15 +23,15 @@ EVERY_S = 5.0
 
 @contextmanager
 def turn(uri: str | None) -> Iterator[None]:
-    """Waits until no other worker writes to MLflow's SQLite file, and keeps others waiting. Servers need no turns."""
+    """Holds a lock, so that only one worker writes to MLflow's SQLite file. A server needs no lock."""
     file = sqlite_file(uri) if uri else None
     if file is None:
         yield
         return
     file.parent.mkdir(parents=True, exist_ok=True)
     option = local_lock_option(file.parent)
-    with open(file.with_name(f".{file.name}.turn"), "a") as waiting:
-        if option or not lock(waiting, wait=True):
+    with open(file.with_name(f".{file.name}.turn"), "a") as lock_handle:
+        if option or not lock(lock_handle, wait=True):
             lacking = f"file locks between machines (it is mounted with {option})" if option else "file locks"
             raise ConfigError(
                 f"{file.parent} has no {lacking}, which workers need to share {file.name}: set --tracking-uri to an "
@@ -44,25 +44,25 @@ def turn(uri: str | None) -> Iterator[None]:
 def sent_from_here(
     trials: Sequence[Path],
     tracking: Tracking | None,
-    in_turn: Callable[[], AbstractContextManager[None]] = nullcontext,
+    store_lock: Callable[[], AbstractContextManager[None]] = nullcontext,
 ) -> Iterator[None]:
-    """Sends new metrics and files of the trials while the block runs, each time within `in_turn`.
+    """Sends new metrics and files of the trials while the block runs, each time within `store_lock`.
 
     The end of the sweep sends the rest, including the trials' final states.
     """
     if tracking is None:
         yield
         return
-    copies = [_Copy(path, tracking) for path in trials]
+    mirrors = [_Copy(path, tracking) for path in trials]
 
-    def send() -> None:
-        for copy in copies:
-            if not sending.is_stopped:
-                with in_turn():
-                    copy.update()
+    def send_all_trials() -> None:
+        for mirror in mirrors:
+            if not repeater.is_stopped:
+                with store_lock():
+                    mirror.update()
 
-    sending = Repeater(send, EVERY_S, "sends trials to MLflow")
-    with sending:
+    repeater = Repeater(send_all_trials, EVERY_S, "sends trials to MLflow")
+    with repeater:
         yield
 
 
@@ -72,21 +72,21 @@ class _Copy:
     def __init__(self, path: Path, tracking: Tracking) -> None:
         self._record, self._tracking = TrialRecord(path), tracking
         self._mirror: Mirror | None = None
-        self._place = 0  # position in the file of metrics
-        self._files: set[Path] = set()
+        self._metrics_offset = 0  # position in the file of metrics
+        self._sent_files: set[Path] = set()
 
     def update(self) -> None:
         """Sends new metrics and files, except before the first step, or while files arrive from object storage."""
         with suppress(DamagedError, FileNotFoundError):
-            lines, place = self._record.metrics_since(self._place)
-            if place == self._place or not self._record.exists or self._record.status() is None:
+            lines, offset = self._record.metrics_since(self._metrics_offset)
+            if offset == self._metrics_offset or not self._record.exists or self._record.status() is None:
                 return
             files = set(self._record.artifacts())
-            if self._mirror is None or place < self._place or not (self._record.path / MIRROR).exists():
+            if self._mirror is None or offset < self._metrics_offset or not (self._record.path / MIRROR).exists():
                 self._mirror = Mirror(self._tracking, TrialRecord(self._record.path))  # sends everything written so far
             else:
                 for line in lines:
                     self._mirror.log(line)
-                self._mirror.log_artifacts(files - self._files)
+                self._mirror.log_artifacts(files - self._sent_files)
                 self._mirror.flush()
-            self._place, self._files = place, files
+            self._metrics_offset, self._sent_files = offset, files

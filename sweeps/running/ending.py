@@ -23,23 +23,25 @@ def conclude(
     submission: Submission,
     trials: Sequence[Trial],
     rows: Sequence[TrialRow],
-    of: str,
+    description: str,
     tracking: Tracking | None,
     stop: StopRequest,
     console: Console,
 ) -> int:
     """Stores and prints the results. `rows` are the final states of the trials. Returns the exit code."""
-    end_run(rows, trials, of, tracking)
+    end_run(rows, trials, description, tracking)
     with warn_on_error("--notify"):
         tell(submission.notify, submission.spec.name, news(submission.spec.name, rows))
-    ended = all(row.standing in FINISHED for row in rows)
+    is_finished = all(row.standing in FINISHED for row in rows)
     comparison = None
     with warn_on_error("the comparison of the variants"):
-        comparison = outcome(submission.spec.name, submission.runs_dir, submission.uri) if ended else None
+        comparison = outcome(submission.spec.name, submission.runs_dir, submission.uri) if is_finished else None
     with warn_on_error("the summary"):
-        given = argument(submission.spec)
+        sweep_argument = argument(submission.spec)
         test = None if submission.confirms is None else submission.confirms.test
-        print_end(rows, of, stop, submission.runs_dir, submission.uri, console, given, comparison, test)
+        print_end(
+            rows, description, stop, submission.runs_dir, submission.uri, console, sweep_argument, comparison, test
+        )
     return stop.exit_code or int(any(row.standing is TrialState.failed for row in rows))
 
 
@@ -62,21 +64,24 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
         variants = list(map(str, runs.runs["variant"].unique()))
         if len(variants) < 2 or len(runs.points) > len(variants):
             return None
-        comparisons, against = Comparisons([runs]), reference(runs)
-        ranked = ranking(comparisons, against, STEADY)
-        if not any(each.difference.n for each in ranked):
+        comparisons = Comparisons([runs])
+        baseline = reference(runs)
+        ranked = ranking(comparisons, baseline, STEADY)
+        if not any(entry.difference.n for entry in ranked):
             return None
-        column = Column(STEADY, comparisons.level(against, STEADY), ranked, is_headline=True)
-        found = brief(comparisons, [column, *(it for it in beside(comparisons, against) if not it.is_headline)])
+        column = Column(STEADY, comparisons.level(baseline, STEADY), ranked, is_headline=True)
+        summary = brief(
+            comparisons, [column, *(other for other in beside(comparisons, baseline) if not other.is_headline)]
+        )
     except (ConfigError, MachineError):  # `minrl compare` reports these errors
         return None
-    shown = (STEADY, "entropy_late", "kl_late")
+    endpoints = (STEADY, "entropy_late", "kl_late")
     return Outcome(
-        against,
-        {variant: [comparisons.level(variant, endpoint) for endpoint in shown] for variant in variants},
-        found.answer,
-        found.body,
-        all(each.difference.is_tested for each in ranked if each.difference.n),
+        baseline,
+        {variant: [comparisons.level(variant, endpoint) for endpoint in endpoints] for variant in variants},
+        summary.answer,
+        summary.body,
+        all(entry.difference.is_tested for entry in ranked if entry.difference.n),
         marks([column]),
         [name for name in variants if comparisons.endpoint(comparisons.endpoint(STEADY), name) in EVALUATED_AFTER],
     )

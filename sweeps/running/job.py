@@ -99,7 +99,7 @@ def load_trainer() -> Callable[..., Generator[Status, None, None]]:
 
 
 class Steps:
-    """The steps of `trainer.trial.run.run_trial`, or of a custom trainer, for one job.
+    """Runs one job step by step, with `trainer.trial.run.run_trial` or with a custom trainer.
 
     launcher: makes what starts the other ranks, from the trial's resources and its log; default: processes on this
     machine.
@@ -110,24 +110,24 @@ class Steps:
         self, job: Job, launcher: Callable[[ResourcesConfig, Path], Launcher] | None = None, gives_way: bool = False
     ) -> None:
         self._job = job
-        self._may_begin = self._has_begun = False
+        self._is_ready = self._has_started = False
         self._storage = job.trial_storage()
         path = self._storage.path
         log_to(path / LOG_FILE)
-        self._run: Generator[Status, None, None]
+        self._statuses: Generator[Status, None, None]
         if job.config.program.command is not None:
             from minrl.sweeps.other_trainers.run import run_external  # only here, because it needs pandas
 
-            self._run = run_external(job.config, job.identity, path, path / LOG_FILE, job.tracking)
+            self._statuses = run_external(job.config, job.identity, path, path / LOG_FILE, job.tracking)
             return
         if job.beside is not None:
             look_beside(job.beside)
         run_trial = load_trainer()  # load it now, while the base model may still be training
-        ranks = launcher and launcher(job.config.resources, path / LOG_FILE)
-        run = (job.config, job.identity, path, self._storage.bases_dir, job.tracking, ranks)
+        rank_launcher = launcher and launcher(job.config.resources, path / LOG_FILE)
+        arguments = (job.config, job.identity, path, self._storage.bases_dir, job.tracking, rank_launcher)
         leaves = job.leaves_after_trunk
         forks = job.forks._replace(leaves_after_trunk=leaves, leaves_while_waiting=leaves and gives_way)
-        self._run = run_trial(*run, base=job.base, forks=forks)
+        self._statuses = run_trial(*arguments, base=job.base, forks=forks)
 
     def step(self) -> dict[str, Any]:
         """Takes the next step. The result has ``done`` after the last one, and perhaps `FAILED` or `LATER`.
@@ -135,21 +135,21 @@ class Steps:
         Raises an error if another attempt may succeed: a rank died, a service that the reward needs has failed, or the
         storage does not answer. Other errors would occur again.
         """
-        self._may_begin = self._may_begin or self._storage.prepare(self._job.trained_base)
+        self._is_ready = self._is_ready or self._storage.prepare(self._job.trained_base)
         # A trial that has started checks for the request itself, and records the reason.
-        unwanted = not self._has_begun and requested_stop(self._storage.path) is not None
-        if self._storage.stopped() or not self._may_begin or unwanted:
+        is_cancelled = not self._has_started and requested_stop(self._storage.path) is not None
+        if self._storage.stopped() or not self._is_ready or is_cancelled:
             self.close()
             return {"done": True}
         try:
-            if not self._has_begun:
+            if not self._has_started:
                 if has_custom_code(self._job.config):
                     from minrl.trainer.custom_code.isolation import fresh_code  # only here, because it brings torch
 
                     fresh_code(self._job.config)  # before the next line imports a custom task
                 refuse_changed(self._job.config, self._job.inputs)
-                self._has_begun = True
-            next(self._run)
+                self._has_started = True
+            next(self._statuses)
         except StopIteration:
             self._storage.leave()
             return {"done": True}
@@ -170,5 +170,5 @@ class Steps:
 
     def close(self) -> None:
         """Lets the trial write its checkpoint and status if it has not ended yet."""
-        self._run.close()
+        self._statuses.close()
         self._storage.leave()

@@ -48,7 +48,13 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Confirmation:
-    """sweep: the one whose claims are confirmed. claims: for the plan. test: the arguments of minrl that test them."""
+    """The claims that a sweep with new seeds is meant to confirm.
+
+    Attributes:
+        sweep: The original sweep.
+        claims: The declared claims, as the plan stores them.
+        test: The arguments of the minrl command that tests them.
+    """
 
     sweep: str
     claims: Mapping[str, str]
@@ -89,13 +95,15 @@ class Submission:
         return self.runs_dir / ".bases"
 
     def trials(self, missing: list[str] | None = None) -> list[Trial]:
-        """All trials. Missing models and data sets are added to `missing`; without it, they raise an error."""
+        """All trials. Missing models and datasets are added to `missing`; without it, they raise an error."""
         trials = expand(self.spec, all_seeds(self.spec, self.sweep_dir, self.added_seeds), missing, self.runs_dir)
-        began = self.sweep_dir
-        if self.confirms is not None and read_plan(began) is None:  # it starts with the settings of the first sweep
-            began = self.runs_dir / self.confirms.sweep
-        trials = with_recorded(self.spec, trials, began)
-        if self.reuse and read_plan(began) is None and not sets_cleaning(self.spec):
+        recorded_dir = self.sweep_dir
+        if (
+            self.confirms is not None and read_plan(recorded_dir) is None
+        ):  # it starts with the settings of the first sweep
+            recorded_dir = self.runs_dir / self.confirms.sweep
+        trials = with_recorded(self.spec, trials, recorded_dir)
+        if self.reuse and read_plan(recorded_dir) is None and not sets_cleaning(self.spec):
             from minrl.sweeps.storage.archives import with_archived_cleaning  # as in `archived`
 
             trials = with_archived_cleaning(self.reuse, trials)
@@ -126,14 +134,14 @@ class Submission:
 
     def seconds(self, trials: Sequence[Trial]) -> float | None:
         """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""
-        at_a_time = self.concurrency or self.spec.concurrency
-        return None if self.address else duration_here(trials, self.runs_dir, at_a_time)
+        concurrency = self.concurrency or self.spec.concurrency
+        return None if self.address else duration_here(trials, self.runs_dir, concurrency)
 
     def describe_time(self, trials: Sequence[Trial], seconds: float) -> str:
         """``it takes about 5 min here``, for `trials` that take this many `seconds`."""
         missing = missing_bases(bases_of(trials), self.bases_dir)
-        first = ", once its base models are trained" if missing else ""
-        return f"it takes about {duration(seconds)} here{first}"
+        condition = ", once its base models are trained" if missing else ""
+        return f"it takes about {duration(seconds)} here{condition}"
 
     def has_to_run(self, row: TrialRow) -> bool:
         return row.standing not in FINISHED or (self.rerun_changed and bool(row.other_code))
@@ -160,16 +168,16 @@ def check_machine(
 def find_machine_problems(submission: Submission, trials: Sequence[Trial]) -> Iterator[Finding]:
     """What this machine lacks for the trials that have to run. A cluster's nodes are checked separately."""
     rows = submission.rows(trials)
-    left = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
-    if not left:
+    remaining = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
+    if not remaining:
         return
     on_cluster = submission.address is not None
     if not on_cluster:
-        yield from find_setup_problems([trial.config for trial in left])
-        yield from _find_too_few_cores(submission, left)
+        yield from find_setup_problems([trial.config for trial in remaining])
+        yield from _find_too_few_cores(submission, remaining)
     if not (on_cluster and submission.storage):
-        reused = {*finished(left, submission.runs_dir, but=submission.spec.name), *submission.archived(left)}
-        if to_train := [trial for trial in left if trial.identity.trial_id not in reused]:
+        reused = {*finished(remaining, submission.runs_dir, but=submission.spec.name), *submission.archived(remaining)}
+        if to_train := [trial for trial in remaining if trial.identity.trial_id not in reused]:
             yield from find_space_problems(plan_workload(submission, to_train), on_cluster)
 
 
@@ -184,14 +192,14 @@ def count_concurrent_trials(submission: Submission, trials: Sequence[Trial]) -> 
 
 def plan_workload(submission: Submission, trials: Sequence[Trial]) -> Workload:
     """What this machine has to hold. Only a new sweep that will run here to its end must fit on the disk."""
-    together = count_concurrent_trials(submission, trials)
+    concurrency = count_concurrent_trials(submission, trials)
     if submission.storage is not None:  # other machines may train the rest
-        trials = trials[:together]
+        trials = trials[:concurrency]
     is_whole_sweep = not (submission.address or submission.storage or submission.spec.budget_s)
     return Workload(
         configs=[trial.config for trial in trials],
         runs_dir=submission.runs_dir,
-        together=together,
+        together=concurrency,
         folders=[submission.sweep_dir / trial.directory for trial in trials],
         must_fit=is_whole_sweep and not submission.sweep_dir.exists(),
     )
@@ -202,11 +210,11 @@ def _find_too_few_cores(submission: Submission, trials: Sequence[Trial]) -> Iter
     largest = max(trials, key=lambda trial: trial.config.resources.cpus * trial.config.engine.ranks)
     cpus, ranks = largest.config.resources.cpus, largest.config.engine.ranks
     if cpus * ranks > cores:
-        each = f" for each of {ranks} ranks" if ranks > 1 else ""
+        suffix = f" for each of {ranks} ranks" if ranks > 1 else ""
         share = cores / max(trial.config.engine.ranks for trial in trials)
         yield Finding(
             "cores",
-            f"{submission.spec.source}: {largest.identity.run_name} reserves resources.cpus={cpus:g}{each}, but this "
+            f"{submission.spec.source}: {largest.identity.run_name} reserves resources.cpus={cpus:g}{suffix}, but this "
             f"machine has {cores}: set resources: {{cpus: {math.floor(share) or math.floor(100 * share) / 100:g}}}",
         )
 
@@ -215,29 +223,29 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
     """Checks the data of each kind of trial (`trainer.data.check`), and that all are evaluated alike. Prints notes.
 
     Raises `ConfigError` if a trial that has to run could not use its data. Data that are not on this machine are
-    skipped: `Submission.trials` reports them.
+    skipped: `Submission.plan_trials` reports them.
     """
     if submission.spec.program is not None:
         return
-    kinds: dict[str, Trial] = {}
+    trials_by_data: dict[str, Trial] = {}
     to_run = set()
     for trial, row in zip(trials, submission.rows(trials), strict=True):
-        kind = data_settings(trial.config)
+        data_key = data_settings(trial.config)
         if submission.has_to_run(row):
-            to_run.add(kind)
-        if kind in to_run or data_parameters(trial.config.task.name):  # files of finished trials may have a leak
-            kinds.setdefault(kind, trial)
+            to_run.add(data_key)
+        if data_key in to_run or data_parameters(trial.config.task.name):  # files of finished trials may have a leak
+            trials_by_data.setdefault(data_key, trial)
     notes = list(evaluation_warnings(trials))
     if to_run:
         notes += warn_of_sparse_evaluations(trials)
-    for kind, trial in kinds.items():
+    for data_key, trial in trials_by_data.items():
         try:
             with console.status("checking the data"):
                 notes += summarize_data(trial.config).notes
         except MissingError:
             continue
         except ConfigError as error:
-            if kind in to_run:
+            if data_key in to_run:
                 raise ConfigError(f"{submission.spec.source}: variant {trial.identity.variant}: {error}") from error
             notes.append(str(error))
     for config in {repr(trial.config.task): trial.config for trial in trials}.values():
@@ -248,39 +256,40 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
 
 def settle_changed(to_run: Sequence[TrialRow], submission: Submission, console: Console) -> None:
     """Reports trials that an earlier version of the trainer started, and moves away those that are trained again."""
-    changed = [row for row in to_run if row.other_code]
-    again = [row for row in changed if submission.rerun_changed or not can_continue(row)]
-    if not changed:
+    outdated = [row for row in to_run if row.other_code]
+    to_restart = [row for row in outdated if submission.rerun_changed or not can_continue(row)]
+    if not outdated:
         return
-    reasons = filter(None, {why_outdated(TrialRecord(row.path)) for row in changed})
+    reasons = filter(None, {why_outdated(TrialRecord(row.path)) for row in outdated})
     console.print(
-        f"an earlier version of the trainer began {len(changed)} of them: {'; '.join(reasons)}", soft_wrap=True
+        f"an earlier version of the trainer began {len(outdated)} of them: {'; '.join(reasons)}", soft_wrap=True
     )
-    if len(again) < len(changed):
+    if len(to_restart) < len(outdated):
         console.print(
-            f"{len(changed) - len(again)} will resume with this version: add --rerun-changed to train from the start",
+            f"{len(outdated) - len(to_restart)} will resume with this version: "
+            "add --rerun-changed to train from the start",
             soft_wrap=True,
         )
-    if again:
-        set_aside(again, submission.spec.name, submission.uri)
-        aside = submission.sweep_dir / SUPERSEDED
-        console.print(f"{len(again)} start again from step 0: their records are kept in {aside}", soft_wrap=True)
+    if to_restart:
+        set_aside(to_restart, submission.spec.name, submission.uri)
+        old_dir = submission.sweep_dir / SUPERSEDED
+        console.print(f"{len(to_restart)} start again from step 0: their records are kept in {old_dir}", soft_wrap=True)
 
 
-def announce(submission: Submission, trials: Sequence[Trial], of: str) -> Tracking | None:
-    """Writes the plan, and creates the sweep's run in MLflow. `of` describes the models and tasks of the trials."""
-    plan = plan_of(submission, trials, of)
+def announce(submission: Submission, trials: Sequence[Trial], description: str) -> Tracking | None:
+    """Writes the plan, and creates the sweep's run in MLflow. `description` names the models and tasks."""
+    plan = plan_of(submission, trials, description)
     write_plan(submission.sweep_dir, plan)
     return tracked(submission, plan)
 
 
-def plan_of(submission: Submission, trials: Sequence[Trial], of: str) -> dict[str, Any]:
+def plan_of(submission: Submission, trials: Sequence[Trial], description: str) -> dict[str, Any]:
     """The content of plan.json."""
     looks = submission.looks or (read_plan(submission.sweep_dir) or {}).get("looks", ())
     plan = describe(submission.spec, trials, code_hash())
     if submission.confirms is not None:
         plan["confirms"] = dict(submission.confirms.claims)
-    return {**plan, "settings": settings_of(trials), "of": of, "looks": list(looks)}
+    return {**plan, "settings": settings_of(trials), "of": description, "looks": list(looks)}
 
 
 def tracked(submission: Submission, plan: Mapping[str, Any]) -> Tracking | None:

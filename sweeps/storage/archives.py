@@ -92,15 +92,15 @@ def describe_unused(archives: Sequence[str], trials: Sequence[Trial]) -> list[st
     """Why the archives do not have some of `trials`, in a line for each reason."""
     stored = _read_trials(archives)
     matched = _match_trials(stored, trials)
-    lacking = [trial for trial in trials if trial.identity.trial_id not in matched]
+    unmatched = [trial for trial in trials if trial.identity.trial_id not in matched]
     reasons: dict[str, str] = {}
-    for cleaning, others in with_other_cleanings(lacking, _list_cleanings(stored)):
+    for cleaning, others in with_other_cleanings(unmatched, _list_cleanings(stored)):
         matched = _match_trials(stored, others)
-        for trial, other in zip(lacking, others, strict=True):
+        for trial, other in zip(unmatched, others, strict=True):
             if other.identity.trial_id in matched:
                 reasons.setdefault(trial.identity.trial_id, advise_cleaning(cleaning))
     names: dict[str, list[str]] = {}
-    for trial in lacking:
+    for trial in unmatched:
         reason = reasons.get(trial.identity.trial_id) or _explain_absence(stored, trial)
         names.setdefault(reason, []).append(trial.identity.run_name)
     return [
@@ -111,10 +111,12 @@ def describe_unused(archives: Sequence[str], trials: Sequence[Trial]) -> list[st
 
 def _read_trials(archives: Sequence[str]) -> list[Archived]:
     stored = []
-    for given in archives:
-        path, sweep = split_archive(given)
+    for archive in archives:
+        path, sweep = split_archive(archive)
         if path is None:
-            raise ConfigError(f"--reuse {given!r} must be an archive that `minrl export` wrote, such as {given}.zip")
+            raise ConfigError(
+                f"--reuse {archive!r} must be an archive that `minrl export` wrote, such as {archive}.zip"
+            )
         stored += [Archived(runs, row) for runs in read_archive(path, sweep) for row in runs.runs.to_dict("records")]
     return stored
 
@@ -124,12 +126,12 @@ def _list_cleanings(stored: Sequence[Archived]) -> set[str]:
 
 
 def _match_trials(stored: Sequence[Archived], trials: Sequence[Trial]) -> dict[str, Archived]:
-    wanted = {trial.identity.trial_id: trial for trial in trials}
+    trials_by_id = {trial.identity.trial_id: trial for trial in trials}
     matched: dict[str, Archived] = {}
     for archived in stored:
-        id = archived.row["trial_id"]
-        if id in wanted and _explain_other_results(archived.row, wanted[id]) is None:
-            matched.setdefault(id, archived)
+        trial_id = archived.row["trial_id"]
+        if trial_id in trials_by_id and _explain_other_results(archived.row, trials_by_id[trial_id]) is None:
+            matched.setdefault(trial_id, archived)
     return matched
 
 
@@ -178,26 +180,26 @@ def _compare_settings(row: Mapping[Any, Any], settings: Mapping[str, Any], names
     return [f"{name}={archived} instead of {planned}" for name, archived, planned in values if archived != planned]
 
 
-def restore(found: Mapping[str, Archived], trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:
-    """Writes the folders of those `trials` that are in `found`. Returns the name of the archive for each trial id.
+def restore(matches_by_id: Mapping[str, Archived], trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:
+    """Writes the folders of the trials that an archive has. Returns the archive's name for each trial id.
 
     Trials that the sweep has already started are not replaced. They resume.
     """
     tables: dict[tuple[str, str], dict[str, pa.Table | None]] = {}
     restored = {}
     for trial in trials:
-        archived = found.get(trial.identity.trial_id)
+        archived = matches_by_id.get(trial.identity.trial_id)
         target = sweep_dir / trial.directory
         if archived is None or TrialRecord(target).exists:
             continue
-        where = archived.runs.source, archived.runs.sweep
-        if where not in tables:
-            tables[where] = {kind: read_extra_table(*where, kind) for kind in (SOLVED, FINAL, AVERAGED, SAMPLES)}
-        half = sweep_dir / f"{HALF_COPIED}.{target.name}"
-        shutil.rmtree(half, ignore_errors=True)
-        _write(TrialRecord(half), trial, archived, tables[where])
+        origin = archived.runs.source, archived.runs.sweep
+        if origin not in tables:
+            tables[origin] = {kind: read_extra_table(*origin, kind) for kind in (SOLVED, FINAL, AVERAGED, SAMPLES)}
+        staging_dir = sweep_dir / f"{HALF_COPIED}.{target.name}"
+        shutil.rmtree(staging_dir, ignore_errors=True)
+        _write(TrialRecord(staging_dir), trial, archived, tables[origin])
         shutil.rmtree(target, ignore_errors=True)  # at most the log of a process that was waiting for its base model
-        half.rename(target)
+        staging_dir.rename(target)
         restored[trial.identity.trial_id] = Path(archived.runs.source).name
     return restored
 
@@ -211,11 +213,11 @@ def _write(record: TrialRecord, trial: Trial, archived: Archived, tables: Mappin
             rows = table if kind == SAMPLES else table.drop_columns(["step"])
             pq.write_table(rows, record.path / kind / f"step_{step}.parquet", write_page_checksum=True)
     metrics = archived.runs.metrics
-    points = metrics[metrics["run_id"] == archived.row["run_id"]]
-    is_final = points["key"].astype(str).str.startswith(keys.AFTER_TRAINING) & bool(by_step[FINAL])
-    lines = _lines(points[~is_final])
+    metric_rows = metrics[metrics["run_id"] == archived.row["run_id"]]
+    is_final = metric_rows["key"].astype(str).str.startswith(keys.AFTER_TRAINING) & bool(by_step[FINAL])
+    lines = _lines(metric_rows[~is_final])
     record.replace_metrics(_without_gaps(lines))
-    for line in _lines(points[is_final]):
+    for line in _lines(metric_rows[is_final]):
         responses = by_step[FINAL][line.step]["responses"][0].as_py()
         write_metrics(record, line, Size(responses, trial.config.evaluation.final_problems).plain())
     write_sums(record.path, record.kept_files())
@@ -227,19 +229,21 @@ def _by_step(table: pa.Table | None, run_id: str) -> dict[int, pa.Table]:
     if table is None:
         return {}
     rows = table.filter(pc.field("run_id") == run_id)
-    others = [name for name in rows.column_names if name.startswith(keys.PART) and rows[name].null_count == len(rows)]
-    rows = rows.drop_columns(["run_id", *others])
+    empty_columns = [
+        name for name in rows.column_names if name.startswith(keys.PART) and rows[name].null_count == len(rows)
+    ]
+    rows = rows.drop_columns(["run_id", *empty_columns])
     return {step: rows.filter(pc.field("step") == step) for step in rows["step"].unique().to_pylist()}
 
 
-def _lines(points: pd.DataFrame) -> list[MetricLine]:
+def _lines(metric_rows: pd.DataFrame) -> list[MetricLine]:
     return [
         MetricLine(
-            int(of["step"].iloc[0]),
-            round(of["timestamp"].max().timestamp() * 1000),
-            dict(zip(of["key"], of["value"], strict=True)),
+            int(step_rows["step"].iloc[0]),
+            round(step_rows["timestamp"].max().timestamp() * 1000),
+            dict(zip(step_rows["key"], step_rows["value"], strict=True)),
         )
-        for _, of in points.groupby("step")
+        for _, step_rows in metric_rows.groupby("step")
     ]
 
 
@@ -247,7 +251,8 @@ def _without_gaps(lines: Sequence[MetricLine]) -> list[MetricLine]:
     """Adds empty lines for steps without metrics, because a finished trial must have a line for every step."""
     filled: list[MetricLine] = []
     for line in lines:
-        filled += [*(MetricLine(step, line.timestamp_ms, {}) for step in range(len(filled), line.step)), line]
+        filled += [MetricLine(step, line.timestamp_ms, {}) for step in range(len(filled), line.step)]
+        filled.append(line)
     return filled
 
 
@@ -255,7 +260,12 @@ def _environment(archived: Archived, trial: Trial, solved: Mapping[int, pa.Table
     """The content of environment.json: where the trial was trained, not where it is restored."""
     row = {name: value for name, value in archived.row.items() if not pd.isna(value)}
     machine: Mapping[str, Any] = next(
-        (each for each in archived.runs.environments if all(each.get(k) == row.get(k) for k in _CODE_AND_HARDWARE)), {}
+        (
+            entry
+            for entry in archived.runs.environments
+            if all(entry.get(key) == row.get(key) for key in _CODE_AND_HARDWARE)
+        ),
+        {},
     )
     program = trial.config.program
     content = {

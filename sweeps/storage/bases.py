@@ -34,13 +34,13 @@ class BaseTraining:
     def __init__(self, bases: Mapping[str, TrialConfig], bases_dir: Path) -> None:
         missing = missing_bases(bases, bases_dir)
         self._waiting = deque(missing.items())
-        self._at_a_time = max(1, min(map(_at_a_time, missing.values()), default=1))
+        self._concurrency = max(1, min(map(_at_a_time, missing.values()), default=1))
         self._bases_dir = bases_dir
         self._running: dict[str, tuple[BaseProcess, Connection]] = {}
-        self._shares = dict.fromkeys(missing, 0.0)
+        self._progress_by_model = dict.fromkeys(missing, 0.0)
 
     def __enter__(self) -> Self:
-        self._begin()
+        self._start_waiting_models()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
@@ -56,21 +56,21 @@ class BaseTraining:
         """
         for name, (process, receiver) in list(self._running.items()):
             while receiver.poll():
-                answer = _receive(receiver)
-                if isinstance(answer, float):
-                    self._shares[name] = answer
+                message = _receive(receiver)
+                if isinstance(message, float):
+                    self._progress_by_model[name] = message
                     continue
                 process.join()
                 del self._running[name]
-                if answer is not None:
-                    raise ConfigError(answer)
-                self._shares[name] = 1.0
+                if message is not None:
+                    raise ConfigError(message)
+                self._progress_by_model[name] = 1.0
                 break
-        self._begin()
-        return sum(self._shares.values()) / len(self._shares) if self._running else None
+        self._start_waiting_models()
+        return sum(self._progress_by_model.values()) / len(self._progress_by_model) if self._running else None
 
-    def _begin(self) -> None:
-        while self._waiting and len(self._running) < self._at_a_time:
+    def _start_waiting_models(self) -> None:
+        while self._waiting and len(self._running) < self._concurrency:
             name, config = self._waiting.popleft()
             receiver, sender = multiprocessing.Pipe(duplex=False)
             process = multiprocessing.get_context("spawn").Process(
@@ -99,10 +99,10 @@ def describe_bases(bases: Mapping[str, TrialConfig], bases_dir: Path) -> str | N
     return f"{plural(len(bases), 'base model')}, {missing or 'none'} of them to train"
 
 
-def wait_for_base(folder: Path, stopped: Callable[[], bool]) -> bool:
-    """Waits in a trial's process until its base model exists. Returns False if `stopped` returns True first."""
+def wait_for_base(folder: Path, should_stop: Callable[[], bool]) -> bool:
+    """Waits in a trial's process until its base model exists. Returns False if `should_stop` returns True first."""
     while not folder.is_dir():
-        if stopped():
+        if should_stop():
             return False
         time.sleep(POLL_S)
     return True
@@ -110,25 +110,25 @@ def wait_for_base(folder: Path, stopped: Callable[[], bool]) -> bool:
 
 def _receive(receiver: Connection) -> float | str | None:
     try:
-        answer: float | str | None = receiver.recv()
+        message: float | str | None = receiver.recv()
     except EOFError:
         return "the process that trains the base model died: see what it printed above"
-    return answer
+    return message
 
 
 @protect_output()
-def _train_base(name: str, config: TrialConfig, bases_dir: Path, answer: Connection) -> None:
+def _train_base(name: str, config: TrialConfig, bases_dir: Path, sender: Connection) -> None:
     """Trains a base model. Sends the share of completed steps repeatedly, then None, or an error message."""
-    for request in REQUESTS:  # the driver receives them too, and then ends this process
-        signal.signal(request, signal.SIG_IGN)
+    for signal_number in REQUESTS:  # the driver receives them too, and then ends this process
+        signal.signal(signal_number, signal.SIG_IGN)
     from minrl.trainer.trial.base_models.ensure import (
         ensure_base,  # only in this process, because the driver needs no torch
     )
 
     try:
-        ensure_base(config, bases_dir, lambda step, steps, loss: answer.send(step / steps), name)
-        answer.send(None)
+        ensure_base(config, bases_dir, lambda step, steps, loss: sender.send(step / steps), name)
+        sender.send(None)
     except ConfigError as error:
-        answer.send(str(error))
+        sender.send(str(error))
     except BrokenPipeError:  # the driver was killed, so nothing waits for this base model
         return

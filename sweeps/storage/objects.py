@@ -44,12 +44,12 @@ class Storage:
     uri: str
 
     @cached_property
-    def _opened(self) -> tuple[AbstractFileSystem, str]:
-        system, root = url_to_fs(self.uri, use_listings_cache=False)
-        if isinstance(system, LocalFileSystem):
+    def _filesystem_and_root(self) -> tuple[AbstractFileSystem, str]:
+        fs, root = url_to_fs(self.uri, use_listings_cache=False)
+        if isinstance(fs, LocalFileSystem):
             # Object storage has no folders to create. Only arguments reach the trial's process, not attributes.
-            system = LocalFileSystem(auto_mkdir=True)
-        return system, root.rstrip("/")
+            fs = LocalFileSystem(auto_mkdir=True)
+        return fs, root.rstrip("/")
 
     @contextmanager
     def marker(self) -> Iterator[str]:
@@ -59,11 +59,11 @@ class Storage:
         """
         name = f".minrl-seen-{uuid4().hex}"
         try:
-            system, root = self._opened
-            system.pipe_file(f"{root}/{name}", b"")
+            fs, root = self._filesystem_and_root
+            fs.pipe_file(f"{root}/{name}", b"")
         except ImportError as error:
-            lacks = getattr(error.__cause__, "name", None) or str(error)
-            raise ConfigError(f"--storage {self.uri} needs {lacks}: {install_command(lacks)}") from None
+            package = getattr(error.__cause__, "name", None) or str(error)
+            raise ConfigError(f"--storage {self.uri} needs {package}: {install_command(package)}") from None
         except Exception as error:  # each service has its own errors
             raise ConfigError(f"--storage {self.uri} cannot be written to ({_reason(error)})") from None
         try:
@@ -76,10 +76,10 @@ class Storage:
 
         fsspec replaces a conditional write by two requests where a file system has none.
         """
-        system, _ = self._opened
+        fs, _ = self._filesystem_and_root
         with self.marker() as address:
-            own = type(system).pipe_file is not AbstractFileSystem.pipe_file or isinstance(system, AsyncFileSystem)
-            if not own or self.create(address.rpartition("/")[2], b""):
+            has_native_write = type(fs).pipe_file is not AbstractFileSystem.pipe_file or isinstance(fs, AsyncFileSystem)
+            if not has_native_write or self.create(address.rpartition("/")[2], b""):
                 raise ConfigError(
                     f"--storage {self.uri} has no conditional writes (If-None-Match), which workers need: use `minrl "
                     "sweep`, or a shared --runs-dir"
@@ -88,86 +88,86 @@ class Storage:
     def listed(self, name: str) -> dict[str, dict[str, Any]]:
         """The properties of each object below `name`, by relative name."""
 
-        def ask() -> Mapping[str, dict[str, Any]]:
-            system, root = self._opened
+        def list_once() -> Mapping[str, dict[str, Any]]:
+            fs, root = self._filesystem_and_root
             try:
-                found: Mapping[str, dict[str, Any]] = system.find(f"{root}/{name}", detail=True)
+                objects: Mapping[str, dict[str, Any]] = fs.find(f"{root}/{name}", detail=True)
             except FileNotFoundError:
                 return {}
-            above = f"{root}/{name}/"
+            prefix = f"{root}/{name}/"
             # s3fs returns the folder itself if its first object was written during the request.
-            return {path.removeprefix(above): told for path, told in found.items() if path.startswith(above)}
+            return {path.removeprefix(prefix): info for path, info in objects.items() if path.startswith(prefix)}
 
-        return dict(_patiently(ask))
+        return dict(_patiently(list_once))
 
     def exists(self, name: str) -> bool:
-        system, root = self._opened
-        return bool(_patiently(lambda: system.exists(f"{root}/{name}")))
+        fs, root = self._filesystem_and_root
+        return bool(_patiently(lambda: fs.exists(f"{root}/{name}")))
 
     def send(self, file: Path, name: str) -> None:
-        system, root = self._opened
-        _patiently(lambda: system.put_file(str(file), f"{root}/{name}"))
+        fs, root = self._filesystem_and_root
+        _patiently(lambda: fs.put_file(str(file), f"{root}/{name}"))
 
     def write(self, name: str, content: bytes) -> None:
-        system, root = self._opened
-        _patiently(lambda: system.pipe_file(f"{root}/{name}", content))
+        fs, root = self._filesystem_and_root
+        _patiently(lambda: fs.pipe_file(f"{root}/{name}", content))
 
     def create(self, name: str, content: bytes) -> bool:
         """Writes an object unless it exists. If several machines try this at the same time, only one gets True."""
-        system, root = self._opened
+        fs, root = self._filesystem_and_root
 
-        def ask() -> bool:
+        def create_once() -> bool:
             try:
-                system.pipe_file(f"{root}/{name}", content, mode="create")
+                fs.pipe_file(f"{root}/{name}", content, mode="create")
             except Exception:  # each service has its own error for an object that exists
-                if not system.exists(f"{root}/{name}"):
+                if not fs.exists(f"{root}/{name}"):
                     raise
                 return False
             return True
 
-        return _patiently(ask)
+        return _patiently(create_once)
 
     def read(self, name: str) -> bytes:
-        system, root = self._opened
-        content: bytes = _patiently(lambda: system.cat_file(f"{root}/{name}"))
+        fs, root = self._filesystem_and_root
+        content: bytes = _patiently(lambda: fs.cat_file(f"{root}/{name}"))
         return content
 
     def fetch(self, name: str, file: Path) -> None:
         """Downloads an object. The file appears only when it is complete. Raises FileNotFoundError."""
-        system, root = self._opened
+        fs, root = self._filesystem_and_root
         file.parent.mkdir(parents=True, exist_ok=True)
-        half = file.with_name(f".{file.name}.fetched-{os.getpid()}")
+        partial_file = file.with_name(f".{file.name}.fetched-{os.getpid()}")
         try:
-            _patiently(lambda: system.get_file(f"{root}/{name}", str(half)))
-            half.rename(file)
+            _patiently(lambda: fs.get_file(f"{root}/{name}", str(partial_file)))
+            partial_file.rename(file)
         finally:
-            half.unlink(missing_ok=True)
+            partial_file.unlink(missing_ok=True)
 
     def remove(self, name: str) -> None:
         """Removes an object if it exists."""
-        system, root = self._opened
+        fs, root = self._filesystem_and_root
         try:
-            _patiently(lambda: system.rm_file(f"{root}/{name}"))
+            _patiently(lambda: fs.rm_file(f"{root}/{name}"))
         except FileNotFoundError:
             return
 
 
 class Copy:
-    """A local folder and its copy in storage under `name`. Files and subfolders named in `but` are not synchronised."""
+    """A local folder and its copy in storage under `name`. It skips files and subfolders named in `exclude`."""
 
-    def __init__(self, storage: Storage, name: str, folder: Path, but: Collection[str] = ()) -> None:
+    def __init__(self, storage: Storage, name: str, folder: Path, exclude: Collection[str] = ()) -> None:
         self._storage = storage
         self._name = name
         self._folder = folder
-        self._but = but
-        self._here: dict[str, tuple[int, int]] = {}  # state of the files on both sides after the last transfer
-        self._there: dict[str, tuple[Any, ...]] = {}
+        self._excluded = exclude
+        self._local_stats: dict[str, tuple[int, int]] = {}  # state of the files on both sides after the last transfer
+        self._remote_versions: dict[str, tuple[Any, ...]] = {}
 
     def push(self) -> None:
         """Sends changed files, and removes deleted ones from storage."""
-        here = self._stats()
-        changed = [name for name, stat in here.items() if self._here.get(name) != stat]
-        gone = {name: stat for name, stat in self._here.items() if name not in here}
+        local_stats = self._stat_local_files()
+        changed = [name for name, stat in local_stats.items() if self._local_stats.get(name) != stat]
+        deleted = {name: stat for name, stat in self._local_stats.items() if name not in local_stats}
         for name in sorted(changed, key=lambda name: (ORDER.get(name.rpartition("/")[2], 1), name)):
             try:
                 self._storage.send(self._folder / name, f"{self._name}/{name}")
@@ -176,53 +176,59 @@ class Copy:
                     raise
                 # An old checkpoint that was just removed. The one before it may be the last complete one in storage, so
                 # keep that until the next push.
-                del here[name]
-                here, gone = here | gone, {}
-        for name in gone:
+                del local_stats[name]
+                local_stats = local_stats | deleted
+                deleted = {}
+        for name in deleted:
             self._storage.remove(f"{self._name}/{name}")
-        self._here = here
+        self._local_stats = local_stats
 
     def pull(self, wanted: Callable[[str], bool] = lambda name: True, over_newer: bool = True) -> None:
         """Fetches changed files with `wanted` names, and removes files that were deleted in storage.
 
         Without `over_newer`, a file that is newer here is kept, and sent by the next push.
         """
-        told = {name: each for name, each in self._storage.listed(self._name).items() if not self._stays(name)}
-        marks = {name: tuple(each.get(mark) for mark in MARKS) for name, each in told.items() if wanted(name)}
-        for name, mark in marks.items():
-            if self._there.get(name) == mark:
+        objects = {name: info for name, info in self._storage.listed(self._name).items() if not self._is_excluded(name)}
+        versions = {name: tuple(info.get(field) for field in MARKS) for name, info in objects.items() if wanted(name)}
+        for name, version in versions.items():
+            if self._remote_versions.get(name) == version:
                 continue
-            file, changed = self._folder / name, changed_at(told[name])
-            if not over_newer and file.exists() and file.stat().st_mtime > changed:
+            file = self._folder / name
+            mtime = changed_at(objects[name])
+            if not over_newer and file.exists() and file.stat().st_mtime > mtime:
                 continue
             try:
                 self._storage.fetch(f"{self._name}/{name}", file)
             except FileNotFoundError:  # removed in the meantime
                 continue
             # Other processes use this time to detect that a trial's owner is dead.
-            os.utime(file, (changed, changed))
-            self._there[name] = mark
-        for name in [name for name in self._there if name not in told]:
+            os.utime(file, (mtime, mtime))
+            self._remote_versions[name] = version
+        for name in [name for name in self._remote_versions if name not in objects]:
             (self._folder / name).unlink(missing_ok=True)
-            del self._there[name]
-        self._here = {name: stat for name, stat in self._stats().items() if name in self._there}
+            del self._remote_versions[name]
+        self._local_stats = {
+            name: stat for name, stat in self._stat_local_files().items() if name in self._remote_versions
+        }
 
     def settle(self) -> None:
-        """Call this after a push. It records that both sides are equal."""
-        told = self._storage.listed(self._name)
-        self._there = {name: tuple(told[name].get(mark) for mark in MARKS) for name in self._here if name in told}
+        """Records that the folder and the storage are equal. Call this after a push."""
+        objects = self._storage.listed(self._name)
+        self._remote_versions = {
+            name: tuple(objects[name].get(field) for field in MARKS) for name in self._local_stats if name in objects
+        }
 
-    def _stats(self) -> dict[str, tuple[int, int]]:
-        found = {}
+    def _stat_local_files(self) -> dict[str, tuple[int, int]]:
+        stats = {}
         for path in self._folder.rglob("*"):
             name = path.relative_to(self._folder).as_posix()
-            if not self._stays(name) and path.is_file():
+            if not self._is_excluded(name) and path.is_file():
                 with suppress(FileNotFoundError):
-                    found[name] = path.stat().st_mtime_ns, path.stat().st_size
-        return found
+                    stats[name] = path.stat().st_mtime_ns, path.stat().st_size
+        return stats
 
-    def _stays(self, name: str) -> bool:
-        return any(part in self._but or part.startswith(".") for part in name.split("/"))
+    def _is_excluded(self, name: str) -> bool:
+        return any(part in self._excluded or part.startswith(".") for part in name.split("/"))
 
 
 class Uploader:
@@ -233,34 +239,34 @@ class Uploader:
     """
 
     def __init__(self, copy: Copy, every_s: float) -> None:
-        """every_s: how often to push without being asked, so that other machines see the trial's heartbeat."""
-        self._copy = copy
-        self._problem: Exception | None = None
-        self._pushing = Repeater(self._push, every_s, "sends a trial to its storage")
-        self._pushing.start()
+        """Starts the thread. It pushes at least every `every_s` seconds, so that others see the trial's heartbeat."""
+        self._synced_folder = copy
+        self._push_error: Exception | None = None
+        self._repeater = Repeater(self._push, every_s, "sends a trial to its storage")
+        self._repeater.start()
 
     def ask(self) -> None:
         """Requests a push. Raises `MachineError` if pushing has failed for too long."""
-        if self._problem is not None:
-            raise self._problem
-        self._pushing.wake()
+        if self._push_error is not None:
+            raise self._push_error
+        self._repeater.wake()
 
     def end(self) -> None:
         """Returns when everything is sent."""
-        self._pushing.stop()
-        self._copy.push()
+        self._repeater.stop()
+        self._synced_folder.push()
 
     def _push(self) -> None:
         try:
-            self._copy.push()
+            self._synced_folder.push()
         except Exception as error:
-            self._problem = error
-            self._pushing.stop()
+            self._push_error = error
+            self._repeater.stop()
 
 
-def changed_at(told: Mapping[str, Any]) -> float:
-    """Seconds since the epoch, or the current time if the service does not provide it."""
-    for moment in map(told.get, ("LastModified", "last_modified", "mtime")):
+def changed_at(info: Mapping[str, Any]) -> float:
+    """An object's modification time in seconds since the epoch; the current time if the service gives none."""
+    for moment in map(info.get, ("LastModified", "last_modified", "mtime")):
         if isinstance(moment, datetime):
             return moment.timestamp()
         if isinstance(moment, int | float):
@@ -273,12 +279,13 @@ def _reason(error: Exception) -> str:
     return " ".join(str(error).split()) or type(error).__name__
 
 
-def _patiently(ask: Callable[[], T]) -> T:
+def _patiently(request: Callable[[], T]) -> T:
     """Repeats a request until the service answers. Raises `MachineError` after `PATIENCE_S`, or if access is denied."""
-    deadline, wait_s = time.monotonic() + PATIENCE_S, FIRST_WAIT_S
+    deadline = time.monotonic() + PATIENCE_S
+    wait_s = FIRST_WAIT_S
     while True:
         try:
-            return ask()
+            return request()
         except FileNotFoundError:
             raise
         except PermissionError as error:

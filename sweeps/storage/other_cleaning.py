@@ -36,7 +36,7 @@ def name_cleaning(clean: object, version: object) -> str:
 
 def sets_cleaning(spec: SweepSpec) -> bool:
     """Whether the sweep file itself chooses how data files are cleaned."""
-    overrides = [*spec.overrides, *spec.axes, *(override for own in spec.variants.values() for override in own)]
+    overrides = [*spec.overrides, *spec.axes, *(override for variant in spec.variants.values() for override in variant)]
     return any(key_of(override) in ("task.clean", "task.clean_version") for override in overrides)
 
 
@@ -44,9 +44,9 @@ def with_other_cleanings(trials: Sequence[Trial], cleanings: Collection[str]) ->
     """All trials with each of the `cleanings` that gives them other data."""
     for cleaning, values in CLEANINGS.items():
         if cleaning in cleanings:
-            others = [_with_cleaning(trial, *values) for trial in trials]
-            if any(one.identity != other.identity for one, other in zip(trials, others, strict=True)):
-                yield cleaning, others
+            replanned = [_with_cleaning(trial, *values) for trial in trials]
+            if any(original.identity != other.identity for original, other in zip(trials, replanned, strict=True)):
+                yield cleaning, replanned
 
 
 def _with_cleaning(trial: Trial, clean: bool, version: int) -> Trial:
@@ -60,14 +60,15 @@ def _with_cleaning(trial: Trial, clean: bool, version: int) -> Trial:
 
 def describe_unshared(trials: Sequence[Trial], sweep_dir: Path) -> Iterator[str]:
     """A line for each cleaning with which other sweeps of the runs folder have finished some of `trials`."""
-    runs_dir, cleanings = sweep_dir.parent, set()
+    runs_dir = sweep_dir.parent
+    cleanings = set()
     for name in set(sweep_names(runs_dir)) - {sweep_dir.name}:
         with suppress(DamagedError):  # `minrl doctor` reports this
             task = (read_plan(runs_dir / name) or {}).get("settings", {}).get("common", {}).get("task", {})
             cleanings.add(name_cleaning(task.get("clean"), task.get("clean_version")))
     planned = {trial.identity.trial_id for trial in trials}
-    for cleaning, others in with_other_cleanings(trials, cleanings):
-        changed = [trial for trial in others if trial.identity.trial_id not in planned]
+    for cleaning, replanned in with_other_cleanings(trials, cleanings):
+        changed = [trial for trial in replanned if trial.identity.trial_id not in planned]
         if rows := finished(changed, runs_dir, but=sweep_dir.name):
             sweeps = ", ".join(sorted({row.path.parent.name for row in rows.values()}))
             yield f"{plural(len(rows), 'trial')} not reused from {sweeps}: {advise_cleaning(cleaning)}"

@@ -1,4 +1,4 @@
-"""Which workers a sweep has. Each has a folder in the sweep's folder, with its process and a heartbeat."""
+"""Tracks the workers of a sweep. Each has a subfolder with its process id and a heartbeat."""
 
 from __future__ import annotations
 
@@ -31,14 +31,14 @@ class Life(StrEnum):
 
 
 class Presence:
-    """This process as a worker of a sweep while the block runs. `folder` is on this machine."""
+    """Registers this process as a worker, and sends heartbeats while the block runs. `folder` is local."""
 
     def __init__(self, shared: SharedFolder) -> None:
         self.name = f"{socket.gethostname()}-{os.getpid()}-{uuid4().hex[:8]}"
         self.folder = shared.path / WORKERS / self.name
         self._shared = shared
-        self._unheard_since: float | None = None
-        self._heartbeat = Repeater(self._beat, HEARTBEAT_S, "heartbeat of the worker")
+        self._disconnected_since: float | None = None
+        self._heartbeat = Repeater(self._send_heartbeat, HEARTBEAT_S, "heartbeat of the worker")
 
     def __enter__(self) -> Self:
         process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time()}
@@ -58,11 +58,11 @@ class Presence:
 
     def unheard(self) -> bool:
         """Whether other workers may soon count this one as gone, because its heartbeats do not reach them."""
-        since = self._unheard_since
+        since = self._disconnected_since
         return since is not None and time.monotonic() - since > UNHEARD_S
 
-    def _beat(self) -> None:
-        self._unheard_since = self._unheard_since or time.monotonic()
+    def _send_heartbeat(self) -> None:
+        self._disconnected_since = self._disconnected_since or time.monotonic()
         with suppress(MachineError, OSError):  # the next heartbeat may succeed
             try:
                 self._shared.touch(f"{_place(self.name)}/{PROCESS}")
@@ -70,7 +70,7 @@ class Presence:
                 self._shared.remove(_place(self.name))
                 self._heartbeat.stop()
                 return
-            self._unheard_since = None
+            self._disconnected_since = None
 
 
 class Others:
@@ -85,26 +85,26 @@ class Others:
         self._shared = shared
         # By worker: its newest heartbeat, when that was first seen here, and whether it followed another one. The first
         # one that is seen may be hours old.
-        self._heard: dict[str, tuple[float, float, bool]] = {}
-        self._looked_at: dict[str, float] = {}
+        self._heartbeats: dict[str, tuple[float, float, bool]] = {}
+        self._checked_at: dict[str, float] = {}
 
     def life(self, worker: str) -> Life:
         try:
-            process, beat = _seen(self._shared, worker)
+            process, heartbeat_at = _seen(self._shared, worker)
         except FileNotFoundError:
             return Life.gone
         if process["host"] == socket.gethostname():
             return Life.alive if is_alive(process["pid"], process["since"]) else Life.gone
         now = time.monotonic()
-        if worker not in self._heard or beat != self._heard[worker][0]:
-            self._heard[worker] = beat, now, worker in self._heard
-        elif now - self._looked_at[worker] > UNHEARD_S:
-            self._heard[worker] = beat, now, False
-        self._looked_at[worker] = now
-        _, seen_at, followed = self._heard[worker]
+        if worker not in self._heartbeats or heartbeat_at != self._heartbeats[worker][0]:
+            self._heartbeats[worker] = heartbeat_at, now, worker in self._heartbeats
+        elif now - self._checked_at[worker] > UNHEARD_S:
+            self._heartbeats[worker] = heartbeat_at, now, False
+        self._checked_at[worker] = now
+        _, seen_at, has_advanced = self._heartbeats[worker]
         if now - seen_at >= REMOTE_SILENCE_S:
             return Life.gone
-        return Life.alive if followed and now - seen_at < LATE_S else Life.silent
+        return Life.alive if has_advanced and now - seen_at < LATE_S else Life.silent
 
     def dismiss(self, worker: str) -> None:
         """Removes a worker that is gone. If it is still there after all, it notices this, and ends."""
@@ -112,18 +112,18 @@ class Others:
 
 
 def workers(shared: SharedFolder) -> list[str]:
-    """The workers that seem to be there, judged by one look. Others may find out more (`Others`)."""
+    """The workers that seem alive by their newest heartbeat. `WorkerMonitor` observes them over time."""
     return [worker for worker in shared.names(WORKERS) if _seems_alive(shared, worker)]
 
 
 def _seems_alive(shared: SharedFolder, worker: str) -> bool:
     try:
-        process, beat = _seen(shared, worker)
+        process, heartbeat_at = _seen(shared, worker)
     except FileNotFoundError:
         return False
     if process["host"] == socket.gethostname():
         return is_alive(process["pid"], process["since"])
-    return time.time() - beat < REMOTE_SILENCE_S
+    return time.time() - heartbeat_at < REMOTE_SILENCE_S
 
 
 def _seen(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:
@@ -134,10 +134,10 @@ def _seen(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:
 
 def stop_workers(shared: SharedFolder) -> int:
     """Asks all workers to end after their current step. Returns their number."""
-    found = workers(shared)
-    for worker in found:
+    live_workers = workers(shared)
+    for worker in live_workers:
         shared.stop(worker)
-    return len(found)
+    return len(live_workers)
 
 
 def _place(worker: str) -> str:

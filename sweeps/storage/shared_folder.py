@@ -57,16 +57,16 @@ class SharedFolder:
     def create(self, name: str, content: Mapping[str, Any]) -> bool:
         """Writes a file in a new folder. If several machines try this at the same time, only one gets True."""
         folder = (self.path / name).parent
-        made = folder.with_name(f".{uuid4().hex}")
-        made.mkdir(parents=True)
+        staging_dir = folder.with_name(f".{uuid4().hex}")
+        staging_dir.mkdir(parents=True)
         try:
-            write_json(made / Path(name).name, content)
-            os.rename(made, folder)  # fails if the folder has files, also on disks without locks
+            write_json(staging_dir / Path(name).name, content)
+            os.rename(staging_dir, folder)  # fails if the folder has files, also on disks without locks
         except OSError:
             if not folder.exists():
                 raise
         finally:
-            shutil.rmtree(made, ignore_errors=True)
+            shutil.rmtree(staging_dir, ignore_errors=True)
         return self.read(name) == content
 
     def touch(self, name: str) -> None:
@@ -78,7 +78,7 @@ class SharedFolder:
 
     def stop(self, worker: str) -> None:
         """Asks a worker to end after its current step."""
-        (self.path / WORKERS / worker / STOP_FILE).write_text("stop\n")  # in place, see `stop_requested`
+        (self.path / WORKERS / worker / STOP_FILE).write_text("stop\n")  # in place, see `is_sweep_stop_requested`
 
     # --- the records of trials ----------------------------------------------------------------------------------------
 
@@ -96,10 +96,10 @@ class SharedFolder:
         yield
 
     @contextmanager
-    def changing(self, trial: Path, whole: bool = False) -> Iterator[None]:
+    def changing(self, trial: Path, with_models: bool = False) -> Iterator[None]:
         """Shares what the block changes in the folder of a trial that no other machine trains.
 
-        whole: the block also needs checkpoints and models.
+        with_models: the block also needs checkpoints and models.
         """
         yield
 
@@ -113,90 +113,90 @@ class StoredFolder(SharedFolder):
     def __init__(self, path: Path, storage: Storage) -> None:
         super().__init__(path)
         self._storage = storage
-        self._copy = Copy(storage, path.name, path, but=OWN)
-        self._turn = threading.RLock()  # one transfer at a time
+        self._synced_folder = Copy(storage, path.name, path, exclude=OWN)
+        self._transfer_lock = threading.RLock()  # one transfer at a time
 
     def names(self, folder: str) -> list[str]:
         return sorted({name.partition("/")[0] for name in self._storage.listed(f"{self.path.name}/{folder}")})
 
     def read(self, name: str) -> dict[str, Any]:
-        content: dict[str, Any] = json.loads(self._storage.read(self._place(name)))
+        content: dict[str, Any] = json.loads(self._storage.read(self._get_object_name(name)))
         return content
 
     def changed_at(self, name: str) -> float:
-        folder, _, file = self._place(name).rpartition("/")
-        found = self._storage.listed(folder)
-        if file not in found:
+        folder, _, file = self._get_object_name(name).rpartition("/")
+        objects = self._storage.listed(folder)
+        if file not in objects:
             raise FileNotFoundError(name)
-        return changed_at(found[file])
+        return changed_at(objects[file])
 
     def write(self, name: str, content: Mapping[str, Any]) -> None:
-        self._storage.write(self._place(name), json.dumps(content).encode())
+        self._storage.write(self._get_object_name(name), json.dumps(content).encode())
 
     def create(self, name: str, content: Mapping[str, Any]) -> bool:
-        self._storage.create(self._place(name), json.dumps(content).encode())
+        self._storage.create(self._get_object_name(name), json.dumps(content).encode())
         return self.read(name) == content  # the answer to a successful request may have been lost
 
     def touch(self, name: str) -> None:
         self.write(name, self.read(name))
 
     def remove(self, folder: str) -> None:
-        for name in self._storage.listed(self._place(folder)):
-            self._storage.remove(self._place(f"{folder}/{name}"))
+        for name in self._storage.listed(self._get_object_name(folder)):
+            self._storage.remove(self._get_object_name(f"{folder}/{name}"))
         super().remove(folder)
 
     def stop(self, worker: str) -> None:
-        self._storage.write(self._place(f"{WORKERS}/{worker}/{STOP_FILE}"), b"stop\n")
+        self._storage.write(self._get_object_name(f"{WORKERS}/{worker}/{STOP_FILE}"), b"stop\n")
 
     def fetch(self) -> None:
         """Fetches the records of all trials, before the first `refresh`.
 
         Raises `ConfigError` if a trial has continued here without the storage, which has older files or none.
         """
-        there = self._storage.listed(self.path.name)
+        objects = self._storage.listed(self.path.name)
         for file in self.path.glob("*/status.json"):
-            found = there.get(f"{file.parent.name}/{file.name}")
-            if found is None or file.stat().st_mtime > changed_at(found) + ROUNDING_S:
+            info = objects.get(f"{file.parent.name}/{file.name}")
+            if info is None or file.stat().st_mtime > changed_at(info) + ROUNDING_S:
                 raise ConfigError(f"{file.parent} is newer than in {self._storage.uri}: choose another --runs-dir")
         self.refresh()
 
     def refresh(self) -> None:
-        with self._turn:
-            self._copy.pull(is_light)
+        with self._transfer_lock:
+            self._synced_folder.pull(is_light)
         for worker in super().names(WORKERS):  # of this machine
             stop_file = f"{WORKERS}/{worker}/{STOP_FILE}"
             with suppress(FileNotFoundError):
-                self._storage.fetch(self._place(stop_file), self.path / stop_file)
+                self._storage.fetch(self._get_object_name(stop_file), self.path / stop_file)
 
     @contextmanager
     def followed(self) -> Iterator[None]:
-        def fetch() -> None:
+        def refresh_or_warn() -> None:
             try:
                 self.refresh()
             except (MachineError, OSError) as error:  # the disk may be full for a moment
                 log.warning("%s", error)
 
-        fetching = Repeater(fetch, EVERY_S, "fetches records of trials")
-        fetching.start()
+        repeater = Repeater(refresh_or_warn, EVERY_S, "fetches records of trials")
+        repeater.start()
         try:
             yield
         finally:
-            fetching.stop()
+            repeater.stop()
             self.refresh()
 
     @contextmanager
-    def changing(self, trial: Path, whole: bool = False) -> Iterator[None]:
-        with self._turn:
-            copy = Copy(self._storage, self._place(trial.name), trial)
-            copy.pull(lambda name: whole or is_light(name))
+    def changing(self, trial: Path, with_models: bool = False) -> Iterator[None]:
+        with self._transfer_lock:
+            trial_folder = Copy(self._storage, self._get_object_name(trial.name), trial)
+            trial_folder.pull(lambda name: with_models or is_light(name))
             yield
-            copy.push()
+            trial_folder.push()
             self.refresh()
 
     def publish(self, file: Path) -> None:
-        self._storage.send(file, self._place(file.relative_to(self.path).as_posix()))
+        self._storage.send(file, self._get_object_name(file.relative_to(self.path).as_posix()))
 
-    def _place(self, name: str) -> str:
+    def _get_object_name(self, name: str) -> str:
         return f"{self.path.name}/{name}"
 
 

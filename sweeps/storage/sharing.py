@@ -30,8 +30,8 @@ def finished(trials: Sequence[Trial], runs_dir: Path, but: str | None = None) ->
 
     but: the name of a sweep to skip.
     """
-    wanted = {trial.identity.trial_id: trial for trial in trials}
-    found: dict[str, TrialRow] = {}
+    trials_by_id = {trial.identity.trial_id: trial for trial in trials}
+    reusable: dict[str, TrialRow] = {}
     for name in sweep_names(runs_dir):
         try:
             plan = read_plan(runs_dir / name) if name != but else None
@@ -39,13 +39,13 @@ def finished(trials: Sequence[Trial], runs_dir: Path, but: str | None = None) ->
             continue
         if plan is None:
             continue
-        rows = read_rows(runs_dir / name, [entry for entry in plan["trials"] if entry["trial_id"] in wanted])
-        found |= {row.trial_id: row for row in rows if _has_results_of(row, wanted[row.trial_id])}
-    return found
+        rows = read_rows(runs_dir / name, [entry for entry in plan["trials"] if entry["trial_id"] in trials_by_id])
+        reusable |= {row.trial_id: row for row in rows if _has_results_of(row, trials_by_id[row.trial_id])}
+    return reusable
 
 
 def _has_results_of(row: TrialRow, trial: Trial) -> bool:
-    """Equal ids are not enough, because a sweep may have kept the base model of an earlier release."""
+    """Whether `row` has the results of `trial`. With equal ids, it may still have an earlier release's base model."""
     if row.standing not in FINISHED or row.other_code:
         return False
     return kept_base(TrialRecord(row.path), trial.config, row.path.parents[1] / ".bases") in (None, trial.base)
@@ -56,11 +56,11 @@ def take_over(trials: Sequence[Trial], sweep_dir: Path) -> dict[str, str]:
 
     Trials that this sweep has already started are not replaced. They resume.
     """
-    mine = {trial.identity.trial_id: trial for trial in trials if not (sweep_dir / trial.directory).exists()}
-    taken = finished(list(mine.values()), sweep_dir.parent, but=sweep_dir.name)
-    for trial_id, row in taken.items():
-        _copy(row.path, sweep_dir / mine[trial_id].directory, mine[trial_id])
-    return {trial_id: row.path.parent.name for trial_id, row in taken.items()}
+    unstarted = {trial.identity.trial_id: trial for trial in trials if not (sweep_dir / trial.directory).exists()}
+    reusable = finished(list(unstarted.values()), sweep_dir.parent, but=sweep_dir.name)
+    for trial_id, row in reusable.items():
+        _copy(row.path, sweep_dir / unstarted[trial_id].directory, unstarted[trial_id])
+    return {trial_id: row.path.parent.name for trial_id, row in reusable.items()}
 
 
 @contextmanager
@@ -74,12 +74,12 @@ def sent_in_background(trials: Sequence[Path], tracking: Tracking | None) -> Ite
         return
     ended = Event()
 
-    def send() -> None:
+    def mirror_trials() -> None:
         for path in trials:
             if not ended.is_set():
                 mirror_sweep(tracking, path.parent.name, [TrialRecord(path)])
 
-    thread = Thread(target=send, name="sends what was taken over")
+    thread = Thread(target=mirror_trials, name="sends what was taken over")
     thread.start()
     try:
         yield
@@ -90,10 +90,10 @@ def sent_in_background(trials: Sequence[Path], tracking: Tracking | None) -> Ite
 
 def _copy(source: Path, target: Path, trial: Trial) -> None:
     """Copies a trial's folder so that it appears only when it is complete."""
-    half = target.parent / f"{HALF_COPIED}.{target.name}"  # workers copy several at the same time
-    shutil.rmtree(half, ignore_errors=True)
-    shutil.copytree(source, half, copy_function=link_or_copy, ignore=shutil.ignore_patterns(MIRROR, ALIVE))
-    write_sealed(half / "trial.json", asdict(trial.identity))
-    record = TrialRecord(half)
+    staging_dir = target.parent / f"{HALF_COPIED}.{target.name}"  # workers copy several at the same time
+    shutil.rmtree(staging_dir, ignore_errors=True)
+    shutil.copytree(source, staging_dir, copy_function=link_or_copy, ignore=shutil.ignore_patterns(MIRROR, ALIVE))
+    write_sealed(staging_dir / "trial.json", asdict(trial.identity))
+    record = TrialRecord(staging_dir)
     record.write_environment({**record.environment(), "taken_from": source.parent.name})
-    half.rename(target)
+    staging_dir.rename(target)

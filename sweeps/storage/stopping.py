@@ -38,11 +38,11 @@ class StopRequest:
         self.file = sweep_dir / STOP_FILE
         self.trials_run = False
         self.grace_over = False
-        self._signals = StopSignals(self._on_first)
+        self._signals = StopSignals(self._on_first_signal)
         self._deadline = None if budget_s is None else time.monotonic() + budget_s
         self._grace_s = grace_s
-        self._asked_at = 0.0
-        self._put_off = False
+        self._signalled_at = 0.0
+        self._is_deferring = False
 
     def install(self) -> None:
         """Installs the signal handlers. Call this again after `ray.init`, which replaces the handler of SIGTERM."""
@@ -51,11 +51,11 @@ class StopRequest:
     @contextmanager
     def put_off(self) -> Iterator[None]:
         """Delays a first signal within the block until its end."""
-        self._put_off = True
+        self._is_deferring = True
         try:
             yield
         finally:
-            self._put_off = False
+            self._is_deferring = False
         if self._signals.number is not None:
             raise KeyboardInterrupt
 
@@ -69,7 +69,7 @@ class StopRequest:
             with suppress(FileNotFoundError):  # other workers have dismissed this one
                 self.file.write_bytes(b"")
 
-    def _ask(self) -> None:
+    def _write_stop_file(self) -> None:
         if not stop_requested(self.file):
             self.file.write_text("stop\n")
 
@@ -80,10 +80,10 @@ class StopRequest:
     def requested(self) -> bool:
         """Whether to stop. The driver calls this regularly, which also checks the budget and the grace period."""
         if self.over_budget:
-            self._ask()
+            self._write_stop_file()
         if self._signals.number is None:
             return self.over_budget
-        if self.trials_run and self._grace_s is not None and time.monotonic() - self._asked_at > self._grace_s:
+        if self.trials_run and self._grace_s is not None and time.monotonic() - self._signalled_at > self._grace_s:
             self.grace_over = True
             raise KeyboardInterrupt
         return True
@@ -93,10 +93,10 @@ class StopRequest:
         """130 after SIGINT, 143 after SIGTERM, as in a shell; None without a signal."""
         return self._signals.exit_code
 
-    def _on_first(self) -> None:
-        self._asked_at = time.monotonic()
-        if self._put_off:
+    def _on_first_signal(self) -> None:
+        self._signalled_at = time.monotonic()
+        if self._is_deferring:
             return
         if not self.trials_run:
             raise KeyboardInterrupt
-        self._ask()
+        self._write_stop_file()

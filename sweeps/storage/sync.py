@@ -24,65 +24,65 @@ OWN = ("figures", "explain")  # subfolders that are not synchronised, because on
 
 
 class StorageSync:
-    """Synchronises a sweep's folder with storage while the block runs. Call `bring` first to get earlier results."""
+    """Synchronises a sweep's folder with storage while the block runs. Call `download` first for earlier results."""
 
     def __init__(self, storage: Storage, sweep_dir: Path) -> None:
         self._storage, self._sweep_dir = storage, sweep_dir
-        self._copy = Copy(storage, sweep_dir.name, sweep_dir, but=OWN)
-        self._bases: set[str] = set()
+        self._synced_folder = Copy(storage, sweep_dir.name, sweep_dir, exclude=OWN)
+        self._bases_to_upload: set[str] = set()
         self._stopped: set[str] = set()  # trials whose stop request is already in the storage
         self._is_stop_sent = False  # the same for the whole sweep
-        self._repeater = Repeater(self._exchange, EVERY_S, "synchronises the sweep with its storage")
+        self._repeater = Repeater(self._sync_once, EVERY_S, "synchronises the sweep with its storage")
 
     def bring(self) -> None:
         """Fetches results of earlier submissions, for example from another machine or after the driver was killed.
 
         Files that are newer here stay unchanged: their trials have continued without the storage.
         """
-        self._copy.pull(over_newer=False)
+        self._synced_folder.pull(over_newer=False)
 
     def begin(self, bases: Iterable[str]) -> Self:
-        """Prepares trials that start from these base models. Existing ones are fetched."""
-        self._bases = {name for name in bases if not self._brought(name)}
+        """Downloads the base models that the storage has. The others are uploaded once they are trained."""
+        self._bases_to_upload = {name for name in bases if not self._download_base_model(name)}
         return self
 
     def __enter__(self) -> Self:
         self._storage.remove(f"{self._sweep_dir.name}/{STOP_OBJECT}")
-        self._copy.push()
-        self._copy.settle()
+        self._synced_folder.push()
+        self._synced_folder.settle()
         self._repeater.start()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._repeater.stop()
-        self._copy.pull()
+        self._synced_folder.pull()
 
-    def _brought(self, name: str) -> bool:
+    def _download_base_model(self, name: str) -> bool:
         bases_dir = self._sweep_dir.parent / BASES
         return fetch_base(self._storage, name, bases_dir) and has_base(self._storage, name)
 
-    def _exchange(self) -> None:
+    def _sync_once(self) -> None:
         try:
             if not self._is_stop_sent and stop_requested(self._sweep_dir / STOP_FILE):
                 self._storage.write(f"{self._sweep_dir.name}/{STOP_OBJECT}", b"")
                 self._is_stop_sent = True
-            self._send_requests()
-            self._send_bases()
-            self._copy.pull(is_light)
+            self._upload_stop_requests()
+            self._upload_base_models()
+            self._synced_folder.pull(is_light)
         except (MachineError, OSError) as error:  # also for a full disk, because a stop request must still be sent
             log.warning("%s", error)
 
-    def _send_requests(self) -> None:
+    def _upload_stop_requests(self) -> None:
         """Copies requests to stop a trial to the storage, where the trial's node looks for them."""
         for file in self._sweep_dir.glob(f"*/{STOP}"):
             if (trial := file.parent.name) not in self._stopped:
                 self._storage.send(file, f"{self._sweep_dir.name}/{trial}/{STOP}")
                 self._stopped.add(trial)
 
-    def _send_bases(self) -> None:
-        for name in [name for name in self._bases if (self._sweep_dir.parent / BASES / name).is_dir()]:
+    def _upload_base_models(self) -> None:
+        for name in [name for name in self._bases_to_upload if (self._sweep_dir.parent / BASES / name).is_dir()]:
             send_base(self._storage, name, self._sweep_dir.parent / BASES)
-            self._bases.remove(name)
+            self._bases_to_upload.remove(name)
 
 
 def is_light(name: str) -> bool:

@@ -55,25 +55,26 @@ class SyncedTrialStorage(TrialStorage):
     """Both folders on the node's own disk, synchronised with `storage`. There the trial's folder is called `name`."""
 
     def __init__(self, storage: Storage, name: str, stop_file: Path) -> None:
-        place = Path(os.environ.get(SCRATCH, tempfile.gettempdir()), f"minrl-{os.getuid()}")
-        place /= hashlib.sha256(storage.uri.encode()).hexdigest()[:12]
-        _clear(place)
-        super().__init__(place / f"{socket.gethostname()}:{os.getpid()}" / name, place / BASES, stop_file)
+        scratch_dir = Path(os.environ.get(SCRATCH, tempfile.gettempdir()), f"minrl-{os.getuid()}")
+        scratch_dir /= hashlib.sha256(storage.uri.encode()).hexdigest()[:12]
+        _clear(scratch_dir)
+        super().__init__(scratch_dir / f"{socket.gethostname()}:{os.getpid()}" / name, scratch_dir / BASES, stop_file)
         self._storage, self._name = storage, name
         self._stop_name = f"{name.partition('/')[0]}/{STOP_OBJECT}"
-        self._copy = Copy(storage, name, self.path)
-        self._stopped, self._asked_at = False, -ASKED_S
-        self._keeper: Uploader | None = None
+        self._synced_folder = Copy(storage, name, self.path)
+        self._stopped = False
+        self._polled_at = -ASKED_S
+        self._uploader: Uploader | None = None
         with suppress(FileNotFoundError):
             storage.fetch(f"{name}/{LOG_FILE}", self.path / LOG_FILE)  # new lines are appended to it
 
     def stopped(self) -> bool:
         if super().stopped():  # by a process on this machine
             return True
-        if not self._stopped and time.monotonic() >= self._asked_at + ASKED_S:
+        if not self._stopped and time.monotonic() >= self._polled_at + ASKED_S:
             self._stopped = self._storage.exists(self._stop_name)
-            self._asked_at = time.monotonic()
-            if self._keeper is not None and not (self.path / STOP).exists():
+            self._polled_at = time.monotonic()
+            if self._uploader is not None and not (self.path / STOP).exists():
                 with suppress(FileNotFoundError):  # no user has stopped this trial
                     self._storage.fetch(f"{self._name}/{STOP}", self.path / STOP)
         return self._stopped
@@ -83,28 +84,29 @@ class SyncedTrialStorage(TrialStorage):
             if self.stopped():
                 return False
             time.sleep(ASKED_S)
-        self._copy.pull(_but_the_log)  # includes the last heartbeat of the trial's previous owner
+        self._synced_folder.pull(_but_the_log)  # includes the last heartbeat of the trial's previous owner
         if not wait_until_left(self.path, self.stopped):
             return False
-        self._copy.pull(_but_the_log)  # what the previous owner may have written since
+        self._synced_folder.pull(_but_the_log)  # what the previous owner may have written since
         # A step may take longer than the time after which an owner counts as dead.
-        self._keeper = Uploader(self._copy, HEARTBEAT_S)
+        self._uploader = Uploader(self._synced_folder, HEARTBEAT_S)
         return True
 
     def keep(self) -> None:
-        if self._keeper is not None:  # otherwise the trial has not started here
-            self._keeper.ask()
+        if self._uploader is not None:  # otherwise the trial has not started here
+            self._uploader.ask()
 
     def leave(self) -> None:
-        if self._keeper is not None:
-            keeper, self._keeper = self._keeper, None
-            keeper.end()
+        if self._uploader is not None:
+            uploader = self._uploader
+            self._uploader = None
+            uploader.end()
             shutil.rmtree(self.path, ignore_errors=True)
 
 
-def _clear(place: Path) -> None:
+def _clear(scratch_dir: Path) -> None:
     """Removes folders of killed processes on this machine."""
-    for folder in place.glob(f"{glob.escape(socket.gethostname())}:*"):
+    for folder in scratch_dir.glob(f"{glob.escape(socket.gethostname())}:*"):
         if not is_alive(int(folder.name.rpartition(":")[2])):
             shutil.rmtree(folder, ignore_errors=True)
 
@@ -119,15 +121,15 @@ def has_base(storage: Storage, name: str) -> bool:
 
 
 def fetch_base(storage: Storage, name: str, bases_dir: Path) -> bool:
-    """Whether the base model is in `bases_dir`, or was in `storage` and has been fetched."""
+    """Downloads a base model unless `bases_dir` has it. Returns False if the storage does not have it either."""
     folder = bases_dir / name
     if folder.is_dir():
         return True
     if not has_base(storage, name):
         return False
     try:
-        with atomic_folder(folder) as half:
-            Copy(storage, f"{BASES}/{name}", half).pull()
+        with atomic_folder(folder) as staging_dir:
+            Copy(storage, f"{BASES}/{name}", staging_dir).pull()
     except OSError:
         if not folder.is_dir():  # another trial on this node was faster
             raise

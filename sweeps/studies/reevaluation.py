@@ -83,21 +83,21 @@ def reevaluate(
                     f"no trial of {sweep} has a saved model: train them in another folder without --reuse"
                 )
             _check(size, first, allowed_code)
-            left = [row for row in ended if asked(TrialRecord(row.path)) != size.plain()]
-            for row in left:
+            to_evaluate = [row for row in ended if asked(TrialRecord(row.path)) != size.plain()]
+            for row in to_evaluate:
                 _refuse_changed(size, row, allowed_code)
             others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
-            counted = f"{len(ended)} trials are done, {len(left)} to evaluate{others}"
-            console.print(f"{sweep}: {counted}", soft_wrap=True)
+            counts = f"{len(ended)} trials are done, {len(to_evaluate)} to evaluate{others}"
+            console.print(f"{sweep}: {counts}", soft_wrap=True)
             common = (size, runs_dir.resolve(), tuple(allowed_code), looked_beside(), storage)
-            jobs = [Job(row.path.resolve(), *common) for row in left]
-            errors = _run(jobs, left, concurrency, address, stop, console) if jobs else 0
+            jobs = [Job(row.path.resolve(), *common) for row in to_evaluate]
+            num_errors = _run(jobs, to_evaluate, concurrency, address, stop, console) if jobs else 0
     except KeyboardInterrupt:
         if stop.exit_code is None:
             raise
         console.print("stopped: run the same command again to resume")
         return stop.exit_code
-    return 1 if errors else 0
+    return 1 if num_errors else 0
 
 
 def _stopped_with_policy(row: TrialRow) -> bool:
@@ -122,15 +122,15 @@ def _refuse_changed(size: Size, row: TrialRow, allowed_code: Sequence[str]) -> N
         return
     task = configure(size.overrides, record, (), allowed_code).task
     changed = changed_grading(record, task)
-    if data := [place for place in changed if is_data(place, task)]:
+    if data := [path for path in changed if is_data(path, task)]:
         raise ConfigError(
             f"{' and '.join(data)} changed after {row.name} was trained, and with it the held-out problems: restore "
             "the old version, or give the new one another path and name that"
         )
     if not changed or named_modules(size.overrides):
         return
-    again = f"task.reward={task.reward}" if task.reward else f"task.name={task.name}"
-    remedy = f", or add {shlex.quote(again)} to grade with the new version" if ":" in again else ""
+    override = f"task.reward={task.reward}" if task.reward else f"task.name={task.name}"
+    remedy = f", or add {shlex.quote(override)} to grade with the new version" if ":" in override else ""
     raise ConfigError(f"{' and '.join(changed)} changed after {row.name} was trained: restore the old version{remedy}")
 
 
@@ -148,25 +148,29 @@ def _run(
     from minrl.sweeps.ray_tune.connection import connected  # as above
 
     configs = [TrialRecord(job.path).config() for job in jobs]
-    errors, begun = 0, time.monotonic()
-    with connected(address, stop, configs, concurrency), console.status("starting Ray") as shown:
+    num_errors = 0
+    started_at = time.monotonic()
+    with connected(address, stop, configs, concurrency), console.status("starting Ray") as status:
         evaluate = ray.remote(max_retries=1)(evaluate_job)
         waiting = list(zip(jobs, rows, configs, strict=True))
         running: dict[ray.ObjectRef, TrialRow] = {}
-        done = 0
+        num_done = 0
         while waiting or running:
             while waiting and len(running) < (concurrency or len(jobs)):
                 job, row, config = waiting.pop(0)
                 running[evaluate.options(**_resources(config)).remote(job)] = row
-            ended, _ = ray.wait(list(running), timeout=WAIT_S)
-            for each in ended:
-                row, done = running.pop(each), done + 1
-                errors += _report(row, each, console)
-            left = (time.monotonic() - begun) / done * (len(jobs) - done) if done else None
-            told = "" if left is None else f", about {duration(left)} left"
-            shown.update(f"{done} of {len(jobs)} trials evaluated{told}")
-    console.print(f"{len(jobs) - errors} trials evaluated in {duration(time.monotonic() - begun)}", soft_wrap=True)
-    return errors
+            ready, _ = ray.wait(list(running), timeout=WAIT_S)
+            for future in ready:
+                row = running.pop(future)
+                num_done += 1
+                num_errors += _report(row, future, console)
+            seconds_left = (time.monotonic() - started_at) / num_done * (len(jobs) - num_done) if num_done else None
+            eta = "" if seconds_left is None else f", about {duration(seconds_left)} left"
+            status.update(f"{num_done} of {len(jobs)} trials evaluated{eta}")
+    console.print(
+        f"{len(jobs) - num_errors} trials evaluated in {duration(time.monotonic() - started_at)}", soft_wrap=True
+    )
+    return num_errors
 
 
 def _report(row: TrialRow, result: object, console: Console) -> int:

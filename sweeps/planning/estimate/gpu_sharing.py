@@ -32,18 +32,18 @@ def gpus_to_reserve(trials: Sequence[Trial], on_cluster: bool, console: Console)
 def _estimate_shares(trials: Sequence[Trial], on_cluster: bool, console: Console) -> dict[str, float]:
     """What the trials that share a GPU have to reserve."""
     sharing = [trial for trial in trials if 0 < trial.config.resources.gpus < 1 and not trial.config.program.command]
-    memory = _memory(sharing[0], on_cluster) if sharing else None
-    if memory is None:
+    memory_gib = _memory(sharing[0], on_cluster) if sharing else None
+    if memory_gib is None:
         return {}
-    shares = gpu_shares(sharing, memory)
+    shares = gpu_shares(sharing, memory_gib)
     reserved = {trial.identity.trial_id: to_reserve(trial.config, shares[trial.identity.trial_id]) for trial in sharing}
-    most = max(sharing, key=lambda trial: reserved[trial.identity.trial_id])
-    asked = most.config.resources.gpus
-    fitting = reserved[most.identity.trial_id]
-    if trials_on_one_gpu(fitting) < trials_on_one_gpu(asked):
+    largest_trial = max(sharing, key=lambda trial: reserved[trial.identity.trial_id])
+    configured_share = largest_trial.config.resources.gpus
+    needed_share = reserved[largest_trial.identity.trial_id]
+    if trials_on_one_gpu(needed_share) < trials_on_one_gpu(configured_share):
         console.print(
-            f"{trials_on_one_gpu(asked)} trials do not fit on one GPU of {memory:.0f} GiB: "
-            f"{trials_on_one_gpu(fitting)} at a time run there. `--dry-run` shows settings that help",
+            f"{trials_on_one_gpu(configured_share)} trials do not fit on one GPU of {memory_gib:.0f} GiB: "
+            f"{trials_on_one_gpu(needed_share)} at a time run there. `--dry-run` shows settings that help",
             soft_wrap=True,
         )
     return reserved
@@ -51,6 +51,6 @@ def _estimate_shares(trials: Sequence[Trial], on_cluster: bool, console: Console
 
 def _memory(trial: Trial, on_cluster: bool) -> float | None:
     """GiB of the smallest GPU of this machine, or of the GPU type in the configuration. None if unknown."""
-    found = None if on_cluster else read_gpu_memory_gib(PATIENCE_S)
+    local_gib = None if on_cluster else read_gpu_memory_gib(PATIENCE_S)
     name = trial.config.resources.accelerator
-    return found or (ACCELERATORS[name].memory_gib if name is not None else None)
+    return local_gib or (ACCELERATORS[name].memory_gib if name is not None else None)

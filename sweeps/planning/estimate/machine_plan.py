@@ -34,61 +34,70 @@ def paper_scales() -> list[str]:
 
 def print_machine_plan(
     trials: Sequence[Trial],
-    left: Sequence[Trial],
+    remaining: Sequence[Trial],
     machine: Machine,
     concurrency: int | None,
     price: Price | None,
     console: Console,
 ) -> dict[TrialEstimate, list[str]]:
-    """Prints what the trials need there, how many run at the same time, and how long the trials in `left` take.
+    """Prints what the trials need on `machine`, how many run at a time, and how long the `remaining` ones take.
 
-    Returns the estimates (`group_by_need`).
+    Returns the estimates (`group_variants_by_estimate`).
     """
-    there = [_on(machine, trial) for trial in trials]
-    if any(gpus_of(trial.config) > machine.gpus * machine.nodes for trial in there):
-        warn(f"{_too_few(there, machine)}. The memory below is for that many", console)
-        return print_needs([_with_ranks_of(machine, trial) for trial in there], _not_checked(trials), console, machine)
-    grouped = print_needs(there, _not_checked(trials), console, machine)
-    needs = {name: found for found, names in grouped.items() for name in names}
-    if not any(trial.config.resources.gpus for trial in there):
+    placed = [_on(machine, trial) for trial in trials]
+    if any(gpus_of(trial.config) > machine.gpus * machine.nodes for trial in placed):
+        warn(f"{_too_few(placed, machine)}. The memory below is for that many", console)
+        return print_needs([_with_ranks_of(machine, trial) for trial in placed], _not_checked(trials), console, machine)
+    grouped = print_needs(placed, _not_checked(trials), console, machine)
+    needs = {name: estimate for estimate, names in grouped.items() for name in names}
+    if not any(trial.config.resources.gpus for trial in placed):
         advice = "set resources: {gpus: 1} in the sweep file"
-        if not any(is_given(trial.config.model) for trial in there):
+        if not any(is_given(trial.config.model) for trial in placed):
             advice = f"they train toy models. For a real model, add --scale with one of {', '.join(paper_scales())}"
         warn(f"the trials do not use the GPUs of {machine}: {advice}", console)
         return grouped
     if not needs:
         return grouped
-    numbers = {name: at_a_time(trial.config, machine, needs[name].gpu_share) for name, trial in _kinds(there).items()}
-    if not min(numbers.values()):
-        warn(_too_few(there, machine), console)
+    capacities = {
+        name: at_a_time(trial.config, machine, needs[name].gpu_share) for name, trial in _kinds(placed).items()
+    }
+    if not min(capacities.values()):
+        warn(_too_few(placed, machine), console)
         return grouped
-    together = min(*numbers.values(), concurrency or len(trials), len(trials))
-    shares = [to_reserve(trial.config, needs[name].gpu_share) for name, trial in _kinds(there).items()]
-    sharing = max(map(trials_on_one_gpu, filter(None, shares)))
-    where = f", up to {min(sharing, together)} on each GPU" if min(sharing, together) > 1 else ""
-    console.print(f"{machine}: {together} of {len(trials)} trials run at a time{where}")
-    if left:
-        print_disk(left, grouped, min(together, len(left)), console)
-        _print_time([_on(machine, trial) for trial in left], grouped, together, sharing, price, console)
+    num_parallel = min(*capacities.values(), concurrency or len(trials), len(trials))
+    shares = [to_reserve(trial.config, needs[name].gpu_share) for name, trial in _kinds(placed).items()]
+    trials_per_gpu = max(map(trials_on_one_gpu, filter(None, shares)))
+    per_gpu_text = (
+        f", up to {min(trials_per_gpu, num_parallel)} on each GPU" if min(trials_per_gpu, num_parallel) > 1 else ""
+    )
+    console.print(f"{machine}: {num_parallel} of {len(trials)} trials run at a time{per_gpu_text}")
+    if remaining:
+        print_disk(remaining, grouped, min(num_parallel, len(remaining)), console)
+        _print_time([_on(machine, trial) for trial in remaining], grouped, num_parallel, trials_per_gpu, price, console)
     return grouped
 
 
 def _print_time(
-    left: Sequence[Trial], needs: Needs, together: int, sharing: int, price: Price | None, console: Console
+    remaining: Sequence[Trial],
+    needs: Needs,
+    num_parallel: int,
+    trials_per_gpu: int,
+    price: Price | None,
+    console: Console,
 ) -> None:
-    """Prints the time, GPU-hours and price. sharing: the most trials on one GPU, where they slow each other."""
-    totals = forecast_totals([_with_whole_gpus(trial) for trial in left], needs)
+    """Prints the time, GPU-hours and price. The time is a range if trials share a GPU and slow each other."""
+    totals = forecast_totals([_with_whole_gpus(trial) for trial in remaining], needs)
     if totals.seconds is None:
         console.print("no estimate of the time: some trials do not use a GPU")
         return
-    takes = duration(in_turn(totals.trial_seconds, together))
-    used = totals.describe_gpu_hours(price)
-    if min(sharing, together) > 1:
-        alone = duration(in_turn(totals.trial_seconds, max(1, together // sharing)))
-        takes = f"{takes} to {alone}, because trials that share a GPU slow each other"
-        used = f"at most {used}"
-    to_run = f"{plural(len(left), 'trial')} to run {'takes' if len(left) == 1 else 'take'}"
-    console.print(f"{to_run} about {takes}; {used}", soft_wrap=True)
+    time_text = duration(in_turn(totals.trial_seconds, num_parallel))
+    cost_text = totals.describe_gpu_hours(price)
+    if min(trials_per_gpu, num_parallel) > 1:
+        unshared_time = duration(in_turn(totals.trial_seconds, max(1, num_parallel // trials_per_gpu)))
+        time_text = f"{time_text} to {unshared_time}, because trials that share a GPU slow each other"
+        cost_text = f"at most {cost_text}"
+    to_run = f"{plural(len(remaining), 'trial')} to run {'takes' if len(remaining) == 1 else 'take'}"
+    console.print(f"{to_run} about {time_text}; {cost_text}", soft_wrap=True)
     console.print(FORECAST_NOTE, soft_wrap=True)
 
 
@@ -116,18 +125,18 @@ def _kinds(trials: Sequence[Trial]) -> dict[str, Trial]:
 
 def _too_few(trials: Sequence[Trial], machine: Machine) -> str:
     config = max((trial.config for trial in trials), key=gpus_of)
-    there = machine.gpus * machine.nodes
-    return f"a trial needs {gpus_of(config):g} GPUs, and {machine} has {there}: set engine.ranks={there}"
+    num_gpus = machine.gpus * machine.nodes
+    return f"a trial needs {gpus_of(config):g} GPUs, and {machine} has {num_gpus}: set engine.ranks={num_gpus}"
 
 
 def _not_checked(trials: Sequence[Trial]) -> list[str]:
     """Error messages for models and data that are not here. Without them, the plan rests on assumptions."""
-    found: dict[str, None] = {}
+    messages: dict[str, None] = {}
     passed: set[str] = set()
     for trial in _kinds(trials).values():
         for check in (check_model, partial(check_task, passed=passed)):
             try:
                 check(trial.config)
             except MissingError as error:
-                found[str(error)] = None
-    return list(found)
+                messages[str(error)] = None
+    return list(messages)

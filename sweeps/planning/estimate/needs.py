@@ -50,31 +50,33 @@ def print_needs(
         warn(f"not on this machine: {text}", console)
     print_cautions(trials, console)
     if needs:
-        most = max(needs, key=lambda need: need.memory.peak)
+        largest = max(needs, key=lambda need: need.memory.peak)
         up_to = "up to " if len(needs) > 1 else ""
-        where = f"on each {most.accelerator}" if most.accelerator else "of memory"
-        console.print(f"a trial needs {up_to}{size(most.memory.peak)} {where}")
+        where = f"on each {largest.accelerator}" if largest.accelerator else "of memory"
+        console.print(f"a trial needs {up_to}{size(largest.memory.peak)} {where}")
     return needs
 
 
 def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Console) -> None:
     """Prints a table for each distinct estimate."""
-    for found, labels in needs.items():
-        of = "every trial" if len(needs) == 1 else ", ".join(labels)
-        console.print(estimate_table(found, f"estimate of {of}"))
-        if found.seconds is not None:
-            console.print(f"a trial takes about {duration(found.seconds.trial)}, with its evaluations")
+    for need, labels in needs.items():
+        subject = "every trial" if len(needs) == 1 else ", ".join(labels)
+        console.print(estimate_table(need, f"estimate of {subject}"))
+        if need.seconds is not None:
+            console.print(f"a trial takes about {duration(need.seconds.trial)}, with its evaluations")
 
 
-def print_disk(trials: Sequence[Trial], needs: dict[TrialEstimate, list[str]], together: int, console: Console) -> None:
-    """Prints what these trials write if so many run `together`."""
-    by_variant = {name: found.disk for found, names in needs.items() for name in names}
+def print_disk(
+    trials: Sequence[Trial], needs: dict[TrialEstimate, list[str]], concurrency: int, console: Console
+) -> None:
+    """Prints the final and the peak disk usage of the trials, if `concurrency` of them run at a time."""
+    by_variant = {name: need.disk for need, names in needs.items() for name in names}
     disks = [by_variant[variant_of(trial)] for trial in trials if variant_of(trial) in by_variant]
     if not disks:
         return
-    after = sum(disk.after for disk in disks)
-    most = peak_disk(disks, together)
-    console.print(f"they write {size(after)} in all, and up to {size(most)} while they run")
+    final_bytes = sum(disk.after for disk in disks)
+    peak_bytes = peak_disk(disks, concurrency)
+    console.print(f"they write {size(final_bytes)} in all, and up to {size(peak_bytes)} while they run")
 
 
 def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | None = None) -> float | None:
@@ -82,11 +84,11 @@ def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | No
 
     None if none has finished yet, and for custom trainers.
     """
-    known = trials and trials[0].config.program.command is None
-    found = measured(trials[0].config.scale, runs_dir) if known else None
-    if found is None:
+    is_built_in = trials and trials[0].config.program.command is None
+    speed = measured(trials[0].config.scale, runs_dir) if is_built_in else None
+    if speed is None:
         return None
-    return in_turn((found.seconds(trial.config) for trial in trials), at_once(trials[0].config, concurrency))
+    return in_turn((speed.seconds(trial.config) for trial in trials), at_once(trials[0].config, concurrency))
 
 
 def count_heldout(config: TrialConfig) -> int | None:
@@ -100,8 +102,8 @@ def print_cautions(trials: Sequence[Trial], console: Console) -> None:
     """Prints warnings about the trials' settings, each once."""
     for line in dict.fromkeys(line for trial in trials for line in cautions(trial.config)):
         warn(line, console)
-    inherited = {trial.config.rollout.temperature for trial in trials if trial.config.evaluation.temperature is None}
-    if len(inherited) > 1:
+    temperatures = {trial.config.rollout.temperature for trial in trials if trial.config.evaluation.temperature is None}
+    if len(temperatures) > 1:
         warn(
             "variants are evaluated at their own rollout.temperature, which changes accuracy even without training: "
             "set evaluation.temperature to compare what they have learned",
@@ -118,26 +120,28 @@ def group_by_need(trials: Sequence[Trial], machine: Machine | None = None) -> di
     first_trials: dict[str, Trial] = {}
     for trial in trials:
         first_trials.setdefault(variant_of(trial), trial)
-    counted: dict[str, int] = {}
-    longest: dict[str, tuple[int | None, int | None]] = {}
+    parameter_cache: dict[str, int] = {}
+    size_cache: dict[str, tuple[int | None, int | None]] = {}
     needs: dict[TrialEstimate, list[str]] = {}
     for name, trial in first_trials.items():
-        prompt, heldout = _problems(trial.config, longest)
-        parameters = _parameters(trial.config.model, counted)
-        need = estimate(drop_unused_accelerator(trial.config), parameters, prompt, heldout=heldout, gpus=gpus)
+        prompt_tokens, heldout = _problems(trial.config, size_cache)
+        parameters = _parameters(trial.config.model, parameter_cache)
+        need = estimate(drop_unused_accelerator(trial.config), parameters, prompt_tokens, heldout=heldout, gpus=gpus)
         needs.setdefault(need, []).append(name)
     return needs
 
 
 def gpu_shares(trials: Sequence[Trial], memory_gib: float) -> dict[str, float]:
     """The share of a GPU with this much memory that each rank needs, by trial id."""
-    counted: dict[str, int] = {}
-    problems: dict[str, tuple[int | None, int | None]] = {}
+    parameter_cache: dict[str, int] = {}
+    size_cache: dict[str, tuple[int | None, int | None]] = {}
     shares: dict[str, float] = {}
     for trial in trials:
         if (name := variant_of(trial)) not in shares:
-            prompt, _ = _problems(trial.config, problems)
-            shares[name] = share_of_gpu(trial.config, memory_gib, _parameters(trial.config.model, counted), prompt)
+            prompt_tokens, _ = _problems(trial.config, size_cache)
+            shares[name] = share_of_gpu(
+                trial.config, memory_gib, _parameters(trial.config.model, parameter_cache), prompt_tokens
+            )
     return {trial.identity.trial_id: shares[variant_of(trial)] for trial in trials}
 
 
@@ -146,31 +150,31 @@ def variant_of(trial: Trial) -> str:
     return trial.identity.run_name.removesuffix(f"-seed{trial.identity.seed}")
 
 
-def _parameters(model: ModelConfig, counted: dict[str, int]) -> int | None:
+def _parameters(model: ModelConfig, parameter_cache: dict[str, int]) -> int | None:
     """The number of parameters of a given model, which is built without weights. None for a toy base model."""
     for other in _others(model):
         fetch_config(other)
     if model.path is None:
         return None
-    if model.path not in counted:
+    if model.path not in parameter_cache:
         fetch_config(model.path)
-        counted[model.path] = parameters_on_meta(model)
-    return counted[model.path]
+        parameter_cache[model.path] = parameters_on_meta(model)
+    return parameter_cache[model.path]
 
 
 def _others(model: ModelConfig) -> list[str]:
     return [path for path in model.others.values() if at_step(path) is None]
 
 
-def _problems(config: TrialConfig, known: dict[str, tuple[int | None, int | None]]) -> tuple[int | None, int | None]:
+def _problems(config: TrialConfig, cache: dict[str, tuple[int | None, int | None]]) -> tuple[int | None, int | None]:
     """The tokens of the longest prompt, and the number of held-out problems.
 
     Cached for each task and model, because reading the problems is the slowest part of the estimate.
     """
-    asked = repr((config.task, config.model.path, config.model.fetched, config.evaluation.problems))
-    if asked not in known:
-        known[asked] = longest_prompt(config), count_heldout(config)
-    return known[asked]
+    key = repr((config.task, config.model.path, config.model.fetched, config.evaluation.problems))
+    if key not in cache:
+        cache[key] = longest_prompt(config), count_heldout(config)
+    return cache[key]
 
 
 def warn(text: str, console: Console) -> None:

@@ -38,41 +38,41 @@ def at_once(config: TrialConfig, concurrency: int | None, gpus: float | None = N
     gpus: what each rank reserves; default: `resources.gpus`.
     """
     ranks, resources = config.engine.ranks, config.resources
-    room = available_cores() / max(resources.cpus * ranks, 1e-9)
+    capacity = available_cores() / max(resources.cpus * ranks, 1e-9)
     if resources.gpus:
         import torch  # only here, because importing it takes seconds that sweeps without a GPU need not wait
 
-        room = min(room, places(torch.cuda.device_count(), gpus or resources.gpus) / ranks)
-    return max(1, min(int(room), concurrency or int(room)))
+        capacity = min(capacity, places(torch.cuda.device_count(), gpus or resources.gpus) / ranks)
+    return max(1, min(int(capacity), concurrency or int(capacity)))
 
 
-def time_left(rows: Sequence[TrialRow], at_a_time: int, since: float = 0.0) -> float | None:
+def time_left(rows: Sequence[TrialRow], concurrency: int, since: float = 0.0) -> float | None:
     """Seconds until the sweep ends, at the speed of its trials so far; None before the first step.
 
     since: when this submission started. Resumed trials were interrupted before for an unknown time.
     """
-    pace = _pace(rows, since)
-    left = sorted((row for row in rows if row.standing not in ENDED), key=lambda row: -row.step)
+    step_s = _pace(rows, since)
+    remaining = sorted((row for row in rows if row.standing not in ENDED), key=lambda row: -row.step)
     # A custom trainer may not tell its number of steps in advance.
-    usual = max((row.step for row in rows if row.standing is TrialState.done), default=0)
-    if pace is None or not all(row.steps or usual for row in left):
+    default_steps = max((row.step for row in rows if row.standing is TrialState.done), default=0)
+    if step_s is None or not all(row.steps or default_steps for row in remaining):
         return None
-    return in_turn((pace * max(0, (row.steps or usual) - row.step) for row in left), at_a_time)
+    return in_turn((step_s * max(0, (row.steps or default_steps) - row.step) for row in remaining), concurrency)
 
 
-def in_turn(seconds: Iterable[float], at_a_time: int) -> float:
-    """Seconds until all of these trials have ended, if `at_a_time` run together and each is followed by the next."""
-    busy = [0.0] * max(1, at_a_time)
-    for each in seconds:
-        busy[busy.index(min(busy))] += each
-    return max(busy)
+def in_turn(seconds: Iterable[float], concurrency: int) -> float:
+    """Seconds until all trials have ended, if `concurrency` run at a time and each takes the first free slot."""
+    finish_times = [0.0] * max(1, concurrency)
+    for trial_seconds in seconds:
+        finish_times[finish_times.index(min(finish_times))] += trial_seconds
+    return max(finish_times)
 
 
 def _pace(rows: Iterable[TrialRow], since: float) -> float | None:
     """Seconds per step, including evaluations, of trials that have ended. Before that, of training steps only."""
-    begun = [row for row in rows if row.step]
-    ended = [seconds / row.step for row in begun if (seconds := _spent(row, since)) is not None]
-    steps = [row.metrics[keys.PERF_WALL_TIME] / row.step for row in begun if keys.PERF_WALL_TIME in row.metrics]
+    started = [row for row in rows if row.step]
+    ended = [seconds / row.step for row in started if (seconds := _spent(row, since)) is not None]
+    steps = [row.metrics[keys.PERF_WALL_TIME] / row.step for row in started if keys.PERF_WALL_TIME in row.metrics]
     return statistics.median(ended or steps) if ended or steps else None
 
 
@@ -108,14 +108,14 @@ class MeasuredPace:
 def measured(scale: str, runs_dir: Path) -> MeasuredPace | None:
     """The speed of finished trials from the newest sweep of this scale that ran on equally many cores."""
     plans = {name: _plan_of(runs_dir / name) for name in sweep_names(runs_dir)}
-    for name, plan in sorted(plans.items(), key=lambda each: -each[1].get("submitted_at", 0.0)):
+    for name, plan in sorted(plans.items(), key=lambda name_and_plan: -name_and_plan[1].get("submitted_at", 0.0)):
         if plan.get("scale") != scale:
             continue
         rows = read_rows(runs_dir / name, plan["trials"], glance=True)
         done = [row for row in rows if row.standing is TrialState.done]
-        paces = [pace for row in done[:ASKED] if (pace := _parts(row)) is not None]
-        if paces:
-            training, evaluating, rest = map(statistics.median, zip(*paces, strict=True))
+        speeds = [speed for row in done[:ASKED] if (speed := _parts(row)) is not None]
+        if speeds:
+            training, evaluating, rest = map(statistics.median, zip(*speeds, strict=True))
             return MeasuredPace(training, evaluating, rest, name)
     return None
 
@@ -128,21 +128,27 @@ def _plan_of(sweep_dir: Path) -> dict[str, Any]:
 
 
 def _parts(row: TrialRow) -> tuple[float, float, float] | None:
-    """The first three fields of `MeasuredPace` for one trial; None if it does not tell them."""
-    record, seconds = TrialRecord(row.path), _spent(row)
+    """The first three fields of `MeasuredSpeed` for one trial; None if its records do not give them."""
+    record = TrialRecord(row.path)
+    seconds = _spent(row)
     try:
         if seconds is None or record.environment().get("cores") != available_cores():
             return None
-        training, evaluating = _flops(record.config())  # 0 for a custom trainer, whose work is unknown
-        if not training:
+        training_flops, evaluation_flops = _flops(record.config())  # 0 for a custom trainer, whose work is unknown
+        if not training_flops:
             return None
-        training *= max(row.step, 1) / row.steps  # it may have ended early
-        timed = [_sum(record, name) for name in PHASES]
+        training_flops *= max(row.step, 1) / row.steps  # it may have ended early
+        phase_seconds = [_sum(record, name) for name in PHASES]
     except (DamagedError, FileNotFoundError):
         return None
-    if not all(timed):  # from before there were these metrics
-        return (seconds / (training + evaluating),) * 2 + (0.0,)
-    return timed[0] / training, timed[1] / evaluating, max(0.0, seconds - sum(timed))
+    if not all(phase_seconds):  # from before there were these metrics
+        seconds_per_flop = seconds / (training_flops + evaluation_flops)
+        return seconds_per_flop, seconds_per_flop, 0.0
+    return (
+        phase_seconds[0] / training_flops,
+        phase_seconds[1] / evaluation_flops,
+        max(0.0, seconds - sum(phase_seconds)),
+    )
 
 
 def _sum(record: TrialRecord, names: Sequence[str]) -> float:

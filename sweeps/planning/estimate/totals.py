@@ -42,7 +42,7 @@ class Totals:
     trial_seconds: tuple[float, ...] = ()
 
     def describe_gpu_hours(self, price: Price | None = None) -> str:
-        """``60 to 110 GPU-hours (84 expected), 24.00 EUR to 44.00 EUR``."""
+        """Describes the cost, as in ``60 to 110 GPU-hours (84 expected), 24.00 EUR to 44.00 EUR``."""
         low, high = self.gpu_hours_range
         if _format_hours(low) == _format_hours(high):
             return _describe_hours(self.gpu_hours, price)

@@ -106,7 +106,7 @@ def _pool_sd(comparisons: Comparisons, endpoint: str) -> tuple[float, float]:
     if len(variants) < 2:
         return 0.0, 0.0
     pairs = [(variant, variants[index - 1]) for index, variant in enumerate(variants)]
-    differences = [comparisons.attempt(of, against, endpoint) for of, against in pairs]
+    differences = [comparisons.attempt(variant, baseline, endpoint) for variant, baseline in pairs]
     estimates = [difference.estimate for difference in differences if difference.estimate and not difference.failure]
     df = sum(estimate.df for estimate in estimates)
     if not df:
@@ -121,14 +121,14 @@ def find_similar_runs(spec: SweepSpec, runs_dir: Path, uri: str | None = None) -
     for folder in sorted(folders, key=lambda folder: folder.name != spec.name):
         try:
             plan = read_plan(folder) or {}
-            is_own = folder.name == spec.name and plan.get("scale") == spec.scale
-            if is_own or (spec.program is None and has_same_settings(spec, plan)):
+            is_same_sweep = folder.name == spec.name and plan.get("scale") == spec.scale
+            if is_same_sweep or (spec.program is None and has_same_settings(spec, plan)):
                 yield load(uri or default_uri(runs_dir), folder.name, METRICS, runs_dir=runs_dir)
         except (ConfigError, MachineError) as error:  # no metric yet, or what `minrl compare` reports
             log.debug("sweep %s shows no noise: %s", folder.name, error)
-    included = built_in_runs(spec.name)
-    if included is not None and has_same_settings(spec, included.plan or {}):
-        yield included.select(set(included.variants) & set(spec.variants))
+    built_in = built_in_runs(spec.name)
+    if built_in is not None and has_same_settings(spec, built_in.plan or {}):
+        yield built_in.select(set(built_in.variants) & set(spec.variants))
 
 
 def has_same_settings(spec: SweepSpec, plan: Mapping[str, Any]) -> bool:

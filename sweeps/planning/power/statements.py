@@ -69,11 +69,11 @@ def chance_to_confirm(claim: Claim, model: str, seeds: int, noise: SeedNoise, ef
     catalogue = load_statements()
     rng = np.random.default_rng(0)
     # A measured noise is uncertain, so each study draws its true one.
-    spread = 1.0 if noise.df is None else np.sqrt(noise.df / rng.chisquare(noise.df, (STUDIES, 1)))
+    noise_factor = 1.0 if noise.df is None else np.sqrt(noise.df / rng.chisquare(noise.df, (STUDIES, 1)))
     values = {}  # [studies, seeds], by endpoint and role
     for endpoint, role in dict.fromkeys((test.endpoint, role) for test in claim.tests for role in test.roles):
         mean = effect_size * paper_endpoints(model)[endpoint][catalogue.roles[role]]
-        values[endpoint, role] = mean + spread * rng.normal(0, noise.sd[endpoint] / np.sqrt(2), (STUDIES, seeds))
+        values[endpoint, role] = mean + noise_factor * rng.normal(0, noise.sd[endpoint] / np.sqrt(2), (STUDIES, seeds))
     estimates = [
         (test, estimate(values[test.endpoint, test.of[0]] - values[test.endpoint, test.against[0]]))
         for test in claim.tests

@@ -25,21 +25,24 @@ PAPER_SWEEPS = ("paper", STATEMENTS)
 EFFECT_SIZES = {"its effects": 1.0, "half of them": 0.5}
 
 
-def print_power(spec: SweepSpec, trials: Sequence[Trial], similar: Iterable[Runs], console: Console) -> Runs | None:
+def print_power(
+    spec: SweepSpec, trials: Sequence[Trial], similar_runs: Iterable[Runs], console: Console
+) -> Runs | None:
     """Prints the smallest difference that the trials can show, and for the paper the chance of each statement.
 
-    similar: runs that may show the noise, best first. Returns those that it has used, or None if it assumes the noise.
+    similar_runs: runs that may show the noise, best first.
+    Returns those that it has used, or None if it assumes the noise.
     """
-    seeds = count_independent_seeds(trials)
-    if seeds < LEAST:
+    num_seeds = count_independent_seeds(trials)
+    if num_seeds < LEAST:
         if len(spec.variants) > 1 or spec.axes:
-            warn(f"{plural(seeds, 'seed')} cannot show any difference: a verdict needs at least {LEAST}", console)
+            warn(f"{plural(num_seeds, 'seed')} cannot show any difference: a verdict needs at least {LEAST}", console)
         return None
-    noises, source = _choose_noise(trials, similar)
-    differences = [smallest_difference(noise, seeds, len(spec.variants)) for noise in noises]
-    lines = [_describe_difference(seeds, differences), _describe_noise(spec, noises, source)]
+    noises, source = _choose_noise(trials, similar_runs)
+    differences = [smallest_difference(noise, num_seeds, len(spec.variants)) for noise in noises]
+    lines = [_describe_difference(num_seeds, differences), _describe_noise(spec, noises, source)]
     if _tests_the_paper(spec):
-        lines += _describe_chances(spec, nearest_paper_model(trials[0].config), seeds, noises)
+        lines += _describe_chances(spec, nearest_paper_model(trials[0].config), num_seeds, noises)
     console.print("\n".join(lines), soft_wrap=True, markup=False)
     return source
 
@@ -51,24 +54,24 @@ def count_independent_seeds(trials: Sequence[Trial]) -> int:
     return estimate(np.zeros(len(bases)), bases, subject(bases)).n
 
 
-def smallest_difference(noise: SeedNoise, seeds: int, variants: int) -> float:
+def smallest_difference(noise: SeedNoise, num_seeds: int, variants: int) -> float:
     """The difference in accuracy that `minrl compare` finds with `POWER`, if only one variant differs."""
     comparisons = max(1, variants - 1)
-    return detectable_difference(noise.accuracy_sd, seeds, ALPHA / 2 / comparisons, noise.df)
+    return detectable_difference(noise.accuracy_sd, num_seeds, ALPHA / 2 / comparisons, noise.df)
 
 
-def _choose_noise(trials: Sequence[Trial], similar: Iterable[Runs]) -> tuple[list[SeedNoise], Runs | None]:
-    for runs in similar:
+def _choose_noise(trials: Sequence[Trial], similar_runs: Iterable[Runs]) -> tuple[list[SeedNoise], Runs | None]:
+    for runs in similar_runs:
         if (noise := measure_noise(runs)) is not None:
             return [noise], runs
     return assume_noise(trials[0].config), None
 
 
-def _describe_difference(seeds: int, differences: Sequence[float]) -> str:
+def _describe_difference(num_seeds: int, differences: Sequence[float]) -> str:
     if min(differences) >= 1:
-        return f"{seeds} seeds can show no difference in final accuracy: add seeds, or evaluate on more problems."
+        return f"{num_seeds} seeds can show no difference in final accuracy: add seeds, or evaluate on more problems."
     points = _format_points([min(difference, 1.0) for difference in differences])
-    return f"{seeds} seeds can show a difference of {points} in final accuracy ({POWER:.0%} power)."
+    return f"{num_seeds} seeds can show a difference of {points} in final accuracy ({POWER:.0%} power)."
 
 
 def _describe_noise(spec: SweepSpec, noises: Sequence[SeedNoise], source: Runs | None) -> str:
@@ -92,7 +95,7 @@ def _missing_variants(spec: SweepSpec, claim: Claim) -> list[str]:
     return [variant for variant in variants if variant not in spec.variants]
 
 
-def _describe_chances(spec: SweepSpec, model: str, seeds: int, noises: Sequence[SeedNoise]) -> list[str]:
+def _describe_chances(spec: SweepSpec, model: str, num_seeds: int, noises: Sequence[SeedNoise]) -> list[str]:
     catalogue = load_statements()
     rows = [[*EFFECT_SIZES, "", "statement"]]
     for claim in catalogue.claims:
@@ -101,7 +104,7 @@ def _describe_chances(spec: SweepSpec, model: str, seeds: int, noises: Sequence[
             rows.append(["-", "-", str(claim.id), f"{statement} (needs {', '.join(missing)})"])
             continue
         cells = [
-            _format_chances([chance_to_confirm(claim, model, seeds, noise, size) for noise in noises])
+            _format_chances([chance_to_confirm(claim, model, num_seeds, noise, size) for noise in noises])
             for size in EFFECT_SIZES.values()
         ]
         rows.append([*cells, str(claim.id), statement])

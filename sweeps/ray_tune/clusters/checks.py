@@ -42,15 +42,15 @@ def check_cluster(address: str, runs_dir: Path, trials: Sequence[Trial], storage
     Trials are written to `runs_dir`, or to `storage` if given.
     """
     check_reachable(address)
-    place = str(runs_dir.resolve()) if storage is None else storage.uri
+    path = str(runs_dir.resolve()) if storage is None else storage.uri
     with _marker_in(runs_dir) if storage is None else storage.marker() as marker:
         nodes = _ask(address, marker)
-    here = environment()
-    for told in nodes:
-        fault = _fault(told["seen"], here, place, storage is not None)
-        if fault:
-            raise ConfigError(f"node {told['address']} of the cluster at {address} {fault}")
-    _check_room([Node(told["address"], told["cpus"], told["gpus"]) for told in nodes], trials)
+    local = environment()
+    for node in nodes:
+        problem = _fault(node["seen"], local, path, storage is not None)
+        if problem:
+            raise ConfigError(f"node {node['address']} of the cluster at {address} {problem}")
+    _check_room([Node(node["address"], node["cpus"], node["gpus"]) for node in nodes], trials)
 
 
 def check_reachable(address: str) -> None:
@@ -81,35 +81,36 @@ def _marker_in(runs_dir: Path) -> Iterator[str]:
 def _ask(address: str, marker: str) -> list[dict[str, Any]]:
     """What `sweeps.ray_tune.clusters.nodes` reports about each node."""
     command = [sys.executable, "-P", "-m", "minrl.sweeps.ray_tune.clusters.nodes", address, marker]
-    same_code = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
+    variables = {**os.environ, "PYTHONPATH": os.pathsep.join(filter(None, sys.path))}
     with tempfile.TemporaryDirectory(prefix="minrl-cluster-") as folder:
-        said, complaints = Path(folder, "said"), Path(folder, "complaints")
-        with said.open("wb") as out, complaints.open("wb") as err:
-            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=same_code)
+        stdout_file = Path(folder, "said")
+        stderr_file = Path(folder, "complaints")
+        with stdout_file.open("wb") as out, stderr_file.open("wb") as err:
+            process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=err, env=variables)
         try:
-            _wait(process, said, complaints, address)
+            _wait(process, stdout_file, stderr_file, address)
         finally:
             process.kill()
             process.wait()
         if process.returncode:
-            reason = next(reversed(complaints.read_text(errors="replace").splitlines()), "it says nothing")
+            reason = next(reversed(stderr_file.read_text(errors="replace").splitlines()), "it says nothing")
             raise ConfigError(f"no Ray cluster answers at --address {address} ({reason})")
-        nodes: list[dict[str, Any]] = json.loads(said.read_text().splitlines()[-1])
+        nodes: list[dict[str, Any]] = json.loads(stdout_file.read_text().splitlines()[-1])
         return nodes
 
 
-def _wait(process: subprocess.Popen[bytes], said: Path, complaints: Path, address: str) -> None:
-    begun = time.monotonic()
+def _wait(process: subprocess.Popen[bytes], stdout_file: Path, stderr_file: Path, address: str) -> None:
+    started_at = time.monotonic()
     while process.poll() is None:
-        complained = complaints.read_text(errors="replace")
-        if REFUSED in complained:
+        stderr = stderr_file.read_text(errors="replace")
+        if REFUSED in stderr:
             raise ConfigError(
                 f"the Ray cluster at --address {address} rejects this machine's token: set RAY_AUTH_MODE=token, and "
                 "RAY_AUTH_TOKEN to what `ray get-auth-token` prints on the cluster, or both as they are there"
             )
-        waited = time.monotonic() - begun
-        connected = CONNECTED in said.read_text()
-        if not connected and (NOT_RAY in complained or waited > CONNECT_S):
+        waited = time.monotonic() - started_at
+        connected = CONNECTED in stdout_file.read_text()
+        if not connected and (NOT_RAY in stderr or waited > CONNECT_S):
             raise ConfigError(f"no Ray cluster answers at --address {address}, though something listens there")
         if waited > CONNECT_S + 2 * PATIENCE_S:
             raise ConfigError(
@@ -118,24 +119,24 @@ def _wait(process: subprocess.Popen[bytes], said: Path, complaints: Path, addres
         time.sleep(0.1)
 
 
-def _fault(seen: Mapping[str, Any] | None, here: Mapping[str, Any], place: str, stored: bool) -> str | None:
+def _fault(remote: Mapping[str, Any] | None, local: Mapping[str, Any], path: str, uses_storage: bool) -> str | None:
     """Why a node cannot run a trial, and how to fix it; None if it can."""
-    if seen is None:
+    if remote is None:
         return f"starts no process within {PATIENCE_S:g} s: see `ray status`"
-    if seen["python"] != here["python"]:
-        return f"runs Python {seen['python']}, this machine {here['python']}: use one environment on all"
-    if "lacks" in seen:
-        return f"cannot import minrl (it lacks {seen['lacks']}): install there what is installed here"
-    if not seen["sees"]:
-        if stored:
-            why = seen.get("why") or "it does not see this machine's files"
-            return f"cannot read --storage {place} ({why}): it needs the address and the keys that this machine has"
-        return f"does not see the runs folder {place}: --runs-dir names one that all nodes share, or take --storage"
+    if remote["python"] != local["python"]:
+        return f"runs Python {remote['python']}, this machine {local['python']}: use one environment on all"
+    if "lacks" in remote:
+        return f"cannot import minrl (it lacks {remote['lacks']}): install there what is installed here"
+    if not remote["sees"]:
+        if uses_storage:
+            why = remote.get("why") or "it does not see this machine's files"
+            return f"cannot read --storage {path} ({why}): it needs the address and the keys that this machine has"
+        return f"does not see the runs folder {path}: --runs-dir names one that all nodes share, or take --storage"
     for package in ALIKE:
-        there, needed = (_release(versions["versions"].get(package)) for versions in (seen, here))
-        if there != needed:
-            return f"has {package} {there}, this machine {needed}: use one environment on all"
-    if seen["code_hash"] != here["code_hash"]:
+        node_version, local_version = (_release(versions["versions"].get(package)) for versions in (remote, local))
+        if node_version != local_version:
+            return f"has {package} {node_version}, this machine {local_version}: use one environment on all"
+    if remote["code_hash"] != local["code_hash"]:
         return "has another version of minrl than this machine: install the same there"
     return None
 
@@ -153,13 +154,16 @@ def _check_room(nodes: Sequence[Node], trials: Sequence[Trial]) -> None:
     for trial in trials:
         reserved, ranks = trial.config.resources, trial.config.engine.ranks
         if sum(_ranks_on(node, reserved.cpus, reserved.gpus) for node in nodes) < ranks:
-            each = f" for each of {ranks} ranks" if ranks > 1 else ""
-            have = ", ".join(f"{node.address} (cpus: {node.cpus:g}, gpus: {node.gpus:g})" for node in nodes)
+            per_rank = f" for each of {ranks} ranks" if ranks > 1 else ""
+            node_list = ", ".join(f"{node.address} (cpus: {node.cpus:g}, gpus: {node.gpus:g})" for node in nodes)
             raise ConfigError(
-                f"{trial.identity.run_name} reserves {{cpus: {reserved.cpus:g}, gpus: {reserved.gpus:g}}}{each}, "
-                f"for which the cluster has no room; its nodes are {have}: set resources in the sweep file"
+                f"{trial.identity.run_name} reserves {{cpus: {reserved.cpus:g}, gpus: {reserved.gpus:g}}}{per_rank}, "
+                f"for which the cluster has no room; its nodes are {node_list}: set resources in the sweep file"
             )
 
 
 def _ranks_on(node: Node, cpus: float, gpus: float) -> float:
-    return min((has // needs for has, needs in ((node.cpus, cpus), (node.gpus, gpus)) if needs), default=float("inf"))
+    return min(
+        (available // required for available, required in ((node.cpus, cpus), (node.gpus, gpus)) if required),
+        default=float("inf"),
+    )

@@ -149,17 +149,17 @@ def _copy_named_code(spec: SweepSpec, folder: str) -> None:
     for code_name in spec.code_names:
         name = code_name.partition(":")[0]
         code = module_file(name, spec.folder) if is_file_name(name) or is_module_name(name) else None
-        if code is not None and (inside := os.path.relpath(code.parent, spec.folder)) != ".":  # may be no package
+        if code is not None and (subfolder := os.path.relpath(code.parent, spec.folder)) != ".":  # may be no package
             for source in code.parent.rglob("*.py"):
-                copy = Path(folder, inside, source.relative_to(code.parent))
+                copy = Path(folder, subfolder, source.relative_to(code.parent))
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy2(source, copy)
 
 
 def _copy_scripts(program: ProgramConfig, folder: str) -> None:
     """Copies the scripts with which a custom trainer trains and evaluates."""
-    named = scripts(program) | scripts(replace(program, command=program.evaluate))
-    for name, script in named.items():
+    scripts_by_name = scripts(program) | scripts(replace(program, command=program.evaluate))
+    for name, script in scripts_by_name.items():
         copy = Path(folder, name)
         if copy.resolve().is_relative_to(folder):
             copy.parent.mkdir(parents=True, exist_ok=True)
@@ -184,12 +184,12 @@ def job_of(client: JobSubmissionClient, sweep: str) -> JobDetails:
 def follow(client: JobSubmissionClient, job: str, console: Console) -> int | None:
     """Prints the job's output until it ends. Returns its exit code, or None after Ctrl-C, which only stops printing."""
 
-    async def tell() -> None:
+    async def print_logs() -> None:
         async for lines in client.tail_job_logs(job):
             console.print(lines, end="", soft_wrap=True)
 
     try:
-        asyncio.run(tell())
+        asyncio.run(print_logs())
     except KeyboardInterrupt:
         return None
     except Exception as error:  # raised by several libraries if the network or the cluster is down
@@ -213,13 +213,13 @@ def run_there(client: JobSubmissionClient, name: str, sweep: str, options: Seque
     """
     job = job_of(client, sweep)
     command = ["minrl", name, sweep, "--runs-dir", job.metadata[RUNS_DIR], *options]
-    width = {"env_vars": {"COLUMNS": str(console.width)}}
-    asked = _submitted(client, entrypoint=shlex.join(command), runtime_env=width)
+    runtime_env = {"env_vars": {"COLUMNS": str(console.width)}}
+    job_id = _submitted(client, entrypoint=shlex.join(command), runtime_env=runtime_env)
     with console.status("asking the cluster"):
-        _wait(client, asked)
-    _, _, said = client.get_job_logs(asked).partition(shlex.join(command) + "\n")  # Ray prints the command first
-    console.print(said, end="", soft_wrap=True)
-    return _exit_code(client, asked)
+        _wait(client, job_id)
+    _, _, output = client.get_job_logs(job_id).partition(shlex.join(command) + "\n")  # Ray prints the command first
+    console.print(output, end="", soft_wrap=True)
+    return _exit_code(client, job_id)
 
 
 def stop_job(client: JobSubmissionClient, job: str, console: Console) -> None:
@@ -235,14 +235,14 @@ def _wait(client: JobSubmissionClient, job: str) -> None:
 
 
 def _exit_code(client: JobSubmissionClient, job: str) -> int:
-    found = client.get_job_info(job)
-    if found.status is JobStatus.STOPPED:
+    info = client.get_job_info(job)
+    if info.status is JobStatus.STOPPED:
         return 143
-    if found.driver_exit_code == NOT_FOUND:
+    if info.driver_exit_code == NOT_FOUND:
         raise ConfigError("the cluster's head has no `minrl` on its PATH: start Ray there in minrl's environment")
-    if found.driver_exit_code is None:
-        raise MachineError(f"the job {job} has ended without its sweep: {_reason(str(found.message))}")
-    return int(found.driver_exit_code)
+    if info.driver_exit_code is None:
+        raise MachineError(f"the job {job} has ended without its sweep: {_reason(str(info.message))}")
+    return int(info.driver_exit_code)
 
 
 def _reason(message: str) -> str:

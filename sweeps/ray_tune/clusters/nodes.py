@@ -23,21 +23,21 @@ def seen_there(file: str) -> dict[str, Any]:
     import os
     import platform
 
-    found = {"python": platform.python_version(), "sees": os.path.exists(file)}
+    report = {"python": platform.python_version(), "sees": os.path.exists(file)}
     if "://" in file:
         try:
             import fsspec
 
             system, path = fsspec.core.url_to_fs(file)
-            found["sees"] = system.exists(path)
+            report["sees"] = system.exists(path)
         except Exception as error:  # each service has its own errors, and a package may be missing
-            found["why"] = " ".join(str(error).split()) or type(error).__name__
+            report["why"] = " ".join(str(error).split()) or type(error).__name__
     try:
         from minrl.trainer.records.environment import environment
     except ImportError as error:
-        return {**found, "lacks": str(error.name)}
-    there = environment()
-    return {**found, **{key: there[key] for key in ("versions", "code_hash")}}
+        return {**report, "lacks": str(error.name)}
+    node_environment = environment()
+    return {**report, **{key: node_environment[key] for key in ("versions", "code_hash")}}
 
 
 def main(address: str, file: str) -> None:
@@ -52,22 +52,22 @@ def main(address: str, file: str) -> None:
         sys.exit(" ".join(str(error).split()))
     print(CONNECTED, flush=True)
     nodes = [node for node in ray.nodes() if node["Alive"]]
-    look = ray.remote(num_cpus=0, max_retries=0)(seen_there)
-    asked = [
-        look.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)).remote(file)
+    task = ray.remote(num_cpus=0, max_retries=0)(seen_there)
+    futures = [
+        task.options(scheduling_strategy=NodeAffinitySchedulingStrategy(node["NodeID"], soft=False)).remote(file)
         for node in nodes
     ]
-    answered, _ = ray.wait(asked, num_returns=len(asked), timeout=PATIENCE_S)
-    told = [
+    ready, _ = ray.wait(futures, num_returns=len(futures), timeout=PATIENCE_S)
+    reports = [
         {
             "address": node["NodeManagerAddress"],
             "cpus": node["Resources"].get("CPU", 0.0),
             "gpus": node["Resources"].get("GPU", 0.0),
-            "seen": ray.get(answer) if answer in answered else None,
+            "seen": ray.get(future) if future in ready else None,
         }
-        for node, answer in zip(nodes, asked, strict=True)
+        for node, future in zip(nodes, futures, strict=True)
     ]
-    print(json.dumps(told), flush=True)
+    print(json.dumps(reports), flush=True)
 
 
 if __name__ == "__main__":

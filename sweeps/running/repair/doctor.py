@@ -34,10 +34,12 @@ _TEMPORARY = re.compile(r"\..+\.(\d+)\.tmp")  # names from `core.files.atomic_pa
 
 @dataclass(frozen=True)
 class Fault:
-    """A fault of `path`.
+    """A problem with the file or folder `path`, and its repair.
 
-    what: what is wrong. remedy: what the repair does, as text. repair: the function that does it; None if running the
-    trial again is enough.
+    Attributes:
+        what: The description of the problem.
+        remedy: The description of the repair.
+        repair: The function that repairs it; None if running the trial again is enough.
     """
 
     path: Path
@@ -63,16 +65,16 @@ def _is_trial(path: Path) -> bool:
 
 def _plan(sweep_dir: Path) -> Iterator[Fault]:
     """Checks the plan and its copy. If one is corrupted, it is restored from the other."""
-    read: dict[str, bool] = {}
+    intact_by_name: dict[str, bool] = {}
     for name in (PLAN_FILE, PLAN_COPY):
         with suppress(FileNotFoundError):
-            read[name] = _is_whole(sweep_dir / name)
-    for name, whole in read.items():
-        if whole:
+            intact_by_name[name] = _is_whole(sweep_dir / name)
+    for name, is_intact in intact_by_name.items():
+        if is_intact:
             continue
         other = PLAN_COPY if name == PLAN_FILE else PLAN_FILE
         file = sweep_dir / name
-        if read.get(other):
+        if intact_by_name.get(other):
             yield Fault(file, DAMAGED, "its copy takes its place", partial(shutil.copy2, sweep_dir / other, file))
         else:
             yield Fault(
@@ -97,8 +99,8 @@ def _trial(record: TrialRecord) -> Iterator[Fault]:
         status = record.status()
         if status is not None and status.state is State.running and owner_alive(status, record.path):
             return
-    found = list(faults(record))
-    for fault in found:
+    record_faults = list(faults(record))
+    for fault in record_faults:
         if fault.path.name == "environment.json":
             remedy = f"its code is unknown: the trial moves to {SUPERSEDED}, and starts again"
             yield Fault(fault.path, DAMAGED, remedy, partial(_move_aside, record))
@@ -107,13 +109,13 @@ def _trial(record: TrialRecord) -> Iterator[Fault]:
             yield Fault(fault.path, DAMAGED, "run the trial again to restore it", None)
         else:
             yield Fault(fault.path, "is damaged, or lacks steps", AGAIN, partial(_reopen, record))
-    if found:
+    if record_faults:
         return
     try:
-        harmed = changed(record.path)
+        corrupted = changed(record.path)
     except DamagedError as error:
-        harmed = [error.path]
-    for file in harmed:
+        corrupted = [error.path]
+    for file in corrupted:
         yield Fault(file, DAMAGED if file.exists() else "is gone", AGAIN, partial(_reopen, record))
 
 
@@ -121,10 +123,10 @@ def _reopen(record: TrialRecord) -> None:
     """Sets aside all corrupted files of a trial at once, because the trial runs again only once."""
     with owned(record.path):
         try:
-            harmed = changed(record.path)
+            corrupted = changed(record.path)
         except DamagedError as error:
-            harmed = [error.path]
-        reopen(record, harmed)
+            corrupted = [error.path]
+        reopen(record, corrupted)
 
 
 def _move_aside(record: TrialRecord) -> None:
@@ -133,18 +135,18 @@ def _move_aside(record: TrialRecord) -> None:
 
 
 def _bases(folder: Path) -> Iterator[Fault]:
-    again = {
+    remedies = {
         folder: "the base model is removed, and trained again by the next trial that needs it",
         folder / ANSWERS: "it is removed; the next trial that needs it asks the base model again",
     }
-    for place, remedy in again.items():
-        for kept in sorted(path for path in place.glob("*") if path.is_dir() and not path.name.startswith(".")):
+    for parent, remedy in remedies.items():
+        for cached_dir in sorted(path for path in parent.glob("*") if path.is_dir() and not path.name.startswith(".")):
             try:
-                harmed = changed(kept)
+                corrupted = changed(cached_dir)
             except DamagedError as error:
-                harmed = [error.path]
-            if harmed:
-                yield Fault(harmed[0], DAMAGED, remedy, partial(shutil.rmtree, kept))
+                corrupted = [error.path]
+            if corrupted:
+                yield Fault(corrupted[0], DAMAGED, remedy, partial(shutil.rmtree, cached_dir))
 
 
 def _leftovers(runs_dir: Path) -> Iterator[Fault]:

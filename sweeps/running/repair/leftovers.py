@@ -40,8 +40,8 @@ def locked(sweep_dir: Path) -> Iterator[None]:
         try:
             file = stack.enter_context(locked_file(sweep_dir / LOCK, wait=False))
         except BlockingIOError:
-            by = "`minrl work`" if workers(SharedFolder(sweep_dir)) else "another `minrl sweep`"
-            raise SweepRunningError(f"{sweep_dir} is being run by {by}: wait for it, or stop it first") from None
+            holder = "`minrl work`" if workers(SharedFolder(sweep_dir)) else "another `minrl sweep`"
+            raise SweepRunningError(f"{sweep_dir} is being run by {holder}: wait for it, or stop it first") from None
         file.truncate(0)
         file.write(f"{os.getpid()} {socket.gethostname()}")
         file.flush()
@@ -79,12 +79,12 @@ def is_run(shared: SharedFolder) -> bool:
     return host != socket.gethostname() or is_alive(int(pid))
 
 
-def without_orphans(read: ReadRows, console: Console) -> list[TrialRow]:
+def without_orphans(read_rows: ReadRows, console: Console) -> list[TrialRow]:
     """The state of all trials, after waiting until processes of a killed driver have ended."""
     deadline = time.monotonic() + ORPHANS_WAIT_S
-    told = False
+    has_printed = False
     while True:
-        rows = read()
+        rows = read_rows()
         running = [row for row in rows if row.standing is TrialState.running]
         if not running:
             return rows
@@ -92,9 +92,9 @@ def without_orphans(read: ReadRows, console: Console) -> list[TrialRow]:
             status = TrialRecord(running[0].path).status()
             assert status is not None
             raise ConfigError(f"{running[0].path} is still being run {describe_owner(status, running[0].path)}")
-        if not told:
+        if not has_printed:
             console.print(f"waiting for {len(running)} trials of an earlier run to end")
-            told = True
+            has_printed = True
         time.sleep(0.5)
 
 
@@ -105,20 +105,21 @@ def _resumes_at(row: TrialRow) -> int | None:
 
 def what_was_left(to_run: Sequence[TrialRow]) -> list[str]:
     """Lines that say which trials resume, and from which step, and which start again. Empty if none had started."""
-    begun = [row for row in to_run if row.standing is not TrialState.planned]
-    resuming, anew = [], []
-    for row in begun:
+    started = [row for row in to_run if row.standing is not TrialState.planned]
+    resuming = []
+    restarting = []
+    for row in started:
         step = _resumes_at(row)
-        of = f" of {row.steps}" if row.steps else ""
+        total = f" of {row.steps}" if row.steps else ""
         failed = f" after it failed ({row.reason})" if row.standing is TrialState.failed else ""
         if step is not None:
-            resuming.append(f"{row.name} from step {step}{of}{failed}")
+            resuming.append(f"{row.name} from step {step}{total}{failed}")
         elif row.ended_at is not None:
-            anew.append(f"{row.name}, which did not keep its state after step {row.ended_at}")
+            restarting.append(f"{row.name}, which did not keep its state after step {row.ended_at}")
         else:
-            anew.append(f"{row.name}{failed or ', which was stopped'} before its first checkpoint")
-    waiting = f"{len(to_run) - len(begun)} not begun yet" if begun and len(begun) < len(to_run) else ""
-    fresh = "; ".join(filter(None, (few(anew, NAMED, "; "), waiting)))
+            restarting.append(f"{row.name}{failed or ', which was stopped'} before its first checkpoint")
+    waiting = f"{len(to_run) - len(started)} not begun yet" if started and len(started) < len(to_run) else ""
+    fresh = "; ".join(filter(None, (few(restarting, NAMED, "; "), waiting)))
     lines = {"resuming": few(resuming, NAMED, "; "), "from the start": fresh}
     return [f"{heading}: {names}" for heading, names in lines.items() if names]
 
@@ -142,7 +143,7 @@ def aside_from(trial: Path) -> Path:
         code = str(TrialRecord(trial).environment().get("code_hash", "unknown"))[:8]
     except (DamagedError, FileNotFoundError):
         code = "unknown"
-    aside = trial.parent / SUPERSEDED / f"{trial.name}-{code}"
-    aside.parent.mkdir(exist_ok=True)
-    names = (aside if number == 1 else aside.with_name(f"{aside.name}.{number}") for number in range(1, 10_000))
+    target = trial.parent / SUPERSEDED / f"{trial.name}-{code}"
+    target.parent.mkdir(exist_ok=True)
+    names = (target if number == 1 else target.with_name(f"{target.name}.{number}") for number in range(1, 10_000))
     return next(name for name in names if not name.exists())

@@ -78,26 +78,26 @@ def _records(sweep_dir: Path) -> list[TrialRecord]:
 def _sweep(sweep_dir: Path, uri: str) -> Iterator[Fault]:
     tracking = Tracking(uri, None)
     records = followed(_records(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
-    for lack in missing(tracking, sweep_dir.name, records):
-        if lack and not lack.only_newer:
-            yield Fault(lack.record.path, _told(lack), "it is sent again", partial(_send, tracking, lack))
+    for gap in missing(tracking, sweep_dir.name, records):
+        if gap and not gap.only_newer:
+            yield Fault(gap.record.path, _told(gap), "it is sent again", partial(_send, tracking, gap))
 
 
-def _told(lack: Missing) -> str:
+def _told(gap: Missing) -> str:
     parts = (
-        (lack.points, f"{lack.points} points"),
-        (lack.files, f"{len(lack.files)} files"),
-        (lack.settings, f"{len(lack.settings)} settings"),
+        (gap.points, f"{gap.points} points"),
+        (gap.files, f"{len(gap.files)} files"),
+        (gap.settings, f"{len(gap.settings)} settings"),
     )
-    lacks = [text for amount, text in parts if amount]
-    wrong = [f"MLflow lacks {' and '.join(lacks)} of it"] if lacks else []
-    if lack.twins:
-        wrong.append(f"stands in MLflow {lack.twins + 1} times")
-    if lack.other:
-        wrong.append("MLflow has other metric values for it")
-    return "; ".join(wrong)
+    missing_parts = [text for amount, text in parts if amount]
+    problems = [f"MLflow lacks {' and '.join(missing_parts)} of it"] if missing_parts else []
+    if gap.twins:
+        problems.append(f"stands in MLflow {gap.twins + 1} times")
+    if gap.other:
+        problems.append("MLflow has other metric values for it")
+    return "; ".join(problems)
 
 
-def _send(tracking: Tracking, lack: Missing) -> None:
-    with locked(lack.record.path.parent), answering(tracking.uri):
-        send(tracking, lack)
+def _send(tracking: Tracking, gap: Missing) -> None:
+    with locked(gap.record.path.parent), answering(tracking.uri):
+        send(tracking, gap)

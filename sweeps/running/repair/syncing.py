@@ -37,22 +37,22 @@ def sync(names: Sequence[str], runs_dir: Path, uri: str, console: Console, polic
     for name in names:
         if name not in known:
             raise ConfigError(f"no sweep {name!r} in {runs_dir}{nearest(name, known)}; there: {', '.join(known)}")
-    chosen = list(dict.fromkeys(names or known))
-    _check_variants(policies, [runs_dir / name for name in chosen])
+    sweeps = list(dict.fromkeys(names or known))
+    _check_variants(policies, [runs_dir / name for name in sweeps])
     prepare_store(uri)
-    whole = True
-    for name in chosen:
+    is_complete = True
+    for name in sweeps:
         try:
             with locked(runs_dir / name), answering(uri):
-                line, left = _sync_one(name, runs_dir / name, uri, console)
+                line, num_incomplete = _sync_one(name, runs_dir / name, uri, console)
                 if policies:
-                    wanted = [record for record in _whole(runs_dir / name) if record.identity().variant in policies]
-                    line += f"; {_count(log_policies(uri, wanted), 'new model')}"
-        except SweepRunningError as running:
-            line, left = f"{name}: {running}", 1
+                    records = [record for record in _whole(runs_dir / name) if record.identity().variant in policies]
+                    line += f"; {_count(log_policies(uri, records), 'new model')}"
+        except SweepRunningError as error:
+            line, num_incomplete = f"{name}: {error}", 1
         console.print(line, soft_wrap=True)
-        whole &= not left
-    return 0 if whole else 1
+        is_complete &= not num_incomplete
+    return 0 if is_complete else 1
 
 
 def all_names(runs_dir: Path) -> list[str]:
@@ -63,9 +63,9 @@ def all_names(runs_dir: Path) -> list[str]:
     return names
 
 
-def _check_variants(asked: Collection[str], folders: Sequence[Path]) -> None:
-    known = {record.identity().variant for folder in folders for record in _whole(folder)} if asked else set()
-    for variant in asked:
+def _check_variants(variants: Collection[str], folders: Sequence[Path]) -> None:
+    known = {record.identity().variant for folder in folders for record in _whole(folder)} if variants else set()
+    for variant in variants:
         if variant not in known:
             raise ConfigError(f"no trial is of a variant {variant!r}{nearest(variant, sorted(known))}")
 
@@ -78,19 +78,19 @@ def _whole(sweep_dir: Path) -> list[TrialRecord]:
 def _sync_one(sweep: str, sweep_dir: Path, uri: str, console: Console) -> tuple[str, int]:
     """The line to print, and the number of trials that are still incomplete."""
     plan, records = read_plan(sweep_dir), records_of(sweep_dir)
-    harmed = sum(next(faults(record), None) is not None for record in records)
+    num_corrupted = sum(next(faults(record), None) is not None for record in records)
     tracking = Tracking(uri, ensure_parent(uri, sweep, plan) if plan is not None else None)
-    found = missing(tracking, sweep, followed(records, f"comparing {sweep} with MLflow"))
-    lacking = [each for each in found if each]
-    for each in followed(lacking, f"sending {sweep}"):
-        if not send(tracking, each):
+    compared = missing(tracking, sweep, followed(records, f"comparing {sweep} with MLflow"))
+    gaps = [gap for gap in compared if gap]
+    for gap in followed(gaps, f"sending {sweep}"):
+        if not send(tracking, gap):
             break
-    left = [each for each in missing(tracking, sweep, [each.record for each in lacking]) if each] if lacking else []
+    unsent = [gap for gap in missing(tracking, sweep, [gap.record for gap in gaps]) if gap] if gaps else []
     if tracking.parent_run_id is not None:
         states = {row.path.name: final_state(row) for row in read_ledger(sweep_dir)}
         finish_parent(uri, tracking.parent_run_id, states)
-    told = f"; {_count(harmed, 'damaged trial')} left out: see `minrl doctor`" if harmed else ""
-    return f"{sweep}: {_told(found, lacking, left)}{told}", len(left) + harmed
+    suffix = f"; {_count(num_corrupted, 'damaged trial')} left out: see `minrl doctor`" if num_corrupted else ""
+    return f"{sweep}: {_told(compared, gaps, unsent)}{suffix}", len(unsent) + num_corrupted
 
 
 def records_of(sweep_dir: Path) -> list[TrialRecord]:
@@ -100,15 +100,17 @@ def records_of(sweep_dir: Path) -> list[TrialRecord]:
     return [TrialRecord(path.parent) for path in sorted(sweep_dir.glob("[!.]*/trial.json"))]
 
 
-def _told(found: Sequence[Missing], lacking: Sequence[Missing], left: Sequence[Missing]) -> str:
-    whole = len(found) - len(lacking)
-    if not lacking:
-        return f"{_count(whole, 'trial')} compared, nothing was missing" if found else "no trial has ended yet"
-    points = sum(each.points for each in lacking)
-    files = sum(len(each.files) for each in lacking)
+def _told(compared: Sequence[Missing], gaps: Sequence[Missing], unsent: Sequence[Missing]) -> str:
+    num_complete = len(compared) - len(gaps)
+    if not gaps:
+        return (
+            f"{_count(num_complete, 'trial')} compared, nothing was missing" if compared else "no trial has ended yet"
+        )
+    points = sum(gap.points for gap in gaps)
+    files = sum(len(gap.files) for gap in gaps)
     sent = [_count(number, name) for number, name in ((points, "point"), (files, "file")) if number]
-    line = f"{' and '.join(sent) or 'settings'} of {_count(len(lacking), 'trial')} sent; {whole} were whole"
-    return f"{line}; {len(left)} are incomplete: run the same command again" if left else line
+    line = f"{' and '.join(sent) or 'settings'} of {_count(len(gaps), 'trial')} sent; {num_complete} were whole"
+    return f"{line}; {len(unsent)} are incomplete: run the same command again" if unsent else line
 
 
 def _count(number: int, name: str) -> str:

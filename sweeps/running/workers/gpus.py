@@ -33,8 +33,8 @@ def reserved(gpus: float, ranks: int) -> Iterator[bool]:
     if not gpus:
         yield True
         return
-    before = os.environ.get(VISIBLE)
-    chosen = _reserve(_visible(before), max(1, round(gpus)) * ranks, min(gpus, 1.0))
+    previous_devices = os.environ.get(VISIBLE)
+    chosen = _reserve(_visible(previous_devices), max(1, round(gpus)) * ranks, min(gpus, 1.0))
     if chosen is None:
         yield False
         return
@@ -43,21 +43,21 @@ def reserved(gpus: float, ranks: int) -> Iterator[bool]:
         yield True
     finally:
         _release()
-        if before is None:
+        if previous_devices is None:
             del os.environ[VISIBLE]
         else:
-            os.environ[VISIBLE] = before
+            os.environ[VISIBLE] = previous_devices
 
 
-def _visible(named: str | None) -> dict[str, str]:
+def _visible(visible_devices: str | None) -> dict[str, str]:
     """The GPUs that this process may use, as in `VISIBLE`, each with an id that is the same for all processes.
 
     Slurm may count the GPUs of each job from 0.
     """
     lines = query_gpus("index,uuid", PATIENCE_S)  # none for GPUs of AMD
     ids = dict(line.split(", ", 1) for line in lines if ", " in line)
-    if named:
-        return {each: ids.get(each, each) for each in named.split(",")}
+    if visible_devices:
+        return {device: ids.get(device, device) for device in visible_devices.split(",")}
     if ids:
         return ids
     import torch  # only here, because it takes seconds, and NVIDIA's driver knows without it
@@ -67,29 +67,31 @@ def _visible(named: str | None) -> dict[str, str]:
 
 def _reserve(visible: dict[str, str], count: int, share: float) -> Sequence[str] | None:
     """The least used of the visible GPUs that have room; None if there are fewer than `count`."""
-    with _uses() as uses:
-        used: Counter[str] = Counter()
-        for use in uses:
-            used[use["gpu"]] += use["share"]
-        free = [name for name, gpu in visible.items() if used[gpu] + share <= 1 + ROUNDING]
-        chosen = sorted(free, key=lambda name: used[visible[name]])[:count]
+    with _uses() as reservations:
+        used_share: Counter[str] = Counter()
+        for reservation in reservations:
+            used_share[reservation["gpu"]] += reservation["share"]
+        free = [name for name, gpu in visible.items() if used_share[gpu] + share <= 1 + ROUNDING]
+        chosen = sorted(free, key=lambda name: used_share[visible[name]])[:count]
         if len(chosen) < count:
             return None
-        uses += [{"gpu": visible[name], "share": share, "pid": os.getpid(), "since": time.time()} for name in chosen]
+        reservations += [
+            {"gpu": visible[name], "share": share, "pid": os.getpid(), "since": time.time()} for name in chosen
+        ]
         return chosen
 
 
 def _release() -> None:
-    with _uses() as uses:
-        uses[:] = [use for use in uses if use["pid"] != os.getpid()]
+    with _uses() as reservations:
+        reservations[:] = [reservation for reservation in reservations if reservation["pid"] != os.getpid()]
 
 
 @contextmanager
 def _uses() -> Iterator[list[dict[str, Any]]]:
-    """What running workers use. Changes within the block are stored."""
+    """Yields the GPU reservations of running workers under a lock, and saves changes after the block."""
     file = Path(tempfile.gettempdir(), f"minrl-gpus-{os.getuid()}.json")
     with locked(file.with_suffix(".lock")):
-        found = read_json(file)["uses"] if file.exists() else []
-        uses = [use for use in found if is_alive(use["pid"], use["since"])]
-        yield uses
-        write_json(file, {"uses": uses})
+        stored = read_json(file)["uses"] if file.exists() else []
+        reservations = [reservation for reservation in stored if is_alive(reservation["pid"], reservation["since"])]
+        yield reservations
+        write_json(file, {"uses": reservations})

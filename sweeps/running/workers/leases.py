@@ -1,4 +1,4 @@
-"""Which worker has which trial.
+"""Assigns the trials of a sweep to workers with leases.
 
 A lease is a folder ``TRIAL.NUMBER`` with one file. Only one worker can create it (`SharedFolder.create`). Leases are
 never removed, and the highest number counts. So a worker that sees an outdated list of them cannot take a trial that
@@ -48,15 +48,15 @@ class Claim(StrEnum):
 
 
 class Leases:
-    """The leases of a sweep, seen by the worker `me`. `rows` are the trials when it starts.
+    """Acquires and releases leases for one worker. `rows` are the trials' states when the worker starts.
 
     Workers that start after a trial has failed train it once more, like a sweep that is submitted again.
     """
 
-    def __init__(self, shared: SharedFolder, me: str, rows: Sequence[TrialRow]) -> None:
-        self._shared, self._me = shared, me
-        self._others = Others(shared)
-        self._returned: dict[str, Lease] = {}  # which no longer change
+    def __init__(self, shared: SharedFolder, worker_name: str, rows: Sequence[TrialRow]) -> None:
+        self._shared, self._worker_name = shared, worker_name
+        self._monitor = Others(shared)
+        self._released: dict[str, Lease] = {}  # which no longer change
         newest = self.newest()
         self._failed_before = {
             row.path.name: _number(newest.get(row.path.name)) for row in rows if row.standing is TrialState.failed
@@ -68,7 +68,7 @@ class Leases:
         for name in self._shared.names(LEASES):
             trial, _, number = name.rpartition(".")
             numbers[trial] = max(int(number), numbers.get(trial, 0))
-        return {trial: self._read(trial, number) for trial, number in numbers.items()}
+        return {trial: self._read_lease(trial, number) for trial, number in numbers.items()}
 
     def claim(self, row: TrialRow, lease: Lease | None) -> Claim:
         """Whether this worker can take the trial. `lease` is the newest one."""
@@ -78,36 +78,36 @@ class Leases:
             if row.standing is TrialState.failed:
                 return Claim.free if self._failed_before.get(row.path.name) == _number(lease) else Claim.over
             return Claim.unclear if row.standing is TrialState.running else Claim.free
-        if lease.worker != self._me:  # this worker asks only while it trains nothing
-            life = self._others.life(lease.worker)
-            if life is not Life.gone:
-                return Claim.taken if life is Life.alive else Claim.unclear
+        if lease.worker != self._worker_name:  # this worker asks only while it trains nothing
+            liveness = self._monitor.life(lease.worker)
+            if liveness is not Life.gone:
+                return Claim.taken if liveness is Life.alive else Claim.unclear
         return Claim.unclear if _ends_now(row) else Claim.free
 
-    def take(self, row: TrialRow, before: Lease | None) -> Lease | None:
-        """The lease of a free trial; None if another worker was faster. `before` is the newest one.
+    def take(self, row: TrialRow, previous: Lease | None) -> Lease | None:
+        """The lease of a free trial; None if another worker was faster. `previous` is the newest one.
 
         Afterwards, this machine sees all files of the trial's earlier workers.
         """
-        vanished = before is not None and before.worker is not None
-        died = before.died + 1 if before and vanished and row.step <= before.step else 0
-        lease = Lease(row.path.name, _number(before) + 1, self._me, row.step, died)
+        was_abandoned = previous is not None and previous.worker is not None
+        num_deaths = previous.died + 1 if previous and was_abandoned and row.step <= previous.step else 0
+        lease = Lease(row.path.name, _number(previous) + 1, self._worker_name, row.step, num_deaths)
         if not self._shared.create(_place(lease.trial, lease.number), asdict(lease)):
             return None
-        if before is not None and before.worker not in (None, self._me):
-            self._others.dismiss(str(before.worker))
+        if previous is not None and previous.worker not in (None, self._worker_name):
+            self._monitor.dismiss(str(previous.worker))
         self._shared.refresh()
         return lease
 
     def give_back(self, lease: Lease) -> None:
-        """Returns a trial that has ended."""
+        """Releases the lease of a trial that has ended."""
         self._shared.write(_place(lease.trial, lease.number), asdict(replace(lease, worker=None)))
 
-    def _read(self, trial: str, number: int) -> Lease:
-        place = _place(trial, number)
-        lease = self._returned.get(place) or Lease(**self._shared.read(place))
+    def _read_lease(self, trial: str, number: int) -> Lease:
+        path = _place(trial, number)
+        lease = self._released.get(path) or Lease(**self._shared.read(path))
         if lease.worker is None:
-            self._returned[place] = lease
+            self._released[path] = lease
         return lease
 
 

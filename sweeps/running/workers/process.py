@@ -28,7 +28,7 @@ class ProcessEnd:
 
 
 class TrialProcess:
-    """Trains one trial after another. The process is kept for the next trial, unless `Job.needs_new_process`.
+    """Trains one trial after another. The process is kept for the next trial, unless `TrialJob.needs_new_process`.
 
     Leaving the block kills it.
     """
@@ -44,23 +44,25 @@ class TrialProcess:
 
     def begin(self, job: Job) -> None:
         """Sends the job to the process. If a new process dies before it has the job, `wait` reports that."""
-        self._keeps = not job.needs_new_process
-        if self._running is not None and not self._send(job):  # it died while it was idle, which is no trial's fault
+        self._is_reusable = not job.needs_new_process
+        if self._running is not None and not self._send_job(
+            job
+        ):  # it died while it was idle, which is no trial's fault
             self.kill()
         if self._running is None:
-            here, there = multiprocessing.Pipe()
-            process = multiprocessing.get_context("spawn").Process(target=_serve, args=(there,))
+            parent_pipe, child_pipe = multiprocessing.Pipe()
+            process = multiprocessing.get_context("spawn").Process(target=_serve, args=(child_pipe,))
             resource_tracker.ensure_running()  # its start would unblock signals
-            before = signal.pthread_sigmask(signal.SIG_BLOCK, REQUESTS)  # until the process has its handlers
+            previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, REQUESTS)  # until the process has its handlers
             try:
                 process.start()
             finally:
-                signal.pthread_sigmask(signal.SIG_SETMASK, before)
-            there.close()
-            self._running = process, here
-            self._send(job)
+                signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
+            child_pipe.close()
+            self._running = process, parent_pipe
+            self._send_job(job)
 
-    def _send(self, job: Job) -> bool:
+    def _send_job(self, job: Job) -> bool:
         """Returns False if the process is dead."""
         assert self._running is not None
         try:
@@ -72,36 +74,36 @@ class TrialProcess:
     def wait(self, seconds: float) -> ProcessEnd | None:
         """The trial's end; None if it still runs after so many `seconds`."""
         assert self._running is not None
-        _, jobs = self._running
-        if not jobs.poll(seconds):
+        _, pipe = self._running
+        if not pipe.poll(seconds):
             return None
         try:
-            end: ProcessEnd = jobs.recv()
+            result: ProcessEnd = pipe.recv()
         except (EOFError, OSError):  # OSError if it died before it had read the job, or within its answer
-            end = ProcessEnd(DIED, again=True)
-        if end.again or not self._keeps:
+            result = ProcessEnd(DIED, again=True)
+        if result.again or not self._is_reusable:
             self.kill()
-        return end
+        return result
 
     def kill(self) -> None:
         """Ends the process. Its trial can resume from the last checkpoint."""
         if self._running is not None:
-            process, jobs = self._running
+            process, pipe = self._running
             process.kill()
             process.join()
-            jobs.close()
+            pipe.close()
             self._running = None
 
 
-def _serve(jobs: Connection) -> None:
+def _serve(pipe: Connection) -> None:
     """Trains what the worker sends. Signals to stop are for the worker, which then writes to its stop file."""
     os.setsid()  # away from the terminal's Ctrl-C, which would also end the processes that are started here
-    for request in REQUESTS:
-        signal.signal(request, lambda *_: None)  # not SIG_IGN, which a custom trainer would inherit
+    for signal_number in REQUESTS:
+        signal.signal(signal_number, lambda *_: None)  # not SIG_IGN, which a custom trainer would inherit
     signal.pthread_sigmask(signal.SIG_UNBLOCK, REQUESTS)
     threading.Thread(target=_end_with_worker, daemon=True).start()
     while True:
-        jobs.send(_train(jobs.recv()))
+        pipe.send(_train(pipe.recv()))
 
 
 def _end_with_worker() -> None:
@@ -112,10 +114,10 @@ def _end_with_worker() -> None:
 
 
 def _train(job: Job) -> ProcessEnd:
-    steps = Steps(job)
+    runner = Steps(job)
     while True:
         try:
-            result = steps.step()
+            result = runner.step()
         except Exception as error:
             return ProcessEnd(f"{type(error).__name__}: {error}".splitlines()[0], again=True)
         if result:

@@ -82,16 +82,16 @@ def work(submission: Submission, console: Console) -> int:
         return 0
     check_machine(replace(submission, concurrency=1), trials, console, missing)  # a worker trains one at a time
     check_all_data(submission, trials, console)
-    of = ""
+    description = ""
     with warn_on_error("the description of the sweep"):
-        of = of_what(trials)
+        description = of_what(trials)
     with joined(sweep_dir), shared.followed():
-        tracking = _announce(submission, shared, trials, of)
+        tracking = _announce(submission, shared, trials, description)
         stop = None
         try:
-            with Presence(shared) as me:
-                stop = StopRequest(me.folder, spec.budget_s, spec.grace_s)
-                worker = Worker(submission, trials, of, shared, me, tracking, stop, console)
+            with Presence(shared) as presence:
+                stop = StopRequest(presence.folder, spec.budget_s, spec.grace_s)
+                worker = Worker(submission, trials, description, shared, presence, tracking, stop, console)
                 with stop.cleared():
                     stop.install()
                     try:
@@ -101,7 +101,7 @@ def work(submission: Submission, console: Console) -> int:
                             raise
                         if stop.grace_over:
                             console.print(f"the step has not ended within the {spec.grace_s:g} s of grace")
-            return _leave(worker.failed, submission, trials, of, shared, tracking, stop, console)
+            return _leave(worker.failed, submission, trials, description, shared, tracking, stop, console)
         except KeyboardInterrupt:  # a signal after the last trial
             if stop is None or stop.exit_code is None:
                 raise
@@ -112,7 +112,7 @@ def _leave(
     failed: bool,
     submission: Submission,
     trials: Sequence[Trial],
-    of: str,
+    description: str,
     shared: SharedFolder,
     tracking: Tracking | None,
     stop: StopRequest,
@@ -121,13 +121,13 @@ def _leave(
     """Concludes the sweep if this worker is the last. Returns the exit code."""
     shared.refresh()
     rows = submission.rows(trials)
-    if others := len(workers(shared)):
-        left = sum(row.standing not in FINISHED for row in rows)
-        they = "another" if others == 1 else f"{others} others"
-        console.print(f"this worker ends: {left} of {len(rows)} trials are left to {they}")
+    if num_others := len(workers(shared)):
+        num_left = sum(row.standing not in FINISHED for row in rows)
+        others_text = "another" if num_others == 1 else f"{num_others} others"
+        console.print(f"this worker ends: {num_left} of {len(rows)} trials are left to {others_text}")
         return stop.exit_code or int(failed)
     with turn(submission.uri):
-        return conclude(submission, trials, rows, of, tracking, stop, console)
+        return conclude(submission, trials, rows, description, tracking, stop, console)
 
 
 def _shared(submission: Submission) -> SharedFolder:
@@ -141,12 +141,14 @@ def _shared(submission: Submission) -> SharedFolder:
     return shared
 
 
-def _announce(submission: Submission, shared: SharedFolder, trials: Sequence[Trial], of: str) -> Tracking | None:
+def _announce(
+    submission: Submission, shared: SharedFolder, trials: Sequence[Trial], description: str
+) -> Tracking | None:
     """Writes the plan, unless other workers have written the same one, and creates the sweep's run in MLflow."""
-    plan = plan_of(submission, trials, of)
-    before = read_plan(submission.sweep_dir)
-    same = before is not None and _without_time(before) == _without_time(plan)
-    if not same or not workers(shared):
+    plan = plan_of(submission, trials, description)
+    stored_plan = read_plan(submission.sweep_dir)
+    is_unchanged = stored_plan is not None and _without_time(stored_plan) == _without_time(plan)
+    if not is_unchanged or not workers(shared):
         write_plan(submission.sweep_dir, plan)
         shared.publish(submission.sweep_dir / PLAN_FILE)
     with turn(submission.uri):
@@ -160,15 +162,15 @@ def _without_time(plan: Mapping[str, Any]) -> str:
 
 
 class Worker:
-    """This process as the worker `me`."""
+    """Leases the free trials of a sweep, and trains one after another."""
 
     def __init__(
         self,
         submission: Submission,
         trials: Sequence[Trial],
-        of: str,
+        description: str,
         shared: SharedFolder,
-        me: Presence,
+        presence: Presence,
         tracking: Tracking | None,
         stop: StopRequest,
         console: Console,
@@ -176,157 +178,165 @@ class Worker:
         self.failed = False  # whether a trial has failed here
         self._submission = submission
         self._trials = first_wanted(submission.spec, trials)
-        self._me = me
+        self._presence = presence
         self._shared = shared
         self._stop, self._console = stop, console
         # Several machines must not write to an SQLite file at the same time, so this process writes there, in turn.
-        self._sent_here = tracking if tracking is not None and sqlite_file(tracking.uri) else None
+        self._sqlite_tracking = tracking if tracking is not None and sqlite_file(tracking.uri) else None
         gpus = gpus_to_reserve(trials, False, console)
         self._jobs = {
             trial.identity.trial_id: job_of(
-                submission, trial, None if self._sent_here else tracking, stop.file, gpus[trial.identity.trial_id]
+                submission, trial, None if self._sqlite_tracking else tracking, stop.file, gpus[trial.identity.trial_id]
             )
             for trial in trials
         }
-        self._leases = Leases(shared, me.name, submission.rows(trials))
+        self._leases = Leases(shared, presence.name, submission.rows(trials))
         ledger = CachedLedger(submission.sweep_dir, entries(trials))
-        self._following = SweepProgress(ledger, submission.spec.name, of, since=time.time())
-        if workers(shared) == [me.name]:
+        self._progress = SweepProgress(ledger, submission.spec.name, description, since=time.time())
+        if workers(shared) == [presence.name]:
             with warn_on_error(PROGRESS_DISPLAY):
-                self._following.note(submission.sweep_dir)
+                self._progress.note(submission.sweep_dir)
 
     def run(self) -> None:
         """Trains trials until others train all that are left, or until this worker is to stop."""
-        with TrialProcess() as process, open_nonfatal_view(self._console, self._following) as shown:
-            while not self._leaves():
-                found = self._train_next(process, shown)
-                if found is Claim.over:
+        with TrialProcess() as process, open_nonfatal_view(self._console, self._progress) as view:
+            while not self._should_stop():
+                outcome = self._train_next(process, view)
+                if outcome is Claim.over:
                     return
-                if found is Claim.unclear:
-                    shown.tick("waiting for a free GPU, or for trials whose workers may be gone")
+                if outcome is Claim.unclear:
+                    view.tick("waiting for a free GPU, or for trials whose workers may be gone")
                     time.sleep(WAIT_S)
 
-    def _leaves(self) -> bool:
+    def _should_stop(self) -> bool:
         """Whether this worker is to stop: by a signal, its budget, or `minrl stop`."""
         return self._stop.requested() or stop_requested(self._stop.file)
 
-    def _train_next(self, process: TrialProcess, shown: NonfatalView) -> Claim:
+    def _train_next(self, process: TrialProcess, view: NonfatalView) -> Claim:
         """Trains the first free trial. Otherwise returns `unclear` if one may become free soon, or else `over`."""
         # Leases come first: if a trial can then be taken, nobody has trained it since, and its row is up to date.
-        newest, found = self._leases.newest(), Claim.over
+        newest = self._leases.newest()
+        outcome = Claim.over
         self._shared.refresh()
         rows = {row.trial_id: row for row in self._submission.rows(self._trials)}
         for trial in self._trials:
             row = rows[trial.identity.trial_id]
             job = self._jobs[trial.identity.trial_id]
-            before = newest.get(row.path.name)
-            claim = self._leases.claim(row, before)
-            if claim is Claim.free:
-                with reserved(job.gpus or 0.0, job.config.engine.ranks) as room:
-                    lease = self._leases.take(row, before) if room else None
+            previous_lease = newest.get(row.path.name)
+            availability = self._leases.claim(row, previous_lease)
+            if availability is Claim.free:
+                with reserved(job.gpus or 0.0, job.config.engine.ranks) as has_gpus:
+                    lease = self._leases.take(row, previous_lease) if has_gpus else None
                     if lease is not None:
-                        (row,) = self._submission.rows([trial])  # it may show more now (`Leases.take`)
+                        (row,) = self._submission.rows([trial])  # it may show more now (`LeaseManager.acquire`)
                         if row.standing in FINISHED:
                             self._leases.give_back(lease)
                         else:
-                            self._train(trial, row, lease, process, shown)
-                        return claim
-            if claim in (Claim.free, Claim.unclear):
-                found = Claim.unclear
-        return found
+                            self._train_leased_trial(trial, row, lease, process, view)
+                        return availability
+            if availability in (Claim.free, Claim.unclear):
+                outcome = Claim.unclear
+        return outcome
 
-    def _train(self, trial: Trial, row: TrialRow, lease: Lease, process: TrialProcess, shown: NonfatalView) -> None:
+    def _train_leased_trial(
+        self, trial: Trial, row: TrialRow, lease: Lease, process: TrialProcess, view: NonfatalView
+    ) -> None:
         """Trains a trial to its end. If its process dies, the trial stays leased, and the next look counts this."""
-        with self._shared.changing(row.path, whole=bool(row.other_code)):
-            begins = self._prepare(trial, row, lease, shown)
-        if begins:
-            end = self._run(trial, process, shown)
-            if end.again:
-                shown.notice(f"{row.name}: {end.error}")
+        with self._shared.changing(row.path, with_models=bool(row.other_code)):
+            should_train = self._prepare_trial(trial, row, lease, view)
+        if should_train:
+            result = self._run_in_process(trial, process, view)
+            if result.again:
+                view.notice(f"{row.name}: {result.error}")
                 return
-            if end.error is not None:
+            if result.error is not None:
                 with self._shared.changing(row.path):
-                    self._fail(trial, row, end.error)
+                    self._report_failure(trial, row, result.error)
         self._leases.give_back(lease)
-        if self._sent_here is not None:
+        if self._sqlite_tracking is not None:
             self._shared.refresh()
             with turn(self._submission.uri):
-                mirror_sweep(self._sent_here, self._submission.spec.name, [TrialRecord(row.path)])
+                mirror_sweep(self._sqlite_tracking, self._submission.spec.name, [TrialRecord(row.path)])
 
-    def _prepare(self, trial: Trial, row: TrialRow, lease: Lease, shown: NonfatalView) -> bool:
+    def _prepare_trial(self, trial: Trial, row: TrialRow, lease: Lease, view: NonfatalView) -> bool:
         """Handles what earlier processes have left of a trial. Returns False if it is not to be trained."""
         submission = self._submission
         note_death(row.path)
         if lease.died > submission.spec.retries:
-            self._fail(trial, row, f"its process died {lease.died} times in a row: it was killed, or it crashed")
+            self._report_failure(
+                trial, row, f"its process died {lease.died} times in a row: it was killed, or it crashed"
+            )
             return False
-        if taken := take_over([trial], submission.sweep_dir):
-            shown.notice(f"{row.name} is done in {taken[row.trial_id]}, and is taken over from there")
+        if reused := take_over([trial], submission.sweep_dir):
+            view.notice(f"{row.name} is done in {reused[row.trial_id]}, and is taken over from there")
             return False
         if row.other_code:
             with turn(submission.uri):
                 settle_changed([row], submission, self._console)
-        shown.notice(f"training {row.name}" + (f" from step {row.step}" if row.step else ""))
+        view.notice(f"training {row.name}" + (f" from step {row.step}" if row.step else ""))
         return True
 
-    def _fail(self, trial: Trial, row: TrialRow, error: str) -> None:
+    def _report_failure(self, trial: Trial, row: TrialRow, error: str) -> None:
         note_failure(row.path, trial.config.trainer.steps, error)
         if not self.failed:
             sweep = self._submission.spec.name
             tell(self._submission.notify, sweep, f"{sweep}: {trial.identity.run_name} has failed: {error}")
         self.failed = True
 
-    def _run(self, trial: Trial, process: TrialProcess, shown: NonfatalView) -> ProcessEnd:
+    def _run_in_process(self, trial: Trial, process: TrialProcess, view: NonfatalView) -> ProcessEnd:
         """Trains the trial's base model if it is missing, and then the trial in its process."""
         train_base = self._train_base if self._submission.storage is None else self._train_stored_base
-        if not train_base(trial, shown):
+        if not train_base(trial, view):
             return ProcessEnd()
         job = self._jobs[trial.identity.trial_id]
         self._stop.trials_run = True
         try:
             process.begin(job)
-            with sent_from_here([job.path], self._sent_here, partial(turn, self._submission.uri)):
-                while (end := process.wait(POLL_S)) is None:
-                    shown.tick(STOPPING if self._leaves() else "")
-                    if self._me.dismissed():
+            with sent_from_here([job.path], self._sqlite_tracking, partial(turn, self._submission.uri)):
+                while (result := process.wait(POLL_S)) is None:
+                    view.tick(STOPPING if self._should_stop() else "")
+                    if self._presence.dismissed():
                         raise MachineError(SILENT)
-                    if self._me.unheard():
+                    if self._presence.unheard():
                         process.kill()
                         return ProcessEnd(UNHEARD, again=True)
-            return end
+            return result
         finally:
             self._stop.trials_run = False
 
-    def _train_base(self, trial: Trial, shown: NonfatalView) -> bool:
+    def _train_base(self, trial: Trial, view: NonfatalView) -> bool:
         """Trains the trial's base model if this runs folder lacks it. Returns False if this worker is to stop first."""
         with BaseTraining(bases_of([trial]), self._submission.bases_dir) as bases:
             while (share := bases.progress()) is not None:
-                shown.tick(f"training the base model: {share:.0%}")
-                if self._leaves():
+                view.tick(f"training the base model: {share:.0%}")
+                if self._should_stop():
                     return False
                 time.sleep(POLL_S)
         return True
 
-    def _train_stored_base(self, trial: Trial, shown: NonfatalView) -> bool:
-        """The same for object storage. One worker trains the model, because another machine's would differ."""
+    def _train_stored_base(self, trial: Trial, view: NonfatalView) -> bool:
+        """Puts the base model into object storage. Only one worker trains it, because machines would differ.
+
+        Returns False if this worker has to stop first.
+        """
         storage = self._submission.storage
         bases_dir = self._submission.bases_dir
         assert storage is not None
         for name in bases_of([trial]):
             row = TrialRow("base model", trial.config.seed, {}, name, bases_dir / name, TrialState.planned, 0, 0)
             while not has_base(storage, name):
-                before = self._leases.newest().get(name)
-                free = self._leases.claim(row, before) is Claim.free
-                lease = self._leases.take(row, before) if free else None
+                previous_lease = self._leases.newest().get(name)
+                is_free = self._leases.claim(row, previous_lease) is Claim.free
+                lease = self._leases.take(row, previous_lease) if is_free else None
                 if lease is not None:
-                    if not self._train_base(trial, shown):
+                    if not self._train_base(trial, view):
                         return False
                     send_base(storage, name, bases_dir)
                     self._leases.give_back(lease)
-                elif self._leaves():
+                elif self._should_stop():
                     return False
                 else:
-                    shown.tick("waiting for the base model, which another worker trains")
+                    view.tick("waiting for the base model, which another worker trains")
                     time.sleep(WAIT_S)
         return True
 
@@ -352,7 +362,8 @@ def note_death(trial: Path) -> None:
 
 def note_failure(trial: Path, steps: int, reason: str) -> None:
     """Writes that a trial has failed, unless its process has already done so with a reason."""
-    record, status = TrialRecord(trial), None
+    record = TrialRecord(trial)
+    status = None
     with suppress(DamagedError):  # it is replaced
         status = record.status()
     if status is not None and (status.state.final or status.state is State.failed):

@@ -6,7 +6,7 @@
 | Use | appearance of a response in a backward pass; a second epoch gives a second use | `values[evidence.use]` |
 | Token | token of a use | |
 
-`evidence.sums(values)` goes back from tokens to uses. A type checker checks the type, but not the axis.
+`evidence.sum_per_use(values)` goes back from tokens to uses. A type checker checks the type, but not the axis.
 """
 
 from __future__ import annotations

@@ -131,10 +131,10 @@ def _find_wrong_gradients(recording: Recording) -> list[str]:
         computed = torch.autograd.grad(states, [weights[name] for name in recording.parameters], state_gradients)
         total = torch.stack([backward.gradient for backward in recording.passes if backward.version == version]).sum(0)
         recorded = torch.split(total, list(recording.parameters.values()))
-        for name, own, theirs in zip(recording.parameters, computed, recorded, strict=True):
-            error = own.flatten() - theirs
+        for name, expected, actual in zip(recording.parameters, computed, recorded, strict=True):
+            error = expected.flatten() - actual
             if name == "embed_tokens.weight":  # transformers gives the pad token's embedding no gradient
                 error.view(-1, WIDTH)[PAD] = 0
             errors[name] += error.norm().item()
-            norms[name] += own.norm().item()
+            norms[name] += expected.norm().item()
     return [name for name in errors if errors[name] > SAME_GRADIENT * norms[name]]

@@ -48,7 +48,7 @@ FINDINGS = {
     },
     "frozen layers": {"sound": "none", "frozen": "{layers}"},
 }
-EXTRA_TOKENS = {"padding": "padding", "after_end": "text after the end token", "prompt": "the prompt"}
+EXTRA_TOKENS = {"padding": "padding", "after_end": "text after the EOS token", "prompt": "the prompt"}
 # What a preset expects. It allows any frozen layers.
 SOUND_CHECKS: PartFields = {part: {"finding": "sound"} for part in FINDINGS if part != "frozen layers"}
 SOUND: Parts = {part: findings["sound"] for part, findings in FINDINGS.items() if findings["sound"]}

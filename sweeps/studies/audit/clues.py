@@ -27,34 +27,34 @@ NEVER_SEEN = (
 
 
 def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: Expected | None) -> list[str]:
-    """fit: the parts that are shown, if any."""
+    """Describes what the weights show about the parts without a known form. `fit` has the known parts, if any."""
     if evidence.remainder > EXACT:
         return [_of_remainder(evidence.remainder)]
     if not evidence.weight.any():
         return ["The gradient is zero in all updates."]
     unknown = ("tokens", "advantage") if fit is None else fit.unknown
-    found: list[str] = []
+    lines: list[str] = []
     if "tokens" in unknown:
-        found += _of_tokens(evidence)
+        lines += _of_tokens(evidence)
     if fit is None and expected is not None and _matches_first_update(search, expected):
-        found.append(
+        lines.append(
             f"The first update is that of {expected.name}. The later ones differ, once the policy has left its "
             "reference: look at the KL term and the ratio."
         )
     if "ratio" in unknown:
-        found.append("Updates on new samples fit. Those on older samples fit no known ratio and clip.")
+        lines.append("Updates on new samples fit. Those on older samples fit no known ratio and clip.")
     if "advantage" in unknown and fit is not None and fit.weight is not None:
-        found += _of_advantages(evidence, search, fit, fit.weight, expected)
+        lines += _of_advantages(evidence, search, fit, fit.weight, expected)
     if fit is not None and fit.length_power is not None:
-        found.append(_of_lengths(fit.length_power))
+        lines.append(_of_lengths(fit.length_power))
     if "filter" in unknown:
         count = search.candidates.is_left_out.sum()
-        found.append(f"{count} sampled responses are in no backward pass, and no known filter selects them.")
+        lines.append(f"{count} sampled responses are in no backward pass, and no known filter selects them.")
     if "KL loss" in unknown:
-        found.append("The loss has a KL term of a known form, but its weight for each response fits no known average.")
+        lines.append("The loss has a KL term of a known form, but its weights fit no known loss aggregation.")
     if "entropy bonus" in unknown:
-        found.append("The loss has an entropy term, whose weights fit no known average.")
-    return found
+        lines.append("The loss has an entropy term, whose weights fit no known loss aggregation.")
+    return lines
 
 
 def _matches_first_update(search: Search, expected: Expected) -> bool:
@@ -64,9 +64,9 @@ def _matches_first_update(search: Search, expected: Expected) -> bool:
 
 
 def _of_remainder(share: float) -> str:
-    said = f"{100 * share:.2g}% of the gradient is not that of the responses' log-probabilities or entropies."
-    said += " A second softmax, a value head, or a KL term over the whole vocabulary can cause that."
-    return f"{said} So can a step that is not in float32." if share < 0.02 else said
+    text = f"{100 * share:.2g}% of the gradient is not that of the responses' log-probabilities or entropies."
+    text += " A second softmax, a value head, or a KL term over the whole vocabulary can cause that."
+    return f"{text} So can a step that is not in float32." if share < 0.02 else text
 
 
 def _of_tokens(evidence: Evidence) -> Iterator[str]:
@@ -74,37 +74,38 @@ def _of_tokens(evidence: Evidence) -> Iterator[str]:
     has_weight = abs(evidence.weight) > evidence.floor
     is_first = (evidence.version == 0) & (evidence.sums(has_weight) > 0)
     tokens = is_first[evidence.use]
-    live, dead = tokens & has_weight, tokens & ~has_weight
-    if dead.any():
-        said = f"In the first update, {dead.sum()} of {tokens.sum()} tokens of trained responses have no weight"
-        if evidence.place[dead].min() > evidence.place[live].max():
-            yield f"{said}: all after the first {evidence.place[live].max() + 1} of a response."
-        elif evidence.place[dead].max() < evidence.place[live].min():
-            yield f"{said}: the first {evidence.place[live].min()} of each response."
-        elif (kind := _kind_of(evidence, live, dead)) is not None:
-            yield f"{said}: {kind}."
+    weighted = tokens & has_weight
+    unweighted = tokens & ~has_weight
+    if unweighted.any():
+        text = f"In the first update, {unweighted.sum()} of {tokens.sum()} tokens of trained responses have no weight"
+        if evidence.place[unweighted].min() > evidence.place[weighted].max():
+            yield f"{text}: all after the first {evidence.place[weighted].max() + 1} of a response."
+        elif evidence.place[unweighted].max() < evidence.place[weighted].min():
+            yield f"{text}: the first {evidence.place[weighted].min()} of each response."
+        elif (kind := _kind_of(evidence, weighted, unweighted)) is not None:
+            yield f"{text}: {kind}."
         else:
-            yield f"{said}."
-    follows = np.flatnonzero(live[1:] & live[:-1] & (evidence.place[1:] > 0))
-    factors = evidence.weight[follows + 1] / evidence.weight[follows]
+            yield f"{text}."
+    pair_starts = np.flatnonzero(weighted[1:] & weighted[:-1] & (evidence.place[1:] > 0))
+    factors = evidence.weight[pair_starts + 1] / evidence.weight[pair_starts]
     if not len(factors) or np.allclose(factors, 1, atol=1e-4):
         return
     if np.allclose(factors, factors[0], rtol=1e-4):
         yield f"Each token has {factors[0]:.4g} times the weight of the one before it, as with a discount."
         return
     for name, values in (("probability", evidence.logprobs["current"]), ("entropy", evidence.entropy)):
-        changes = values[follows + 1] - values[follows]
+        changes = values[pair_starts + 1] - values[pair_starts]
         if abs(np.corrcoef(np.log(abs(factors)), changes)[0, 1]) > 0.9:
             yield f"The tokens of one response have different weights, which follow their {name}."
             return
     yield "The tokens of one response have different weights, even in the first update."
 
 
-def _kind_of(evidence: Evidence, live: TokenMask, dead: TokenMask) -> str | None:
+def _kind_of(evidence: Evidence, weighted: TokenMask, unweighted: TokenMask) -> str | None:
     """What sets the tokens without a weight apart within each response."""
     for name, values in (("entropy", evidence.entropy), ("probability", evidence.logprobs["current"])):
-        is_lower = values[dead][:, None] < values[live]
-        is_same = evidence.use[dead][:, None] == evidence.use[live]
+        is_lower = values[unweighted][:, None] < values[weighted]
+        is_same = evidence.use[unweighted][:, None] == evidence.use[weighted]
         if is_lower[is_same].all() or not is_lower[is_same].any():
             return f"those with the {'lowest' if is_lower[is_same].all() else 'highest'} {name}"
     return None
@@ -115,21 +116,21 @@ def _of_advantages(
 ) -> Iterator[str]:
     is_correct = evidence.of_sampled("is_correct")[evidence.source]
     is_clear = abs(weight) > CLEAR * np.median(abs(weight[weight != 0]))
-    wrong_way = is_clear & ((weight > 0) != is_correct)
-    is_odd = wrong_way
+    has_wrong_sign = is_clear & ((weight > 0) != is_correct)
+    is_odd = has_wrong_sign
     expected_advantage = None if expected is None else expected.formula.advantage
     if expected_advantage is not None and expected_advantage.baseline in ("group_mean", "leave_one_out"):
-        is_odd = wrong_way | (is_clear & search.candidates.has_zero_variance[evidence.source])
+        is_odd = has_wrong_sign | (is_clear & search.candidates.has_zero_variance[evidence.source])
     is_first_batch = evidence.of_sampled("version")[evidence.source] == 0
     if is_odd.any() and not is_odd[is_first_batch].any() and is_odd[~is_first_batch].sum() >= 10:
         yield "After the first batch, advantages depend on more than the rewards, as with a KL penalty in them."
         return
     if is_odd.any():
         yield "Does your script add a reward or a penalty, such as one for length? The audit needs probe.reward alone."
-    if wrong_way.any():
+    if has_wrong_sign.any():
         yield (
-            f"{wrong_way.sum()} of {(weight != 0).sum()} trained responses are pushed against their reward. If there "
-            "is no other reward, check that the advantages reach the right responses."
+            f"{has_wrong_sign.sum()} of {(weight != 0).sum()} trained responses are pushed against their reward. "
+            "If there is no other reward, check that the advantages reach the right responses."
         )
     elif is_odd.any():
         yield (
@@ -137,10 +138,10 @@ def _of_advantages(
             "responses to one prompt?"
         )
     if fit.formula.average is not None and fit.formula.mask is not None:
-        averages = search.candidates.averages(Selection(), fit.formula.mask)[fit.formula.average]
+        averages = search.candidates.get_aggregations(Selection(), fit.formula.mask)[fit.formula.average]
         yield from _table(evidence, weight / np.where(averages > 0, averages, np.nan), is_correct)
     else:
-        yield "Each response has one weight, its advantage times its average. The run cannot tell which is unusual."
+        yield "Each response has one weight. The run cannot tell whether advantage or loss aggregation is unusual."
 
 
 def _table(evidence: Evidence, advantages: UseFloats, is_correct: UseMask) -> Iterator[str]:
@@ -152,8 +153,8 @@ def _table(evidence: Evidence, advantages: UseFloats, is_correct: UseMask) -> It
     for use in np.flatnonzero(~evidence.is_off_policy & np.isfinite(advantages)):
         kind = "correct" if is_correct[use] else "wrong"
         values[counts[use], sizes[use]].setdefault(kind, []).append(advantages[use])
-    for (count, size), found in sorted(values.items()):
-        words = [f"{_range(found[kind])} if {kind}" for kind in sorted(found)]
+    for (count, size), by_kind in sorted(values.items()):
+        words = [f"{_range(by_kind[kind])} if {kind}" for kind in sorted(by_kind)]
         yield f"In groups with {count} of {size} correct, the advantage is {', and '.join(words)}."
 
 

@@ -43,13 +43,13 @@ TEMPERATURES = np.geomspace(0.1, 4.0, 40)
 class Evidence:
     """What a run has measured. `arrays` explains the axes.
 
-    - use, place: the token's use, and its place in the response
+    - use, place: the token's use, and its position in the response
     - weight, entropy_weight: the objective is the sum of these times log p and the entropy
     - logprobs: by "current", "sampler", "reference" and other policies, at the trainer's temperature
     - log_ratios: for each sampled response, that of its sampler to the reference
     - remainder: the share of the gradient that the two weights do not explain
     - faults: what is shown without any formula, by part; `checks` names the findings
-    - also_trained: what is trained apart from the responses, as `Average.counts` names it
+    - also_trained: what is trained apart from the responses, as `AggregationForm.counts` names it
     - notes: what the user should know about the run
     """
 
@@ -76,13 +76,13 @@ class Evidence:
 
     @cached_property
     def source(self) -> UseInts:
-        """For each use, the place of its response in `recording.sampled`."""
-        places = {each: place for place, each in enumerate(self.recording.sampled)}
-        return np.array([places[use.sampled] for use in self.recording.uses])
+        """For each use, the index of its response in `recording.sampled`."""
+        indices = {response: index for index, response in enumerate(self.recording.sampled)}
+        return np.array([indices[use.sampled] for use in self.recording.uses])
 
     @cached_property
     def lengths(self) -> UseInts:
-        """For each use, the tokens of its response."""
+        """For each use, the number of tokens in its response."""
         return np.bincount(self.use)
 
     @cached_property
@@ -114,9 +114,9 @@ class Evidence:
         return np.bincount(groups, self.of_sampled("is_correct")).astype(int)[groups]
 
     def of_sampled(self, name: str) -> NDArray[Any]:
-        """For each sampled response, this attribute."""
+        """The attribute `name` of all sampled responses, as an array [responses]."""
         if name not in self._columns:
-            self._columns[name] = np.array([getattr(each, name) for each in self.recording.sampled])
+            self._columns[name] = np.array([getattr(response, name) for response in self.recording.sampled])
         return self._columns[name]
 
     def sums(self, values: TokenFloats | TokenMask) -> UseFloats:
@@ -130,51 +130,54 @@ class Evidence:
 
 def evidence_of(recording: Recording) -> Evidence:
     uses = recording.uses
-    faults, notes = dict[str, Fields](), list[str]()
+    faults: dict[str, Fields] = {}
+    notes: list[str] = []
     factors = _factors(recording, faults, notes)
-    states, gradients = (
-        torch.cat([use.select_response(getattr(use.row, it)) for use in uses]) for it in ("states", "gradient")
-    )
+    states = torch.cat([use.select_response(use.row.states) for use in uses])  # [tokens, hidden]
+    gradients = torch.cat([use.select_response(use.row.gradient) for use in uses])
     lengths = [len(use.sampled.tokens) for use in uses]
     targets = torch.tensor([token for use in uses for token in use.sampled.tokens])
-    objective = (
-        -gradients
-        * torch.tensor([factors[use.row.backward] for use in uses]).repeat_interleave(torch.tensor(lengths))[:, None]
-    )
-    split = _best_split(states, objective, targets)
-    others = list[str]()
-    if split.remainder > EXACT and (shift := _shift(uses, states, objective)) is not None:
+    use_factors = torch.tensor([factors[use.row.backward] for use in uses])
+    token_factors = use_factors.repeat_interleave(torch.tensor(lengths))
+    objective = -gradients * token_factors[:, None]
+    decomposition = _best_split(states, objective, targets)
+    extra_tokens = list[str]()
+    if decomposition.remainder > EXACT and (shift := _shift(uses, states, objective)) is not None:
         faults["tokens"] = {"finding": "shifted", "direction": shift}
-    elif others := _other_tokens(recording):
-        faults["tokens"] = {"finding": "extra", "kinds": others}
+    elif extra_tokens := _other_tokens(recording):
+        faults["tokens"] = {"finding": "extra", "kinds": extra_tokens}
     if any(use.problem != use.sampled.problem for use in uses):
         faults["prompts"] = {"finding": "mixed_up"}
     if recording.has_repeated_rows:
         notes.append(
             "The same rows run twice with a gradient in one backward pass. Are the old log-probabilities detached?"
         )
-    groups = {each.group for each in recording.sampled}
-    if len({(each.group, each.letters) for each in recording.sampled}) == len(groups) < len(recording.sampled):
+    groups = {response.group for response in recording.sampled}
+    if (
+        len({(response.group, response.letters) for response in recording.sampled})
+        == len(groups)
+        < len(recording.sampled)
+    ):
         notes.append("All responses of a group are the same. Does the script decode greedily?")
     if recording.dropout:
         notes.append(
             f"The probe has switched off a dropout of {recording.dropout:g}, which would make the gradient random."
         )
-    scorer = _Scorer(recording, states, targets, split.temperature, faults)
+    scorer = _Scorer(recording, states, targets, decomposition.temperature, faults)
     return Evidence(
         recording,
         use=np.repeat(np.arange(len(uses)), lengths),
         place=np.concatenate([np.arange(length) for length in lengths]),
-        weight=split.weight.numpy(),
-        entropy_weight=split.entropy_weight.numpy(),
-        entropy=split.entropy.numpy(),
+        weight=decomposition.weight.numpy(),
+        entropy_weight=decomposition.entropy_weight.numpy(),
+        entropy=decomposition.entropy.numpy(),
         logprobs=scorer.logprobs(),
         log_ratios=scorer.log_ratios(),
-        temperature=split.temperature,
+        temperature=decomposition.temperature,
         sampling_temperature=_sampling_temperature(uses, notes),
-        remainder=split.remainder,
+        remainder=decomposition.remainder,
         faults=faults,
-        also_trained=_as_counted(others),
+        also_trained=_as_counted(extra_tokens),
         notes=notes,
     )
 
@@ -187,17 +190,17 @@ def _factors(recording: Recording, faults: dict[str, Fields], notes: list[str]) 
     factors: dict[Pass, float] = {}
     fitted = []
     for version, gradient in enumerate(recording.updates):
-        own = [each for each in recording.passes if each.version == version]
-        total = torch.stack([each.gradient for each in own]).sum(0)
+        passes = [backward for backward in recording.passes if backward.version == version]
+        total = torch.stack([backward.gradient for backward in passes]).sum(0)
         factor = 1 / recording.ranks
         if total.any() or gradient.any():
-            [found], is_exact = _combination([total], gradient)
+            [coefficient], is_exact = _combination([total], gradient)
             if is_exact:
-                factor = found
-                fitted.append(found)
+                factor = coefficient
+                fitted.append(coefficient)
             else:
                 faults.setdefault("accumulation", {"finding": _accumulation(recording, version)})
-        factors |= dict.fromkeys(own, factor)
+        factors |= dict.fromkeys(passes, factor)
     if "accumulation" not in faults and fitted and np.ptp(fitted) > 1e-3 * max(map(abs, fitted)):
         notes.append(
             "The trainer rescales each gradient after its backward passes. The audit counts that as a part of the loss."
@@ -214,20 +217,20 @@ def _combination(parts: Sequence[Tensor], target: Tensor) -> tuple[list[float], 
 
 def _accumulation(recording: Recording, version: int) -> str:
     """How the gradient of an update differs from the sum of its backward passes, as a key of `FINDINGS`."""
-    passes = [each for each in recording.passes if each.version <= version and each.gradient.any()]
-    found, is_exact = (
-        _combination([each.gradient for each in passes], recording.updates[version]) if passes else ([], False)
-    )
+    passes = [backward for backward in recording.passes if backward.version <= version and backward.gradient.any()]
+    if not passes:
+        return "changed"
+    factors, is_exact = _combination([backward.gradient for backward in passes], recording.updates[version])
     if not is_exact:
         return "changed"
-    least = 1e-3 * max(map(abs, found))
-    used = [each for each, factor in zip(passes, found, strict=True) if abs(factor) > least]
-    own = [each for each in passes if each.version == version]
-    if any(each.version < version for each in used):
+    threshold = 1e-3 * max(map(abs, factors))
+    used = [backward for backward, factor in zip(passes, factors, strict=True) if abs(factor) > threshold]
+    update_passes = [backward for backward in passes if backward.version == version]
+    if any(backward.version < version for backward in used):
         return "not_cleared"
-    if {each.rank for each in used} != {each.rank for each in own}:
+    if {backward.rank for backward in used} != {backward.rank for backward in update_passes}:
         return "not_shared"
-    if len(used) < len(own):
+    if len(used) < len(update_passes):
         return "discarded"
     return "rescaled"
 
@@ -244,50 +247,61 @@ class _Split:
     remainder: float
 
 
-def _split(states: Tensor, gradient: Tensor, targets: Tensor, temperature: float, of_entropy: float | None) -> _Split:
-    """Each token's gradient as that of its log p, and of the entropy at the temperature `of_entropy`, if given."""
+def _split(
+    states: Tensor, gradient: Tensor, targets: Tensor, temperature: float, entropy_temperature: float | None
+) -> _Split:
+    """Fits each token's gradient as a weighted sum of the gradients of its log p and of the entropy.
+
+    Args:
+        states: The last hidden states, [tokens, hidden].
+        gradient: The objective's gradient with respect to `states`, [tokens, hidden].
+        targets: The ids of the predicted tokens, [tokens].
+        entropy_temperature: The temperature of the entropy; None for a fit without an entropy term.
+    """
     logits = states @ head().T
     directions = [(head()[targets] - (logits / temperature).softmax(-1) @ head()) / temperature]
-    logprobs = (logits / (of_entropy or temperature)).log_softmax(-1)
+    logprobs = (logits / (entropy_temperature or temperature)).log_softmax(-1)
     entropy = -(logprobs.exp() * logprobs).sum(-1)
-    if of_entropy is not None:
-        directions.append(-(logprobs.exp() * (logprobs + entropy[:, None])) @ head() / of_entropy)
+    if entropy_temperature is not None:
+        directions.append(-(logprobs.exp() * (logprobs + entropy[:, None])) @ head() / entropy_temperature)
     basis = torch.stack(directions, -1)
     products = basis.mT @ basis + 1e-14 * torch.eye(len(directions))
     weights = torch.linalg.solve(products, basis.mT @ gradient[..., None])
     remainder = ((basis @ weights)[..., 0] - gradient).norm() / gradient.norm().clamp(min=1e-300)
-    entropy_weight = torch.zeros_like(entropy) if of_entropy is None else weights[:, 1, 0]
+    entropy_weight = torch.zeros_like(entropy) if entropy_temperature is None else weights[:, 1, 0]
     return _Split(temperature, weights[:, 0, 0], entropy_weight, entropy, remainder.item())
 
 
 def _best_split(states: Tensor, gradient: Tensor, targets: Tensor) -> _Split:
-    """The first that is exact: without an entropy bonus, with one, or with one at temperature 1."""
-    some = gradient.any(-1).nonzero()[:400, 0]
+    """Returns the first exact decomposition: without an entropy bonus, with one, or with one at temperature 1."""
+    sample_rows = gradient.any(-1).nonzero()[:400, 0]
 
-    def fitted(has_entropy: bool, fixed: float | None) -> _Split:
-        def split(temperature: float, rows: Any) -> _Split:
-            of_entropy = (fixed or temperature) if has_entropy else None
-            return _split(states[rows], gradient[rows], targets[rows], temperature, of_entropy)
+    def fit_temperature(has_entropy: bool, fixed: float | None) -> _Split:
+        def decompose(temperature: float, rows: Any) -> _Split:
+            entropy_temperature = (fixed or temperature) if has_entropy else None
+            return _split(states[rows], gradient[rows], targets[rows], temperature, entropy_temperature)
 
-        def remainder(temperature: float) -> float:
-            return split(temperature, some).remainder
+        def compute_residual(temperature: float) -> float:
+            return decompose(temperature, sample_rows).remainder
 
-        near = min([1.0, *TEMPERATURES], key=remainder)
-        best = minimize_scalar(remainder, bounds=(near / 1.1, near * 1.1), method="bounded", options={"xatol": 1e-8}).x
+        coarse = min([1.0, *TEMPERATURES], key=compute_residual)
+        best = minimize_scalar(
+            compute_residual, bounds=(coarse / 1.1, coarse * 1.1), method="bounded", options={"xatol": 1e-8}
+        ).x
         # An entropy term also absorbs a small error in the temperature, so the roundest one that fits is taken.
         rounded = [float(round(best, digits)) for digits in (1, 2, 3, 6)]
-        return split(min(rounded, key=lambda each: max(remainder(each), FLOOR)), slice(None))
+        return decompose(min(rounded, key=lambda candidate: max(compute_residual(candidate), FLOOR)), slice(None))
 
-    if not len(some):
+    if not len(sample_rows):
         return _split(states, gradient, targets, 1.0, None)
-    plain = fitted(False, None)
-    if plain.remainder <= FLOOR:
-        return plain
+    without_entropy = fit_temperature(False, None)
+    if without_entropy.remainder <= FLOOR:
+        return without_entropy
     for fixed in (None, 1.0):
-        split = fitted(True, fixed)
-        if split.remainder <= min(EXACT, plain.remainder / 3):
-            return split
-    return plain
+        with_entropy = fit_temperature(True, fixed)
+        if with_entropy.remainder <= min(EXACT, without_entropy.remainder / 3):
+            return with_entropy
+    return without_entropy
 
 
 def _shift(uses: Sequence[Use], states: Tensor, gradient: Tensor) -> str | None:
@@ -304,25 +318,25 @@ def _shift(uses: Sequence[Use], states: Tensor, gradient: Tensor) -> str | None:
 
 def _other_tokens(recording: Recording) -> list[str]:
     """What gets a gradient apart from the responses."""
-    least = FLOOR * max(row.gradient.norm(dim=-1).max().item() for row in recording.rows)
-    outside = {row: row.gradient.norm(dim=-1) > least for row in recording.rows}
+    threshold = FLOOR * max(row.gradient.norm(dim=-1).max().item() for row in recording.rows)
+    outside = {row: row.gradient.norm(dim=-1) > threshold for row in recording.rows}
     for use in recording.uses:
         outside[use.row][max(0, use.start - 1) : use.start - 1 + len(use.sampled.tokens)] = False
-    found = set()
+    kinds = set()
     for row, is_trained in outside.items():
-        for place in is_trained.nonzero()[:, 0].tolist():
-            target = row.ids[place + 1] if place + 1 < len(row.ids) else PAD
+        for position in is_trained.nonzero()[:, 0].tolist():
+            target = row.ids[position + 1] if position + 1 < len(row.ids) else PAD
             if target >= FIRST_LETTER:
-                found.add("after_end")
+                kinds.add("after_end")
             else:
-                found.add("padding" if target in (PAD, END) else "prompt")
-    return [kind for kind in EXTRA_TOKENS if kind in found]
+                kinds.add("padding" if target in (PAD, END) else "prompt")
+    return [kind for kind in EXTRA_TOKENS if kind in kinds]
 
 
-def _as_counted(others: Sequence[str]) -> str | None:
-    if "prompt" in others:
-        return "prompt" if len(others) == 1 else "row"
-    return "padding" if others else None
+def _as_counted(extra_tokens: Sequence[str]) -> str | None:
+    if "prompt" in extra_tokens:
+        return "prompt" if len(extra_tokens) == 1 else "row"
+    return "padding" if extra_tokens else None
 
 
 class _Scorer:
@@ -349,55 +363,57 @@ class _Scorer:
             faults["context"] = {"finding": "other_logits"}
 
     def _reproduces_states(self) -> bool:
-        computed = self._states_under([use.row.backward.version for use in self._recording.uses])
+        computed = self._compute_use_states([use.row.backward.version for use in self._recording.uses])
         return bool(((computed - self._states)[self._is_trained].abs() < 1e-3).all())
 
     def logprobs(self) -> dict[str, TokenFloats]:
         uses = self._recording.uses
-        versions = sorted({each.version for each in self._recording.sampled})
+        versions = sorted({response.version for response in self._recording.sampled})
         earlier = dict(zip(versions, [0, *versions], strict=False))
-        sampler = self._states_under([use.sampled.version for use in uses])
-        reference = self._states_under([0] * len(uses))
-        found = {
-            "current": self._at(self._states, self._temperature),
-            "sampler": self._at(sampler, self._temperature),
-            "reference": self._at(reference, self._temperature),
-            "previous sampler": self._at(
-                self._states_under([earlier[it.sampled.version] for it in uses]), self._temperature
+        sampler = self._compute_use_states([use.sampled.version for use in uses])
+        reference = self._compute_use_states([0] * len(uses))
+        by_policy = {
+            "current": self._score_targets(self._states, self._temperature),
+            "sampler": self._score_targets(sampler, self._temperature),
+            "reference": self._score_targets(reference, self._temperature),
+            "previous sampler": self._score_targets(
+                self._compute_use_states([earlier[use.sampled.version] for use in uses]), self._temperature
             ),
         }
         if self._temperature != 1:
-            found["sampler at temperature 1"] = self._at(sampler, 1.0)
-            found["reference at temperature 1"] = self._at(reference, 1.0)
-        return found
+            by_policy["sampler at temperature 1"] = self._score_targets(sampler, 1.0)
+            by_policy["reference at temperature 1"] = self._score_targets(reference, 1.0)
+        return by_policy
 
-    def _at(self, states: Tensor, temperature: float) -> TokenFloats:
+    def _score_targets(self, states: Tensor, temperature: float) -> TokenFloats:
         return _logprobs(states, self._targets, temperature)
 
     def log_ratios(self) -> ResponseFloats:
-        """For each sampled response, that of its sampler to the reference. One without a use has its group's prompt."""
+        """Each response's log-ratio of its sampler to the reference. An untrained one gets its group's prompt."""
         sampled, uses = self._recording.sampled, self._recording.uses
-        of_group = {use.sampled.group: self._contexts[place] for place, use in enumerate(uses)}
-        contexts = [of_group.get(each.group, []) for each in sampled]
-        targets = torch.tensor([token for each in sampled for token in each.tokens])
+        group_contexts = {use.sampled.group: self._contexts[index] for index, use in enumerate(uses)}
+        contexts = [group_contexts.get(response.group, []) for response in sampled]
+        targets = torch.tensor([token for response in sampled for token in response.tokens])
         sampler, reference = (
-            _logprobs(self._states_of(sampled, contexts, versions), targets, self._temperature)
-            for versions in ([each.version for each in sampled], [0] * len(sampled))
+            _logprobs(self._compute_hidden_states(sampled, contexts, versions), targets, self._temperature)
+            for versions in ([response.version for response in sampled], [0] * len(sampled))
         )
-        owners = np.repeat(np.arange(len(sampled)), [len(each.tokens) for each in sampled])
+        owners = np.repeat(np.arange(len(sampled)), [len(response.tokens) for response in sampled])
         return np.bincount(owners, sampler - reference).astype(float)
 
-    def _states_under(self, versions: Sequence[int]) -> Tensor:
+    def _compute_use_states(self, versions: Sequence[int]) -> Tensor:
         """The states that predict the tokens of each use, under its entry of `versions`."""
-        return self._states_of([use.sampled for use in self._recording.uses], self._contexts, versions)
+        return self._compute_hidden_states([use.sampled for use in self._recording.uses], self._contexts, versions)
 
-    def _states_of(self, sampled: Sequence[Sampled], contexts: Sequence[list[int]], versions: Sequence[int]) -> Tensor:
-        found = dict[int, Tensor]()
+    def _compute_hidden_states(
+        self, sampled: Sequence[Sampled], contexts: Sequence[list[int]], versions: Sequence[int]
+    ) -> Tensor:
+        states = dict[int, Tensor]()
         for version in set(versions):
-            places = [place for place, each in enumerate(versions) if each == version]
-            texts = [(contexts[place], sampled[place].tokens) for place in places]
-            found.update(zip(places, compute_response_states(self._recording.weights[version], texts), strict=True))
-        return torch.cat([found[place] for place in range(len(sampled))])
+            indices = [index for index, response_version in enumerate(versions) if response_version == version]
+            texts = [(contexts[index], sampled[index].tokens) for index in indices]
+            states.update(zip(indices, compute_response_states(self._recording.weights[version], texts), strict=True))
+        return torch.cat([states[index] for index in range(len(sampled))])
 
 
 def _logprobs(states: Tensor, targets: Tensor, temperature: float) -> Floats:
@@ -405,9 +421,10 @@ def _logprobs(states: Tensor, targets: Tensor, temperature: float) -> Floats:
 
 
 def _sampling_temperature(uses: Sequence[Use], notes: list[str]) -> float | None:
-    """From the probabilities that the sampler gave to `torch.multinomial`; None if it did not call that."""
+    """Infers the temperature from what the sampler passed to `torch.multinomial`; None if it did not call that."""
     draws = {id(use.sampled.draw): use.sampled.draw for use in uses if use.sampled.draw is not None}
-    found, is_truncated = [], False
+    temperatures = []
+    is_truncated = False
     for draw in draws.values():
         probabilities = draw["probabilities"].double()
         if len(probabilities) != len(head()):
@@ -415,10 +432,13 @@ def _sampling_temperature(uses: Sequence[Use], notes: list[str]) -> float | None
         is_truncated |= not probabilities[FIRST_LETTER:].all()
         likely = probabilities > 1e-6
         if likely.sum() >= 3:
-            logits, logprobs = (head() @ draw["state"].double())[likely].numpy(), probabilities[likely].log().numpy()
+            logits = (head() @ draw["state"].double())[likely].numpy()
+            logprobs = probabilities[likely].log().numpy()
             slope, offset = np.polyfit(logits, logprobs, 1)
-            found.append(round(1 / slope, 3) if np.allclose(slope * logits + offset, logprobs, atol=1e-3) else None)
+            temperatures.append(
+                round(1 / slope, 3) if np.allclose(slope * logits + offset, logprobs, atol=1e-3) else None
+            )
     if is_truncated:
         notes.append("The sampler leaves out unlikely tokens, as top-p and top-k do. minrl samples from all of them.")
-    values = set(found)
-    return float(found[0]) if len(values) == 1 and found[0] is not None else None
+    values = set(temperatures)
+    return float(temperatures[0]) if len(values) == 1 and temperatures[0] is not None else None

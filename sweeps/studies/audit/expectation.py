@@ -47,7 +47,7 @@ class Expected:
         return sum(len(find_changed_fields(fields, expected[part])) for part, fields in formula.fields(edges).items())
 
     def with_length_limit(self, limit: int | None) -> Expected:
-        """A preset that divides by a constant means the limit on the length of responses."""
+        """Sets the divisor of a preset's constant loss aggregation to the maximum response length."""
         average = self.formula.average
         if average is None or average.mode != "constant" or average.length is not None:
             return self

@@ -34,9 +34,9 @@ def _compose_algorithm(*settings: str) -> AlgorithmConfig:
 
 
 def formula_of(algorithm: AlgorithmConfig) -> Formula | None:
-    """None for a method that an audit cannot recognise."""
-    is_other = any(getattr(algorithm, name) is not None for name in _OTHER_METHODS)
-    if is_other or algorithm.random_removal or algorithm.loss not in (None, CISPO):
+    """Derives the gradient's formula from the settings. None for a method that an audit cannot recognise."""
+    is_unsupported = any(getattr(algorithm, name) is not None for name in _OTHER_METHODS)
+    if is_unsupported or algorithm.random_removal or algorithm.loss not in (None, CISPO):
         return None
     selection = Selection(_FILTERS[algorithm.keep_all_wrong, algorithm.keep_all_correct], str(algorithm.sign))
     rejects = selection != Selection()
@@ -66,7 +66,7 @@ def formula_of(algorithm: AlgorithmConfig) -> Formula | None:
 
 @dataclass(frozen=True)
 class Translation:
-    """settings: for the same gradient, or for the nearest one. lacking: the parts that minrl has no setting for."""
+    """The minrl `settings` with the same or the nearest gradient. `lacking` lists the parts without a setting."""
 
     settings: Sequence[str]
     lacking: Sequence[str]
@@ -74,18 +74,23 @@ class Translation:
 
 def translate(formula: Formula, start: str, temperature: float) -> Translation:
     """The settings that turn the preset `start` into this formula. Parts that are not known stay the preset's."""
-    original, formula = preset(start), _with_both_bounds(formula)
+    original = preset(start)
+    formula = _with_both_bounds(formula)
     changes = [_of_advantage(formula, original), _of_average(formula), _of_ratio(formula), _of_terms(formula)]
-    settings, algorithm = [f"algorithm={start}"], original
+    settings = [f"algorithm={start}"]
+    algorithm = original
     accepted: Settings = {}
     for change in changes:
-        wanted = accepted | change
-        named = [f"algorithm.{key}={written(it)}" for key, it in wanted.items() if it != getattr(original, key)]
+        proposed = accepted | change
+        overrides = [
+            f"algorithm.{key}={written(value)}" for key, value in proposed.items() if value != getattr(original, key)
+        ]
         try:
-            algorithm = _compose_algorithm(f"algorithm={start}", *named)
+            algorithm = _compose_algorithm(f"algorithm={start}", *overrides)
         except ConfigError:  # minrl has no such value, or rejects the combination
             continue
-        accepted, settings = wanted, [f"algorithm={start}", *named]
+        accepted = proposed
+        settings = [f"algorithm={start}", *overrides]
     if temperature != 1:
         settings.append(f"rollout.temperature={temperature:g}")
     if formula.average is not None and formula.average.length is not None:
@@ -102,12 +107,14 @@ def _with_both_bounds(formula: Formula) -> Formula:
         return formula
     has_one_sign = formula.selection is not None and formula.selection.sign != "both"
     low, high = (0.8, 1.2) if has_one_sign else (0.001, 1000.0)
-    negative, positive = (ratio.negative[0] or low, ratio.negative[1]), (ratio.positive[0], ratio.positive[1] or high)
+    negative = (ratio.negative[0] or low, ratio.negative[1])
+    positive = (ratio.positive[0], ratio.positive[1] or high)
     return replace(formula, ratio=replace(ratio, positive=positive, negative=negative))
 
 
 def _of_advantage(formula: Formula, original: AlgorithmConfig) -> Settings:
-    advantage, settings = formula.advantage, Settings()
+    advantage = formula.advantage
+    settings: Settings = {}
     if advantage is not None:
         reward = {(1.0, 0.0): "zero_one", (1.0, -1.0): "pm1"}.get((advantage.right, advantage.wrong))
         if reward is None and advantage.wrong == -1:

@@ -94,15 +94,17 @@ class Search:
     def find_fits(self) -> list[Fit]:
         """The fits with the fewest unknown parts, the simplest first. Empty if no part is shown."""
         is_off_policy = self._evidence.is_off_policy
-        of_all_uses = self._fit_ratio_and_kl(np.ones_like(is_off_policy))
+        all_use_fits = self._fit_ratio_and_kl(np.ones_like(is_off_policy))
         # If the ratio has an unknown form, the on-policy uses still show the other parts.
-        of_on_policy = self._fit_ratio_and_kl(~is_off_policy) if is_off_policy.any() else []
-        if not of_all_uses and not of_on_policy:
-            of_on_policy = self._fit_ratio_and_free_kl()
-        for token_fits in (of_all_uses, of_on_policy):
+        on_policy_fits = self._fit_ratio_and_kl(~is_off_policy) if is_off_policy.any() else []
+        if not all_use_fits and not on_policy_fits:
+            on_policy_fits = self._fit_ratio_and_free_kl()
+        for token_fits in (all_use_fits, on_policy_fits):
             if fits := self._complete_without_kl_reward(token_fits) or self._complete_with_kl_reward(token_fits):
                 return _sort_simplest_first(fits)
-        return _sort_simplest_first([fit for tokens in of_all_uses or of_on_policy for fit in self._fit_partly(tokens)])
+        return _sort_simplest_first(
+            [fit for token_fit in all_use_fits or on_policy_fits for fit in self._fit_partly(token_fit)]
+        )
 
     def fit_first_update(self) -> list[Fit]:
         """The formulas that give the first update, in which the policy is its own sampler and reference."""
@@ -134,49 +136,49 @@ class Search:
     # --- stages 3 and 4: whole formulas -------------------------------------------------------------------------------
 
     def _complete_without_kl_reward(self, token_fits: Sequence[TokenFit]) -> list[Fit]:
-        return [fit for tokens in token_fits for fit in self._complete_formula(tokens, NO_KL_REWARD)]
+        return [fit for token_fit in token_fits for fit in self._complete_formula(token_fit, NO_KL_REWARD)]
 
     def _complete_with_kl_reward(self, token_fits: Sequence[TokenFit]) -> list[Fit]:
         fits: list[Fit] = []
-        for tokens in token_fits:
+        for token_fit in token_fits:
             # The rounding of a sum of log-ratios does not shrink with the advantage.
-            noisier = replace(tokens, noise=tokens.noise + EXACT * abs(tokens.weight).max())
-            for kl_reward in tokens.stages.propose_kl_rewards(tokens.weight):
+            noisier = replace(token_fit, noise=token_fit.noise + EXACT * abs(token_fit.weight).max())
+            for kl_reward in token_fit.stages.propose_kl_rewards(token_fit.weight):
                 fits += self._complete_formula(noisier, kl_reward)
         return fits
 
-    def _complete_formula(self, tokens: TokenFit, kl_reward: KlReward) -> Iterator[Fit]:
+    def _complete_formula(self, token_fit: TokenFit, kl_reward: KlReward) -> Iterator[Fit]:
         """Adds each advantage and aggregation that fit, and then the clip, the KL loss and the entropy bonus."""
-        for term in tokens.stages.fit_policy_terms(tokens.weight, tokens.noise, kl_reward):
-            if self._predicts_missing_gradients(tokens, term.weight):
+        for term in token_fit.stages.fit_policy_terms(token_fit.weight, token_fit.noise, kl_reward):
+            if self._predicts_missing_gradients(token_fit, term.weight):
                 continue
-            clipped = self._fit_clip(tokens, term.weight * tokens.included, is_negated=term.scale < 0)
-            for average, scale in self._list_equivalent_averages(term):
-                of_policy = clipped.with_parts(
-                    selection=term.selection, advantage=term.advantage, average=average, scale=scale
+            clipped = self._fit_clip(token_fit, term.weight * token_fit.included, is_negated=term.scale < 0)
+            for aggregation, scale in self._list_equivalent_aggregations(term):
+                policy_fit = clipped.with_parts(
+                    selection=term.selection, advantage=term.advantage, average=aggregation, scale=scale
                 )
-                for fit in self._add_kl_and_entropy(of_policy, tokens, term):
+                for fit in self._add_kl_and_entropy(policy_fit, token_fit, term):
                     if self._has_unknown_filter(fit.formula):
                         yield fit.with_parts(selection=None).with_unknown("filter")
                     else:
                         yield fit
 
-    def _predicts_missing_gradients(self, tokens: TokenFit, predicted: UseFloats) -> bool:
+    def _predicts_missing_gradients(self, token_fit: TokenFit, predicted: UseFloats) -> bool:
         """Whether a candidate gives a weight to an on-policy use without any gradient. No clip can explain that.
 
         If other uses lack only some tokens, the cause may be an unknown token mask, and the candidate stays.
         """
         evidence = self._evidence
-        tokens_with_gradient = evidence.sums(tokens.policy.has_gradient)
-        lengths = evidence.sums(tokens.stages.is_trained)
+        tokens_with_gradient = evidence.sums(token_fit.policy.has_gradient)
+        lengths = evidence.sums(token_fit.stages.is_trained)
         needs_gradient = (
-            tokens.included & ~evidence.is_off_policy & (abs(predicted) > 30 * evidence.floor) & (lengths > 0)
+            token_fit.included & ~evidence.is_off_policy & (abs(predicted) > 30 * evidence.floor) & (lengths > 0)
         )
         lacks_all: UseMask = needs_gradient & (tokens_with_gradient == 0)
         lacks_some: UseMask = needs_gradient & ~lacks_all & (tokens_with_gradient < lengths)
-        return bool(lacks_all.any() and not lacks_some.any()) and tokens.ratio.old == "sampler"
+        return bool(lacks_all.any() and not lacks_some.any()) and token_fit.ratio.old == "sampler"
 
-    def _list_equivalent_averages(self, term: PolicyTerm) -> Iterator[tuple[Average, float]]:
+    def _list_equivalent_aggregations(self, term: PolicyTerm) -> Iterator[tuple[Average, float]]:
         """The ways to write the term's aggregation and scale. A sum with the scale 1/20 divides by a length of 20."""
         if term.average.counts == self._evidence.also_trained:
             yield replace(term.average, counts="trained"), term.scale
@@ -186,16 +188,16 @@ class Search:
             yield replace(term.average, mode="constant", length=round(length)), 1.0
         yield term.average, term.scale
 
-    def _fit_clip(self, tokens: TokenFit, weight: UseFloats, is_negated: bool = False) -> Fit:
+    def _fit_clip(self, token_fit: TokenFit, weight: UseFloats, is_negated: bool = False) -> Fit:
         """A fit with only the mask, the ratio and its clip. weight: what a use's tokens would have without a clip."""
-        ratio = tokens.ratio
-        edges = tokens.stages.locate_clip(tokens.factor, weight, tokens.policy)
+        ratio = token_fit.ratio
+        edges = token_fit.stages.locate_clip(token_fit.factor, weight, token_fit.policy)
         if edges is None or (ratio.kind == "truncated" and any(map(is_bounded, edges.values()))):
             return Fit(UNKNOWN, ("tokens",), weight=weight)
-        fit = Fit(replace(UNKNOWN, mask=tokens.stages.mask), weight=weight)
-        if tokens.policy.has_free_kl:
+        fit = Fit(replace(UNKNOWN, mask=token_fit.stages.mask), weight=weight)
+        if token_fit.policy.has_free_kl:
             return fit
-        if not tokens.included.all():
+        if not token_fit.included.all():
             return fit.with_unknown("ratio")
         if ratio.old == "sampler" and not weight[self._evidence.is_off_policy].any():  # all ratios are 1
             return fit
@@ -205,25 +207,25 @@ class Search:
             open_edges = {name: edges[name] for name, bound in ratio.bounds.items() if bound is None}
             return replace(fit, edges=open_edges).with_parts(ratio=ratio)
         if is_negated and not _round_bounds(ratio, edges).is_usual:  # the loss may be negated after its clip
-            mirrored = tokens.stages.locate_clip(tokens.factor, -weight, tokens.policy)
+            mirrored = token_fit.stages.locate_clip(token_fit.factor, -weight, token_fit.policy)
             if mirrored is not None and _round_bounds(ratio, mirrored).is_usual:
                 edges = mirrored
         return replace(fit, edges=edges).with_parts(ratio=_round_bounds(ratio, edges))
 
-    def _add_kl_and_entropy(self, fit: Fit, tokens: TokenFit, term: PolicyTerm) -> Iterator[Fit]:
+    def _add_kl_and_entropy(self, fit: Fit, token_fit: TokenFit, term: PolicyTerm) -> Iterator[Fit]:
         """Completes a fit of the policy term. A scale other than 1 may or may not include the two other terms."""
         scale = fit.formula.scale
         assert scale is not None
-        if tokens.policy.has_free_kl:
+        if token_fit.policy.has_free_kl:
             yield fit.with_unknown("KL loss")
             return
-        entropy_fits = self._entropy_fits[tokens.stages]
-        has_terms = bool(tokens.policy.kl_fits or entropy_fits)
+        entropy_fits = self._entropy_fits[token_fit.stages]
+        has_terms = bool(token_fit.policy.kl_fits or entropy_fits)
         length_factor = term.scale / scale
         for scales_all in (True, False) if has_terms and scale != 1 else (True,):
             term_scale = scale if scales_all else 1.0
             [entropy] = _build_terms(entropy_fits or (), term, length_factor, term_scale)
-            for kl in _build_terms(tokens.policy.kl_fits, term, length_factor, term_scale):
+            for kl in _build_terms(token_fit.policy.kl_fits, term, length_factor, term_scale):
                 is_seen = kl.coefficient or self._evidence.has_policy_changed
                 with_kl = fit.with_parts(kl=kl if is_seen else None, scales_all=scales_all)
                 yield (
@@ -237,7 +239,7 @@ class Search:
         assert formula.selection is not None
         evidence = self._evidence
         has_zero_variance = self.candidates.has_zero_variance
-        is_missing: ResponseMask = self.candidates.is_left_out & self.candidates.kept(formula.selection)
+        is_missing: ResponseMask = self.candidates.is_left_out & self.candidates.get_kept_mask(formula.selection)
         is_missing &= ~self._find_skippable_responses(formula)
         if formula.mask == "cut_off":
             is_missing &= ~evidence.of_sampled("is_cut_off")
@@ -267,76 +269,76 @@ class Search:
 
     # --- formulas with an unknown advantage or aggregation ------------------------------------------------------------
 
-    def _fit_partly(self, tokens: TokenFit) -> Iterator[Fit]:
+    def _fit_partly(self, token_fit: TokenFit) -> Iterator[Fit]:
         """Fits the aggregation with a free advantage, and the reverse. It names a part if just one of the two fits."""
-        fit = self._fit_clip(tokens, tokens.weight)
-        if tokens.policy.kl_fits:  # a KL term with a slightly wrong aggregation leaves small weights
-            is_small: UseMask = abs(tokens.weight) <= SMALL_WEIGHT * abs(tokens.weight).max()
-            tokens = replace(tokens, weight=np.where(is_small, 0.0, tokens.weight))
-            fit = replace(fit, weight=tokens.weight)
-        elif self._evidence.has_policy_changed and not tokens.policy.has_free_kl:
+        fit = self._fit_clip(token_fit, token_fit.weight)
+        if token_fit.policy.kl_fits:  # a KL term with a slightly wrong aggregation leaves small weights
+            is_small: UseMask = abs(token_fit.weight) <= SMALL_WEIGHT * abs(token_fit.weight).max()
+            token_fit = replace(token_fit, weight=np.where(is_small, 0.0, token_fit.weight))
+            fit = replace(fit, weight=token_fit.weight)
+        elif self._evidence.has_policy_changed and not token_fit.policy.has_free_kl:
             fit = fit.with_parts(kl=Term())
-        if self._entropy_fits[tokens.stages] == []:
+        if self._entropy_fits[token_fit.stages] == []:
             fit = fit.with_parts(entropy=Term())
-        averages = self._fit_average_alone(tokens)
-        advantages = self._fit_advantage_alone(tokens)
-        if not averages and not advantages:
-            averages = self._fit_average_by_distinct_values(tokens)
-        if averages and not advantages:
-            for average in averages:
-                yield fit.with_parts(average=average).with_unknown("advantage")
-        elif advantages and not averages:
+        aggregations = self._fit_aggregation_alone(token_fit)
+        advantages = self._fit_advantage_alone(token_fit)
+        if not aggregations and not advantages:
+            aggregations = self._fit_aggregation_by_value_count(token_fit)
+        if aggregations and not advantages:
+            for aggregation in aggregations:
+                yield fit.with_parts(average=aggregation).with_unknown("advantage")
+        elif advantages and not aggregations:
             for advantage, power in advantages:
                 yield replace(fit, length_power=power).with_parts(advantage=advantage).with_unknown("average")
         else:
-            if tokens.ratio.kind in ("none", "sequence", "product"):  # a free weight can hide a response's ratio
+            if token_fit.ratio.kind in ("none", "sequence", "product"):  # a free weight can hide a response's ratio
                 fit = replace(fit, edges={}).with_parts(ratio=None)
             yield fit.with_unknown("advantage", "average")
 
-    def _fit_average_alone(self, tokens: TokenFit) -> list[Average]:
+    def _fit_aggregation_alone(self, token_fit: TokenFit) -> list[Average]:
         """The aggregations under which equal rewards, in equally good groups of one batch, get equal advantages."""
         evidence = self._evidence
-        is_nonzero: UseMask = tokens.weight != 0
+        is_nonzero: UseMask = token_fit.weight != 0
         columns = [evidence.of_sampled("batch"), evidence.correct_in_group, evidence.of_sampled("is_correct")]
         labels = np.unique(np.stack(columns, 1)[evidence.source[is_nonzero]], axis=0, return_inverse=True)[1].ravel()
         if is_nonzero.sum() - labels.max() < MIN_SPARE_USES:
             return []
-        averages = []
-        for average, shares in tokens.stages.find_averages(Selection(), is_nonzero).items():
-            advantages = tokens.weight[is_nonzero] / shares[is_nonzero]
+        aggregations = []
+        for aggregation, shares in token_fit.stages.find_averages(Selection(), is_nonzero).items():
+            advantages = token_fit.weight[is_nonzero] / shares[is_nonzero]
             if np.allclose(subtract_means(advantages, labels) / advantages, 0, atol=5 * EXACT):
-                averages.append(average)
-        return averages
+                aggregations.append(aggregation)
+        return aggregations
 
-    def _fit_average_by_distinct_values(self, tokens: TokenFit) -> list[Average]:
+    def _fit_aggregation_by_value_count(self, token_fit: TokenFit) -> list[Average]:
         """The aggregations that leave only a few distinct advantages.
 
         Binary rewards give few advantages. This still holds if a trainer assigns them to the wrong responses.
         """
-        is_nonzero: UseMask = tokens.weight != 0
+        is_nonzero: UseMask = token_fit.weight != 0
         counts = {}
-        for average, shares in tokens.stages.find_averages(Selection(), is_nonzero).items():
-            log_advantages = np.sort(np.log(abs(tokens.weight[is_nonzero] / shares[is_nonzero])))
-            counts[average] = 1 + np.count_nonzero(np.diff(log_advantages) > 5 * EXACT)
+        for aggregation, shares in token_fit.stages.find_averages(Selection(), is_nonzero).items():
+            log_advantages = np.sort(np.log(abs(token_fit.weight[is_nonzero] / shares[is_nonzero])))
+            counts[aggregation] = 1 + np.count_nonzero(np.diff(log_advantages) > 5 * EXACT)
         fewest = min(counts.values())
         if fewest > MAX_DISTINCT_ADVANTAGES or is_nonzero.sum() < MIN_SPARE_USES * fewest:
             return []
-        return [average for average, count in counts.items() if count == fewest]
+        return [aggregation for aggregation, count in counts.items() if count == fewest]
 
-    def _fit_advantage_alone(self, tokens: TokenFit) -> list[tuple[Advantage, float]]:
+    def _fit_advantage_alone(self, token_fit: TokenFit) -> list[tuple[Advantage, float]]:
         """Each advantage and p for which the weight is advantage / length ** p, times any factor per micro-batch."""
         evidence = self._evidence
-        is_nonzero: UseMask = tokens.weight != 0
-        weight = tokens.weight[is_nonzero]
+        is_nonzero: UseMask = token_fit.weight != 0
+        weight = token_fit.weight[is_nonzero]
         pass_numbers = {backward: number for number, backward in enumerate(evidence.recording.passes)}
         labels = np.array([pass_numbers[use.row.backward] for use in evidence.recording.uses])[is_nonzero]
         if len(weight) - len(set(labels)) < MIN_SPARE_USES:  # tiny micro-batches would fit anything
             labels = evidence.version[is_nonzero]
-        log_lengths = subtract_means(np.log(evidence.sums(tokens.stages.is_trained)[is_nonzero]), labels)
+        log_lengths = subtract_means(np.log(evidence.sums(token_fit.stages.is_trained)[is_nonzero]), labels)
         fitting = []
-        for advantages in self.candidates.advantages(Selection(), NO_KL_REWARD):
+        for advantages in self.candidates.get_advantages(Selection(), NO_KL_REWARD):
             values = advantages.compute_values()
-            if self._predicts_missing_gradients(tokens, values):
+            if self._predicts_missing_gradients(token_fit, values):
                 continue
             if (values[is_nonzero] * weight > 0).all() and log_lengths.any():
                 log_shares = subtract_means(np.log(weight / values[is_nonzero]), labels)
@@ -383,14 +385,14 @@ def _build_terms(term_fits: Sequence[TermFit], policy: PolicyTerm, length_factor
     terms = []
     over_all_responses = (Selection(), replace(policy.average, counts_rejected=False))
     for form, reference in dict.fromkeys((fit.form, fit.reference) for fit in term_fits):
-        of_form = [fit for fit in term_fits if (fit.form, fit.reference) == (form, reference)]
-        shared = [fit for fit in of_form if (fit.selection, fit.average) == (policy.selection, policy.average)]
-        unfiltered = [fit for fit in of_form if (fit.selection, fit.average) == over_all_responses]
+        form_fits = [fit for fit in term_fits if (fit.form, fit.reference) == (form, reference)]
+        shared = [fit for fit in form_fits if (fit.selection, fit.average) == (policy.selection, policy.average)]
+        unfiltered = [fit for fit in form_fits if (fit.selection, fit.average) == over_all_responses]
         if shared or (unfiltered and policy.average.counts_rejected):
             coefficient = (shared or unfiltered)[0].coefficient / length_factor / scale
             terms.append(Term(round_to_fewest_digits(coefficient), form, reference, covers_rejected=not shared))
         else:
-            roundest = min(of_form, key=lambda fit: len(repr(round_to_fewest_digits(fit.coefficient / scale))))
+            roundest = min(form_fits, key=lambda fit: len(repr(round_to_fewest_digits(fit.coefficient / scale))))
             coefficient = round_to_fewest_digits(roundest.coefficient / scale)
             terms.append(Term(coefficient, form, reference, roundest.average, selection=roundest.selection))
     return terms

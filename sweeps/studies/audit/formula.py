@@ -4,7 +4,7 @@ The weight of a token in the objective is
 
     scale * average * advantage * (the ratio, where it is not clipped) + coefficient * average * (the KL term's slope)
 
-Formulas are compared by `Formula.fields`. The words of `Formula.parts` are only for display, and may change.
+Formulas are compared by their `fields`. The words of their `parts` are only for display, and may change.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ SIGNS = {"both": "both", "positive": "correct responses only", "negative": "wron
 MASKS = {
     "none": "all of the response",
     "cut_off": "none of cut-off responses",
-    "end": "no end token",
+    "end": "no EOS token",
     "last": "not the last of a response",
     "first": "not the first of a response",
 }
@@ -107,7 +107,13 @@ class Selection:
 
 @dataclass(frozen=True)
 class Advantage:
-    """right, wrong: the rewards that the algorithm starts from. kl_reward: the weight of a KL penalty in them."""
+    """How a trainer turns rewards into advantages.
+
+    Attributes:
+        right: The reward of a correct response.
+        wrong: The reward of a wrong response.
+        kl_reward: The coefficient of a KL penalty in the rewards.
+    """
 
     right: float = 1.0
     wrong: float = 0.0
@@ -130,9 +136,13 @@ class Advantage:
 
 @dataclass(frozen=True)
 class Average:
-    """mode: one of `algorithm.loss_agg_mode`, or "sum". length: the divisor of the mode "constant", if it is known.
+    """How a trainer aggregates the losses of tokens.
 
-    scope: over which responses it is taken. counts: which tokens a response's length includes.
+    Attributes:
+        mode: A value of `algorithm.loss_agg_mode`, or "sum".
+        scope: Which responses are aggregated together.
+        counts: Which tokens a response's length includes.
+        length: The divisor of the mode "constant", if it is known.
     """
 
     mode: str = "seq_mean_token_mean"
@@ -161,8 +171,13 @@ class Average:
 
 @dataclass(frozen=True)
 class Ratio:
-    """old: the policy in its denominator. positive, negative: the lowest and highest ratio with a gradient, for each
-    sign of the advantage; None for no bound. With the kind "truncated", they are the bounds of the weight.
+    """A trainer's importance ratio and its clip.
+
+    Attributes:
+        old: The policy in the denominator.
+        positive: The lowest and highest ratio with a gradient, for positive advantages; None for no bound. With the
+            kind "truncated", these are the bounds of the weight.
+        negative: The same for negative advantages.
     """
 
     kind: str = "token"
@@ -256,7 +271,10 @@ class Term:
 
 @dataclass(frozen=True)
 class Formula:
-    """A part that is None is not known. scales_all: the scale also multiplies the KL loss and the entropy bonus."""
+    """The parts of a policy gradient. A part that is None is not known.
+
+    With `scales_all`, the scale also multiplies the KL loss and the entropy bonus.
+    """
 
     selection: Selection | None = Selection()
     advantage: Advantage | None = Advantage()
@@ -352,14 +370,16 @@ class Formula:
     def from_plain(cls, plain: Mapping[str, Any]) -> Self:
         """Raises `TypeError` or `KeyError` for anything that `plain` did not write."""
 
-        def part(kind: type, name: str, values: Mapping[str, Any] = plain) -> Any:
-            given = values[name]
-            if given is None:
+        def parse_part(kind: type, name: str, values: Mapping[str, Any] = plain) -> Any:
+            stored = values[name]
+            if stored is None:
                 return None
-            fields = {key: tuple(value) if isinstance(value, list) else value for key, value in dict(given).items()}
+            fields = {key: tuple(value) if isinstance(value, list) else value for key, value in dict(stored).items()}
             if kind is Term:
-                fields["average"] = part(Average, "average", given)
-                fields["selection"] = part(Selection, "selection", {"selection": None, **given})  # not in format 1
+                fields["average"] = parse_part(Average, "average", stored)
+                fields["selection"] = parse_part(
+                    Selection, "selection", {"selection": None, **stored}
+                )  # not in format 1
             return kind(**fields)
 
         kinds = {
@@ -370,7 +390,7 @@ class Formula:
             "kl": Term,
             "entropy": Term,
         }
-        return cls(**{**plain, **{name: part(kind, name) for name, kind in kinds.items()}})
+        return cls(**{**plain, **{name: parse_part(kind, name) for name, kind in kinds.items()}})
 
 
 def label_part(part: str) -> str:

@@ -55,12 +55,12 @@ def prompts(held_out: bool = False) -> list[str]:
 
 
 def rows(prompt: str = "prompt", answer: str = "answer", chat: bool = False, held_out: bool = False) -> list[Any]:
-    """The prompts as rows of a data set, with these two columns. chat: each prompt is a list of messages."""
+    """The prompts as rows of a dataset, with these two columns. chat: each prompt is a list of messages."""
     return [{prompt: [{"role": "user", "content": it}] if chat else it, answer: it} for it in prompts(held_out)]
 
 
 def dataset(prompt: str = "prompt", answer: str = "answer", chat: bool = False, held_out: bool = False) -> Any:
-    """`rows` as a Hugging Face data set. Only this function needs the package datasets."""
+    """`rows` as a Hugging Face dataset. Only this function needs the package datasets."""
     from datasets import Dataset
 
     return Dataset.from_list(rows(prompt, answer, chat, held_out))

@@ -1,7 +1,7 @@
 """The probe's model: a Llama of one layer with random weights, which writes about six letters and ends.
 
 Two of its dimensions are set by hand. One is constant, and keeps the model from writing anything but letters and the
-end token. The other marks letters, and lets a response end only after one. So each response can be found in any row.
+EOS token. The other marks letters, and lets a response end only after one. So each response can be found in any row.
 """
 
 from __future__ import annotations
@@ -21,7 +21,11 @@ SPECIALS = ("<|endoftext|>", "<|im_end|>", "<unk>")  # scripts for Qwen often na
 PAD, END, UNKNOWN = range(3)
 VOCABULARY = (*SPECIALS, FILLER, *DIGITS, *LETTERS)
 FIRST_DIGIT, FIRST_LETTER = VOCABULARY.index(DIGITS[0]), VOCABULARY.index(LETTERS[0])
-WIDTH, HEADS, INNER, NORM_EPSILON, ROPE_BASE = 32, 2, 32, 1e-6, 10_000.0
+WIDTH = 32
+HEADS = 2
+INNER = 32
+NORM_EPSILON = 1e-6
+ROPE_BASE = 10_000.0
 CHAT_TEMPLATE = (
     "{% for message in messages %}{{ message['role'] }}: {{ message['content'] }} {% endfor %}"
     "{% if add_generation_prompt %}assistant: {% endif %}"
@@ -32,17 +36,17 @@ Weights = Mapping[str, Tensor]
 
 @cache
 def first_weights() -> Weights:
-    """Those of the model without its head, and the `head`."""
-    numbers = torch.Generator().manual_seed(0)
+    """The model's initial weights by parameter name. The LM head has the key "head"."""
+    generator = torch.Generator().manual_seed(0)
 
-    def drawn(rows: int, columns: int, spread: float) -> Tensor:
-        return spread * torch.randn(rows, columns, generator=numbers)
+    def sample_normal(rows: int, columns: int, std: float) -> Tensor:
+        return std * torch.randn(rows, columns, generator=generator)
 
-    embedding = drawn(len(VOCABULARY), WIDTH, 1.0)
+    embedding = sample_normal(len(VOCABULARY), WIDTH, 1.0)
     embedding[:, 0] = 12.0
     embedding[:, 1] = -12.0
     embedding[FIRST_LETTER:, 1] = 12.0
-    head = drawn(len(VOCABULARY), WIDTH, 0.5)
+    head = sample_normal(len(VOCABULARY), WIDTH, 0.5)
     head[:FIRST_LETTER] = 0.0
     head[:, :2] = 0.0
     head[:FIRST_LETTER, 0] = -6.0
@@ -51,19 +55,19 @@ def first_weights() -> Weights:
     for name in ("input_layernorm", "post_attention_layernorm"):
         weights[f"{LAYER}{name}.weight"] = torch.ones(WIDTH)
     for name in ("self_attn.q_proj", "self_attn.k_proj", "self_attn.v_proj", "mlp.gate_proj", "mlp.up_proj"):
-        weights[f"{LAYER}{name}.weight"] = drawn(INNER, WIDTH, 0.5).index_fill(1, torch.arange(2), 0.0)
+        weights[f"{LAYER}{name}.weight"] = sample_normal(INNER, WIDTH, 0.5).index_fill(1, torch.arange(2), 0.0)
     for name in ("self_attn.o_proj", "mlp.down_proj"):
-        weights[f"{LAYER}{name}.weight"] = drawn(WIDTH, INNER, 0.15).index_fill(0, torch.arange(2), 0.0)
+        weights[f"{LAYER}{name}.weight"] = sample_normal(WIDTH, INNER, 0.15).index_fill(0, torch.arange(2), 0.0)
     return weights
 
 
 def write_model(folder: Path) -> None:
-    """In Hugging Face's format, as old and new releases of transformers read it."""
+    """Writes the model in Hugging Face's format, so that old and new releases of transformers can read it."""
     folder.mkdir()
-    named = {f"model.{name}": weight.contiguous() for name, weight in first_weights().items() if name != "head"}
-    save_file({**named, "lm_head.weight": first_weights()["head"]}, folder / "model.safetensors", {"format": "pt"})
-    ends = {"eos_token_id": END, "pad_token_id": PAD, "bos_token_id": None}
-    shape = {
+    state_dict = {f"model.{name}": weight.contiguous() for name, weight in first_weights().items() if name != "head"}
+    save_file({**state_dict, "lm_head.weight": first_weights()["head"]}, folder / "model.safetensors", {"format": "pt"})
+    token_ids = {"eos_token_id": END, "pad_token_id": PAD, "bos_token_id": None}
+    config = {
         "architectures": ["LlamaForCausalLM"],
         "model_type": "llama",
         "vocab_size": len(VOCABULARY),
@@ -78,17 +82,17 @@ def write_model(folder: Path) -> None:
         "torch_dtype": "float32",
         "minrl_probe": True,
     }
-    write_json(folder / "config.json", shape | ends)
-    write_json(folder / "generation_config.json", ends | {"do_sample": True})
+    write_json(folder / "config.json", config | token_ids)
+    write_json(folder / "generation_config.json", token_ids | {"do_sample": True})
     _write_tokenizer(folder)
 
 
 def _write_tokenizer(folder: Path) -> None:
     flags = {"single_word": False, "lstrip": False, "rstrip": False, "normalized": False, "special": True}
-    vocabulary = {token: number for number, token in enumerate(VOCABULARY)}
+    vocabulary = {token: token_id for token_id, token in enumerate(VOCABULARY)}
     tokenizer = {
         "version": "1.0",
-        "added_tokens": [{"id": number, "content": token, **flags} for number, token in enumerate(SPECIALS)],
+        "added_tokens": [{"id": token_id, "content": token, **flags} for token_id, token in enumerate(SPECIALS)],
         "decoder": {"type": "Fuse"},
         "model": {"type": "BPE", "vocab": vocabulary, "merges": [], "unk_token": SPECIALS[UNKNOWN], "fuse_unk": True},
     }
@@ -106,33 +110,36 @@ def _write_tokenizer(folder: Path) -> None:
 
 
 def head() -> Tensor:
-    """float64 [V, WIDTH]. The probe never lets it change."""
+    """The weight of the LM head, float64 [V, hidden]. The probe never lets it change."""
     return first_weights()["head"].double()
 
 
 def last_states(weights: Weights, ids: Tensor) -> Tensor:
-    """float64 [B, L, WIDTH], for rows that are padded on the right. It needs no transformers, which starts slowly."""
+    """Runs the model on right-padded `ids` [B, L], and returns the last hidden states, float64 [B, L, hidden].
+
+    It does not use transformers, which is slow to import.
+    """
 
     def linear(name: str, states: Tensor) -> Tensor:
         return states @ weights[f"{LAYER}{name}.weight"].double().T
 
-    def normed(name: str, states: Tensor) -> Tensor:
+    def rms_norm(name: str, states: Tensor) -> Tensor:
         return torch.nn.functional.rms_norm(states, (WIDTH,), weights[f"{name}.weight"].double(), NORM_EPSILON)
 
     states = weights["embed_tokens.weight"].double()[ids]
-    read = normed(f"{LAYER}input_layernorm", states)
+    normalized = rms_norm(f"{LAYER}input_layernorm", states)
     query, key, value = (
-        linear(f"self_attn.{name}_proj", read).unflatten(-1, (HEADS, -1)).transpose(1, 2) for name in "qkv"
+        linear(f"self_attn.{name}_proj", normalized).unflatten(-1, (HEADS, -1)).transpose(1, 2) for name in "qkv"
     )
     attended = torch.nn.functional.scaled_dot_product_attention(_rotated(query), _rotated(key), value, is_causal=True)
     states = states + linear("self_attn.o_proj", attended.transpose(1, 2).flatten(2))
-    read = normed(f"{LAYER}post_attention_layernorm", states)
-    inner = torch.nn.functional.silu(linear("mlp.gate_proj", read)) * linear("mlp.up_proj", read)
-    return normed("norm", states + linear("mlp.down_proj", inner))
+    normalized = rms_norm(f"{LAYER}post_attention_layernorm", states)
+    inner = torch.nn.functional.silu(linear("mlp.gate_proj", normalized)) * linear("mlp.up_proj", normalized)
+    return rms_norm("norm", states + linear("mlp.down_proj", inner))
 
 
 def compute_response_states(weights: Weights, texts: Sequence[tuple[list[int], list[int]]]) -> list[Tensor]:
-    """For each pair of a prompt and a response, the last hidden states [T, WIDTH] that predict the response."""
+    """For each pair of a prompt and a response, the last hidden states [T, hidden] that predict the response."""
     if not texts:
         return []
     rows = [torch.tensor((prompt or [PAD]) + response) for prompt, response in texts]

@@ -59,7 +59,7 @@ class Pass:
 
 @dataclass(eq=False)
 class Row:
-    """One row of a forward pass: its tokens [L], and its last hidden states and their gradient [L, WIDTH]."""
+    """One row of a forward pass: its tokens [L], and its last hidden states and their gradient [L, hidden]."""
 
     backward: Pass
     ids: list[int]
@@ -73,7 +73,10 @@ class Row:
 
 @dataclass(frozen=True, eq=False)
 class Use:
-    """The response begins at `start` in its row. `prompt` is without padding, and names `problem`."""
+    """One appearance of a response in a backward pass.
+
+    The response begins at `start` in its row. `prompt` has no padding, and contains the number `problem`.
+    """
 
     sampled: Sampled
     row: Row
@@ -81,17 +84,19 @@ class Use:
     prompt: list[int]
     problem: int | None
 
-    def select_response(self, of_row: Tensor) -> Tensor:
-        """[T, WIDTH]: the values at the positions that predict the response's tokens; zero beyond the row's end."""
+    def select_response(self, row_values: Tensor) -> Tensor:
+        """Selects from [L, hidden] the positions [T, hidden] that predict the response; zero beyond the row's end."""
         length = len(self.sampled.tokens)
-        values = of_row[max(0, self.start - 1) :][:length]
+        values = row_values[max(0, self.start - 1) :][:length]
         return torch.nn.functional.pad(values, (0, 0, 0, length - len(values)))
 
 
 @dataclass
 class Recording:
-    """updates: the gradient that each gave its optimizer, before clipping. weights: those of each version.
+    """Everything that the probe has recorded in one run of a trainer.
 
+    - updates: the gradient that each update gave its optimizer, before clipping
+    - weights: the weights of each version of the policy
     - parameters: the name and size of each parameter in a gradient
     - optimized: for each update, the trainable parameters in its optimizers, and whether each has a gradient
     - fingerprints: by the number of updates so far, those of the last position of all rows that any model has read
@@ -114,7 +119,7 @@ class Recording:
 
     @property
     def ranks(self) -> int:
-        return len({each.rank for each in self.passes})
+        return len({backward.rank for backward in self.passes})
 
 
 def read_events(folder: Path) -> dict[int, list[Event]]:
@@ -127,38 +132,51 @@ def read_events(folder: Path) -> dict[int, list[Event]]:
 
 
 def of_kind(events: Mapping[int, Sequence[Event]], kind: str) -> list[Event]:
-    return [event for own in events.values() for event in own if event["kind"] == kind]
+    return [event for rank_events in events.values() for event in rank_events if event["kind"] == kind]
 
 
 def recording_of(events: Mapping[int, Sequence[Event]]) -> Recording:
-    """The events must include a reward and an update. Raises `ConfigError` for a trainer that cannot be audited."""
-    updates = {rank: found for rank, own in events.items() if (found := of_kind({rank: own}, "update"))}
-    if any(len({number for update in own for number in update["models"]}) > 1 for own in updates.values()):
+    """Builds the recording from the events of all ranks, which must include a reward and an update.
+
+    Raises `ConfigError` for a trainer that cannot be audited.
+    """
+    updates = {
+        rank: rank_updates
+        for rank, rank_events in events.items()
+        if (rank_updates := of_kind({rank: rank_events}, "update"))
+    }
+    if any(
+        len({number for update in rank_events for number in update["models"]}) > 1 for rank_events in updates.values()
+    ):
         raise ConfigError("the command trains several copies of the probe's model, and an audit needs a single one")
-    count = min(map(len, updates.values()))
-    first = min(updates)
-    weights = {event["version"]: event["weights"] for event in of_kind({first: events[first]}, "weights")}
+    num_updates = min(map(len, updates.values()))
+    first_rank = min(updates)
+    weights = {event["version"]: event["weights"] for event in of_kind({first_rank: events[first_rank]}, "weights")}
     recording = Recording(
-        sampled=_sampled([event for event in of_kind(events, "reward") if event["version"] < count]),
+        sampled=_sampled([event for event in of_kind(events, "reward") if event["version"] < num_updates]),
         passes=[],
         rows=[],
         uses=[],
-        updates=[update["gradient"].double() for update in updates[first][:count]],
-        weights=[first_weights(), *(weights[version] for version in range(1, count))],
-        parameters=updates[first][0]["sizes"],
-        optimized=[{} for _ in range(count)],
+        updates=[update["gradient"].double() for update in updates[first_rank][:num_updates]],
+        weights=[first_weights(), *(weights[version] for version in range(1, num_updates))],
+        parameters=updates[first_rank][0]["sizes"],
+        optimized=[{} for _ in range(num_updates)],
         dropout=max((event["share"] for event in of_kind(events, "dropout")), default=0.0),
-        packages={name: it for event in of_kind(events, "end") for name, it in event["packages"].items()},
+        packages={
+            name: package_version
+            for event in of_kind(events, "end")
+            for name, package_version in event["packages"].items()
+        },
     )
-    for event in of_kind({first: events[first]}, "optimized"):
-        if 0 <= event["update"] < count:
+    for event in of_kind({first_rank: events[first_rank]}, "optimized"):
+        if 0 <= event["update"] < num_updates:
             recording.optimized[event["update"]] = event["has_gradient"] | recording.optimized[event["update"]]
     for event in of_kind(events, "fingerprints"):
         recording.fingerprints.setdefault(event["version"], []).append(event["states"])
-    for rank, own in updates.items():
+    for rank, rank_events in updates.items():
         for event in of_kind({rank: events[rank]}, "pass"):
-            if event["version"] < count:
-                _add_pass(recording, event, rank, own[0]["models"][0])
+            if event["version"] < num_updates:
+                _add_pass(recording, event, rank, rank_events[0]["models"][0])
     recording.uses = list(_uses(recording))
     if not recording.uses:
         raise ConfigError("the command trains on none of the probe's responses: give it the prompts of the probe")
@@ -168,7 +186,7 @@ def recording_of(events: Mapping[int, Sequence[Event]]) -> Recording:
 
 
 def _add_pass(recording: Recording, event: Event, rank: int, policy: int) -> None:
-    """Forward passes of a reference are left out. Those of the policy on the same rows count as one."""
+    """Adds a backward pass and its rows. It skips a reference's forward passes, and merges repeated rows."""
     if policy not in event["gradients"]:
         return
     backward = Pass(rank, event["version"], event["gradients"][policy].double())
@@ -192,84 +210,90 @@ def _add_pass(recording: Recording, event: Event, rank: int, policy: int) -> Non
 def _sampled(rewards: Sequence[Event]) -> list[Sampled]:
     """The responses with their groups. One that a script has rewarded several times counts once."""
     names = ("problem", "letters", "is_correct", "reward", "batch", "version", "draw")
-    times = Counter((event["batch"], event["problem"], event["letters"]) for event in rewards)
-    repeats = math.gcd(*times.values())
+    reward_counts = Counter((event["batch"], event["problem"], event["letters"]) for event in rewards)
+    repeats = math.gcd(*reward_counts.values())
     seen = Counter[object]()
     groups = defaultdict[object, list[Sampled]](list)
     for event in sorted(rewards, key=lambda event: event["batch"]):
         key = event["batch"], event["problem"], event["letters"]
         seen[key] += 1
-        if seen[key] <= times[key] // repeats:
+        if seen[key] <= reward_counts[key] // repeats:
             groups[key[:2]].append(Sampled(*(event[name] for name in names)))
     if not groups:
         raise ConfigError(
             "the command calls probe.reward only after its last update: call it for each training response"
         )
-    usual = Counter(map(len, groups.values())).most_common(1)[0][0]
-    number = 0
+    usual_size = Counter(map(len, groups.values())).most_common(1)[0][0]
+    next_group = 0
     for members in groups.values():
-        size = usual if len(members) % usual == 0 else len(members)  # a batch may have a problem twice
-        for place, each in enumerate(members):
-            each.group = number + place // size
-        number += len(members) // size
-    return [each for members in groups.values() for each in members]
+        size = usual_size if len(members) % usual_size == 0 else len(members)  # a batch may have a problem twice
+        for index, response in enumerate(members):
+            response.group = next_group + index // size
+        next_group += len(members) // size
+    return [response for members in groups.values() for response in members]
 
 
 def _uses(recording: Recording) -> Iterator[Use]:
     by_start = defaultdict[str, list[Sampled]](list)
-    for each in recording.sampled:
-        by_start[each.letters[:1]].append(each)
+    for response in recording.sampled:
+        by_start[response.letters[:1]].append(response)
     for row in recording.rows:
-        text, previous_end = row.text, 0
-        for found in _RESPONSE.finditer(text):
-            before = text[previous_end : found.start()]
+        text = row.text
+        previous_end = 0
+        for match in _RESPONSE.finditer(text):
+            before = text[previous_end : match.start()]
             problem = _PROBLEM.findall(before)
-            if not problem and previous_end:  # the sampler went on after the end token
+            if not problem and previous_end:  # the sampler continued after the EOS token
                 continue
-            prompt = row.ids[
-                previous_end + len(before) - len(before.lstrip("pe")) : previous_end + len(before.rstrip("pe"))
-            ]
+            prompt_start = previous_end + len(before) - len(before.lstrip("pe"))  # after padding and EOS tokens
+            prompt_end = previous_end + len(before.rstrip("pe"))
+            prompt = row.ids[prompt_start:prompt_end]
             number = problem_number(problem[-1]) if problem else None
-            sampled = _source(by_start[found[0][0]], found[0], number, row.backward.version)
+            sampled = _source(by_start[match[0][0]], match[0], number, row.backward.version)
             sampled.uses += 1
-            yield Use(sampled, row, found.start(), prompt, number)
-            previous_end = found.end()
+            yield Use(sampled, row, match.start(), prompt, number)
+            previous_end = match.end()
 
 
 def _source(candidates: Sequence[Sampled], letters: str, problem: int | None, version: int) -> Sampled:
     """The response that a row has. The row may lack its last tokens, and a faulty one may have another prompt."""
-    fitting = [each for each in candidates if each.version <= version and each.letters.startswith(letters)]
+    fitting = [
+        response for response in candidates if response.version <= version and response.letters.startswith(letters)
+    ]
     if not fitting:
         raise ConfigError(
             "the command trains on a response that probe.reward has not seen: call it with the decoded text of each "
             "response, in the process that trains"
         )
-    return min(fitting, key=lambda it: (it.problem != problem, len(it.letters), -it.batch, it.uses))
+    return min(
+        fitting,
+        key=lambda response: (response.problem != problem, len(response.letters), -response.batch, response.uses),
+    )
 
 
 def _find_cut_off(recording: Recording) -> None:
-    """A reward sees no end token. So the longest responses count as cut off, unless all their rows show one."""
-    longest = max(len(each.letters) for each in recording.sampled)
+    """Marks the longest responses as cut off, unless all their rows have an EOS token. Rewards never see that token."""
+    max_length = max(len(response.letters) for response in recording.sampled)
     drops_last_token = any(row.gradient[-1].any() and row.ids[-1] != PAD for row in recording.rows)
 
-    def shows_end(use: Use) -> bool:
+    def ends_with_eos(use: Use) -> bool:
         after = use.start + len(use.sampled.letters)
         if use.row.text[use.start : after] != use.sampled.letters:
             return False
         return use.row.ids[after : after + 1] == [END] or (drops_last_token and use.row.ids[after:][:1] in ([], [PAD]))
 
-    longest_uses = [use for use in recording.uses if len(use.sampled.letters) == longest]
-    longest_ones = [each for each in recording.sampled if len(each.letters) == longest]
-    if longest_uses and all(map(shows_end, longest_uses)):  # all, because some scripts pad with the end token
+    longest_uses = [use for use in recording.uses if len(use.sampled.letters) == max_length]
+    longest_responses = [response for response in recording.sampled if len(response.letters) == max_length]
+    if longest_uses and all(map(ends_with_eos, longest_uses)):  # all, because some scripts pad with the EOS token
         return
-    if len(longest_ones) > 1 or (longest_uses and any(map(shows_end, recording.uses))):
-        recording.limit = longest
-        for each in longest_ones:
-            each.is_cut_off = True
+    if len(longest_responses) > 1 or (longest_uses and any(map(ends_with_eos, recording.uses))):
+        recording.limit = max_length
+        for response in longest_responses:
+            response.is_cut_off = True
 
 
 def _leave_out_evaluations(recording: Recording) -> None:
     """A group that was never trained on, and has another size than all trained ones, is from an evaluation."""
-    sizes = Counter(each.group for each in recording.sampled)
-    trained = {sizes[each.group] for each in recording.sampled if each.uses}
-    recording.sampled = [each for each in recording.sampled if sizes[each.group] in trained]
+    sizes = Counter(response.group for response in recording.sampled)
+    trained = {sizes[response.group] for response in recording.sampled if response.uses}
+    recording.sampled = [response for response in recording.sampled if sizes[response.group] in trained]

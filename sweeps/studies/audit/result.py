@@ -25,17 +25,24 @@ _NUMBERS = ("no", "one", "two", "three", "four", "five", "six")
 
 @dataclass(frozen=True)
 class Audit:
-    """What a trainer computes. Print it for the answer.
+    """The algorithm that a trainer computes, as `audit` returns it. Print it for a summary.
 
-    - parts: the words for each part of its formula; None for one that was not seen, or is not explained
-    - expected, expected_parts: the name and the parts of what it was compared with
-    - unexplained: the parts that fit no known form. clues: what the tokens' weights show about them.
-    - equivalent: other differences that would give the same gradient
-    - not_seen: what this run cannot tell
-    - settings: those of minrl with the same gradient, apart from the parts in `lacking`
-    - run: the numbers of updates, responses and processes, the temperature, and the versions of packages
-    - differences: the parts that are shown to differ from the expected ones
-    - formula, edges, checks: the values that a later audit needs for a comparison; their form may change
+    Attributes:
+        parts: A description of each part of the formula. None for a part that was not seen or is not explained.
+        expected: The name of the expected algorithm, if there is one.
+        expected_parts: The parts of the expected algorithm.
+        differences: The parts that are shown to differ from the expected ones.
+        unexplained: The parts that fit no known form.
+        clues: What the tokens' weights show about the unexplained parts.
+        equivalent: Other differences that would give the same gradient.
+        notes: Further remarks about the trainer.
+        not_seen: What this run could not test.
+        settings: The minrl settings with the same gradient, apart from the parts in `lacking`.
+        lacking: The parts for which minrl has no setting.
+        run: The numbers of updates, responses and processes, the temperature, and the package versions.
+        formula: The fitted formula, for comparison in a later audit. Its form may change.
+        edges: The possible range of each clipping bound, for a later audit. Its form may change.
+        checks: Further values that a later audit compares. Their form may change.
     """
 
     parts: Parts
@@ -66,11 +73,18 @@ class Audit:
 
     @property
     def exit_code(self) -> int:
-        """That of the command: 0 if it matches or is identified, 3 if any part differs, 4 if it is not explained."""
+        """The command's exit code.
+
+        It is 0 if the algorithm matches or is identified, 3 if any part differs, and 4 if it is not explained.
+        """
         return EXIT_CODES[DIFFERS if self.differences else self.outcome]
 
     def to_json(self) -> str:
-        """What `minrl audit --json` prints. A file with it can be the `expect` of a later audit."""
+        """Formats the result as JSON.
+
+        Returns:
+            The text that ``minrl audit --json`` prints. A later `audit` accepts a file with it as ``expect``.
+        """
         names = ("outcome", "exit_code", "expected", "differences", "parts", "expected_parts", "unexplained", "clues")
         others = ("equivalent", "notes", "not_seen", "settings", "lacking", "run", "checks")
         content = {"kind": KIND, "format": FORMAT, **{name: getattr(self, name) for name in (*names, *others)}}
@@ -78,39 +92,47 @@ class Audit:
         return json.dumps(content | {"formula": self.formula.plain(), "edges": edges}, indent=1, allow_nan=False)
 
     def __str__(self) -> str:
-        blocks = [[self._headline()], self._table(), [*self.equivalent, *self.clues, *self.notes], self._in_minrl()]
-        blocks.append(["This run could not see:", *(f"- {each}" for each in self.not_seen)])
+        blocks = [
+            [self._format_headline()],
+            self._format_table(),
+            [*self.equivalent, *self.clues, *self.notes],
+            self._describe_minrl_settings(),
+        ]
+        blocks.append(["This run could not see:", *(f"- {blind_spot}" for blind_spot in self.not_seen)])
         return "\n\n".join("\n".join(block) for block in blocks if block)
 
-    def _headline(self) -> str:
+    def _format_headline(self) -> str:
         count = len(self.differences)
         parts = f"{_NUMBERS[count] if count < len(_NUMBERS) else count} part{'' if count == 1 else 's'}"
         differs = f"differs from {self.expected} in {parts}"
         if self.unexplained:
             unknown = " and ".join(map(label_part, self.unexplained))
-            said = f"Your trainer's gradient is not explained: no known form fits its {unknown}."
-            return f"{said} It also {differs}." if count else said
+            text = f"Your trainer's gradient is not explained: no known form fits its {unknown}."
+            return f"{text} It also {differs}." if count else text
         if self.expected is None:
             return f"This formula gives your trainer's gradient in all {self.run['updates']} updates."
         return f"Your trainer {differs}." if count else f"Your trainer matches {self.expected}."
 
-    def _table(self) -> list[str]:
+    def _format_table(self) -> list[str]:
         if self.differences:
-            rows = [(label_part(name), self._shown(name), str(self.expected_parts[name])) for name in self.differences]
+            rows = [
+                (label_part(name), self._describe_part(name), str(self.expected_parts[name]))
+                for name in self.differences
+            ]
             return aligned([("part", "your trainer", str(self.expected)), *rows], "lll")
         names = [name for name, words in self.parts.items() if words not in (None, SOUND.get(name))]
-        known = [(label_part(name), self._shown(name)) for name in names]
+        known = [(label_part(name), self._describe_part(name)) for name in names]
         return aligned([("part", "your trainer"), *known], "ll") if known else []
 
-    def _shown(self, name: str) -> str:
+    def _describe_part(self, name: str) -> str:
         """The words for a part. A clip is marked if its distance from 1 is hardly known."""
-        low, high = (self.edges.get(each, (0.0, math.inf)) for each in ("negative low", "positive high"))
+        low, high = (self.edges.get(bound, (0.0, math.inf)) for bound in ("negative low", "positive high"))
         is_rough = any(0 < a < b < math.inf and b - a > abs(1 - (a + b) / 2) for a, b in (low, high))
         if name == "clip" and is_rough:
             return f"{self.parts[name]} (a guess: see the ranges below)"
         return str(self.parts[name])
 
-    def _in_minrl(self) -> list[str]:
+    def _describe_minrl_settings(self) -> list[str]:
         if not self.settings:
             return []
         settings = f"  {shlex.join(self.settings)}"

@@ -32,7 +32,7 @@ from minrl.trainer.config.preset_files import presets
 
 
 def run_audit(command: Sequence[str], expected: Expected | None, timeout_s: float) -> Audit:
-    """Raises `ConfigError` if the command fails, or cannot be audited."""
+    """Runs the command with the probe, and audits it. Raises `ConfigError` if it fails or cannot be audited."""
     if not command:
         raise ConfigError("give your training command after --, as in: minrl audit -- python train.py")
     if not timeout_s > 0:
@@ -43,7 +43,7 @@ def run_audit(command: Sequence[str], expected: Expected | None, timeout_s: floa
 
 
 def find_expected(name: str) -> Expected:
-    """name: a preset of `algorithm`, or the file of an earlier audit. Raises `ConfigError` for anything else."""
+    """Loads a preset of `algorithm`, or the file of an earlier audit. Raises `ConfigError` for any other name."""
     known = presets("algorithm")
     if name not in known:
         if (file := local_path(name, "--expect")).is_file():
@@ -208,12 +208,13 @@ def _equivalent(expected: Expected, fits: Sequence[Fit]) -> list[str]:
     best = expected.compare_formula(fits[0].formula, fits[0].edges)
     lines: dict[tuple[str, ...], str] = {}
     for fit in fits[1:]:
-        own, parts = expected.compare_formula(fit.formula, fit.edges), fit.formula.parts()
+        differing = expected.compare_formula(fit.formula, fit.edges)
+        parts = fit.formula.parts()
         is_as_simple = fit.formula.has_several_averages <= fits[0].formula.has_several_averages
-        if len(own) == len(best) and own != best and is_as_simple:
-            instead = " and ".join(f'{label_part(name)} "{parts[name]}"' for name in own if name not in best)
-            replaced = " and ".join(label_part(name) for name in best if name not in own)
-            lines.setdefault(tuple(own), f"In place of that {replaced}, {instead} gives the same gradient.")
+        if len(differing) == len(best) and differing != best and is_as_simple:
+            instead = " and ".join(f'{label_part(name)} "{parts[name]}"' for name in differing if name not in best)
+            replaced = " and ".join(label_part(name) for name in best if name not in differing)
+            lines.setdefault(tuple(differing), f"In place of that {replaced}, {instead} gives the same gradient.")
     return list(lines.values())
 
 
@@ -243,12 +244,14 @@ def write_sweep(audit: Audit, expected: Expected, file: Path) -> str | None:
     """Writes a sweep file that trains the expected formula and the audited one, or returns why there is none."""
     if not audit.differences or audit.unexplained:
         return "the audit has no explained difference to test"
-    start, temperature = _start(expected.formula, expected), audit.run["temperature"]
+    start = _start(expected.formula, expected)
+    temperature = audit.run["temperature"]
     variants = {}
     audited = audit._trainable or audit.formula
     for name, formula in (("expected", _with_rewards_of(expected, audited)), ("audited", audited)):
         settings = translate(formula, start, temperature).settings
-        variants[name] = [each for each in settings if not each.startswith("rollout.max_response_length")]  # the toy's
+        # The toy task keeps its own length limit.
+        variants[name] = [setting for setting in settings if not setting.startswith("rollout.max_response_length")]
     if variants["expected"] == variants["audited"]:
         return "minrl has no setting for any of the differences"
     left_out = [part for part in audit.differences if part in audit.lacking]
@@ -260,11 +263,11 @@ def write_sweep(audit: Audit, expected: Expected, file: Path) -> str | None:
 def _with_rewards_of(expected: Expected, audited: Formula) -> Formula:
     """The expected formula with the audited rewards and epsilon, where these do not count as a difference."""
     formula = expected.formula
-    own, theirs = formula.advantage, audited.advantage
-    if own is None or theirs is None:
+    advantage, measured = formula.advantage, audited.advantage
+    if advantage is None or measured is None:
         return formula
-    for changes in ({"right": theirs.right, "wrong": theirs.wrong}, {"epsilon": theirs.epsilon}):
-        changed = replace(own, **changes)  # type: ignore[arg-type]
+    for changes in ({"right": measured.right, "wrong": measured.wrong}, {"epsilon": measured.epsilon}):
+        changed = replace(advantage, **changes)  # type: ignore[arg-type]
         if not expected.compare_formula(replace(formula, advantage=changed), expected.edges):
-            own = changed
-    return replace(formula, advantage=own)
+            advantage = changed
+    return replace(formula, advantage=advantage)

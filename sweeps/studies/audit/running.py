@@ -42,40 +42,40 @@ def record(command: Sequence[str], folder: Path, timeout_s: float) -> dict[int, 
     """
     write_probe(folder)
     model, prompts = str(folder / "model"), str(folder / "prompts.jsonl")
-    words = [word.replace("{model}", model).replace("{prompts}", prompts) for word in command]
+    argv = [word.replace("{model}", model).replace("{prompts}", prompts) for word in command]
     variables = {**os.environ, **VARIABLES}
     variables["PYTHONPATH"] = os.pathsep.join(filter(None, [str(folder), os.environ.get("PYTHONPATH")]))
-    if shutil.which(words[0]) is None:  # `python` is then that of minrl's environment
+    if shutil.which(argv[0]) is None:  # `python` is then that of minrl's environment
         variables["PATH"] = os.pathsep.join([str(Path(sys.executable).parent), variables.get("PATH", "")])
-    if shutil.which(words[0], path=variables.get("PATH")) is None:
-        raise ConfigError(f"command {words[0]!r} not found: write the whole command after --, as in -- python train.py")
+    if shutil.which(argv[0], path=variables.get("PATH")) is None:
+        raise ConfigError(f"command {argv[0]!r} not found: write the whole command after --, as in -- python train.py")
     output = folder / "output.txt"
-    with output.open("wb") as file, guarded(shlex.join(words), folder / "lock", Path.cwd(), variables, file) as running:
+    with output.open("wb") as file, guarded(shlex.join(argv), folder / "lock", Path.cwd(), variables, file) as running:
         try:
-            code = running.wait(timeout_s)
+            exit_code = running.wait(timeout_s)
         finally:
             running.stop(PATIENCE_S)
     events = read_events(folder)
-    if (why := _failure(events, code, timeout_s)) is not None:
-        raise ConfigError(why + _last_lines(output) if code != 0 else why)
+    if (reason := _failure(events, exit_code, timeout_s)) is not None:
+        raise ConfigError(reason + _last_lines(output) if exit_code != 0 else reason)
     return events
 
 
-def _failure(events: Mapping[int, Sequence[Event]], code: int | None, timeout_s: float) -> str | None:
-    """code: None if the command was stopped at the time limit."""
+def _failure(events: Mapping[int, Sequence[Event]], exit_code: int | None, timeout_s: float) -> str | None:
+    """Why the run cannot be audited, or None. `exit_code` is None if the command was stopped at the time limit."""
     if low := of_kind(events, "low precision"):
         return (
             f"the model computes with {low[0]['precision']}, whose rounding would hide the formula. Run it in float32 "
             "for the audit, without mixed precision (in TRL: bf16=False)"
         )
-    has_ended = code == 0 or bool(of_kind(events, "end"))  # a launcher may fail when the probe ends its ranks
+    has_ended = exit_code == 0 or bool(of_kind(events, "end"))  # a launcher may fail when the probe ends its ranks
     updates = len(of_kind(events, "update"))
-    if not has_ended and code is None:
+    if not has_ended and exit_code is None:
         return (
             f"the command was stopped after {timeout_s:g} s and {updates} updates. If it is only slow, raise --timeout"
         )
     if not has_ended:
-        return f"the command failed with exit code {code}"
+        return f"the command failed with exit code {exit_code}"
     if not events:
         return "the command never imports the probe: add `import minrl_probe as probe` (docs/reference/audit.md)"
     if not of_kind(events, "reward"):
@@ -94,5 +94,5 @@ def _last_lines(output: Path) -> str:
     with output.open("rb") as file:
         file.seek(max(0, output.stat().st_size - 8000))
         lines = [line for line in file.read().decode(errors="replace").splitlines() if line.strip()]
-    shown = "".join(f"\n  {escape_all(line)}" for line in lines[-LAST_LINES:])
-    return f". Its last output:{shown[-850:]}" if shown else ""
+    tail = "".join(f"\n  {escape_all(line)}" for line in lines[-LAST_LINES:])
+    return f". Its last output:{tail[-850:]}" if tail else ""

@@ -132,7 +132,7 @@ class Stages:
         return [
             selection
             for selection in self._candidates.selections()
-            if self._candidates.kept(selection)[responses].all()
+            if self._candidates.get_kept_mask(selection)[responses].all()
         ]
 
     # --- stage 1: KL term and entropy bonus ---------------------------------------------------------------------------
@@ -212,18 +212,18 @@ class Stages:
         if is_nonzero.sum() < 3:
             return
         for selection in self._find_selections(is_nonzero):
-            for average, shares in self.find_averages(selection, is_nonzero).items():
+            for aggregation, shares in self.find_averages(selection, is_nonzero).items():
                 coefficient = np.median(sizes[is_nonzero] / shares[is_nonzero])
                 agrees = is_measured & (abs(sizes - coefficient * shares) <= measured.errors + 1e-3 * abs(sizes))
                 if agrees.sum() >= min_agreement * is_measured.sum() and agrees[is_nonzero].mean() >= min_agreement:
                     weighted_shares = shares[agrees] / measured.errors[agrees] ** 2  # for weighted least squares
                     refined = float(weighted_shares @ sizes[agrees] / (weighted_shares @ shares[agrees]))
-                    yield TermFit(refined, selection, average), refined * shares
+                    yield TermFit(refined, selection, aggregation), refined * shares
 
     def find_averages(self, selection: Selection, must_count: UseMask) -> dict[Average, UseFloats]:
         """The aggregations that count all of these uses, each with the share of the loss that it gives a token."""
-        averages = self._candidates.averages(selection, self.mask)
-        return {average: shares for average, shares in averages.items() if shares[must_count].all()}
+        aggregations = self._candidates.get_aggregations(selection, self.mask)
+        return {aggregation: shares for aggregation, shares in aggregations.items() if shares[must_count].all()}
 
     def fit_entropy_bonus(self) -> list[TermFit] | None:
         """The equivalent descriptions of the entropy bonus. Empty if there is none; None if no aggregation fits it."""
@@ -278,26 +278,28 @@ class Stages:
         """Each scale, aggregation and advantage whose product is `weight`, in all uses where that is not 0."""
         is_nonzero: UseMask = weight != 0
         for selection in self._find_selections(is_nonzero):
-            averages = self.find_averages(selection, is_nonzero)
-            if not averages:
+            aggregations = self.find_averages(selection, is_nonzero)
+            if not aggregations:
                 continue
             # A quick test comes first. It compares centred logarithms, which do not depend on the scale.
-            all_shares = np.stack([shares[is_nonzero] for shares in averages.values()])  # [aggregations, nonzero uses]
+            all_shares = np.stack(
+                [shares[is_nonzero] for shares in aggregations.values()]
+            )  # [aggregations, nonzero uses]
             needed_logs = _centre_rows(np.log(abs(weight[is_nonzero]) / all_shares))
-            for advantages in self._candidates.advantages(selection, kl_reward):
+            for advantages in self._candidates.get_advantages(selection, kl_reward):
                 values = advantages.compute_values()[is_nonzero]
                 signs = np.sign(values) * np.sign(weight[is_nonzero])
                 if abs(signs.sum()) < len(signs):  # all signs must agree, or all be flipped
                     continue
                 distances = np.sqrt(np.square(needed_logs - _centre_rows(np.log(abs(values)))).mean(1))
-                for (average, shares), distance in zip(averages.items(), distances, strict=True):
+                for (aggregation, shares), distance in zip(aggregations.items(), distances, strict=True):
                     if distance < MAX_LOG_DISTANCE and (
                         fitted := _fit_scale_and_epsilon(advantages, shares, weight, noise)
                     ):
                         scale, epsilon = fitted
                         predicted = scale * shares * advantages.compute_values(epsilon)
                         yield PolicyTerm(
-                            selection, replace(advantages.advantage, epsilon=epsilon), average, scale, predicted
+                            selection, replace(advantages.advantage, epsilon=epsilon), aggregation, scale, predicted
                         )
 
     def propose_kl_rewards(self, weight: UseFloats) -> list[KlReward]:

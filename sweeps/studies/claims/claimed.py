@@ -37,52 +37,55 @@ class ClaimTrials:
     units: int
 
 
-def print_asked(given: str, sweeps: Sequence[str], runs_dir: Path, console: Console) -> None:
-    """Prints the claims of the file `given` with the trials that each needs, and the cost of unfinished trials.
+def print_asked(claims_file: str, sweeps: Sequence[str], runs_dir: Path, console: Console) -> None:
+    """Prints the claims in `claims_file` with the trials that each needs, and the cost of unfinished trials.
 
     sweeps: names of sweep files; by default those that the claims name.
 
     Raises `ConfigError`, with the claim and the test, if the sweeps do not provide the runs for a test.
     """
-    path = find_claims(given)
+    path = find_claims(claims_file)
     catalogue = load_claims(path)
-    named = sweeps or tuple(dict.fromkeys(sweep for claim in catalogue.claims for sweep in claim.sweeps))
-    if not named:
+    sweep_names = sweeps or tuple(dict.fromkeys(sweep for claim in catalogue.claims for sweep in claim.sweeps))
+    if not sweep_names:
         raise ConfigError(f"{path}: no claim names its sweeps: add `sweeps: [...]`, or name sweep files before --check")
-    plans = {spec.name: (spec, expand(spec, missing=[], runs_dir=runs_dir)) for spec in _specs(named)}
-    found = asked(catalogue, [_planned(*plan) for plan in plans.values()], str(path))
-    rows = [(each.claim.id, each.claim.statement, len(each.trials), each.units) for each in found]
+    plans = {spec.name: (spec, expand(spec, missing=[], runs_dir=runs_dir)) for spec in _specs(sweep_names)}
+    requirements = asked(catalogue, [_planned(*plan) for plan in plans.values()], str(path))
+    rows = [
+        (required.claim.id, required.claim.statement, len(required.trials), required.units) for required in requirements
+    ]
     console.print(TextTable(["claim", "", "trials", "units"], rows, title=catalogue.title, framed=True))
     trials = {trial.identity.trial_id: trial for _, plan in plans.values() for trial in plan}
-    needed = {name: trials[name] for each in found for name in sorted(each.trials)}
+    needed = {name: trials[name] for required in requirements for name in sorted(required.trials)}
     done = finished(list(needed.values()), runs_dir)
-    left = [trial for name, trial in needed.items() if name not in done]
-    told = f"{len(needed)} different trials, {len(done)} done"
-    if left:
-        commands = ", ".join(f"minrl sweep {name}" for name in named)
-        told += f"; the others take about {describe_cost(left, runs_dir)}: {commands}"
-    console.print(told, soft_wrap=True)
+    remaining = [trial for name, trial in needed.items() if name not in done]
+    summary = f"{len(needed)} different trials, {len(done)} done"
+    if remaining:
+        commands = ", ".join(f"minrl sweep {name}" for name in sweep_names)
+        summary += f"; the others take about {describe_cost(remaining, runs_dir)}: {commands}"
+    console.print(summary, soft_wrap=True)
 
 
-def asked(catalogue: Catalogue, sources: Sequence[Runs], place: str) -> list[ClaimTrials]:
+def asked(catalogue: Catalogue, sources: Sequence[Runs], error_prefix: str) -> list[ClaimTrials]:
     """What each claim needs from planned runs, including its secondary tests."""
     catalogue = catalogue.allowing(studied(sources))
     runs = with_untrained(pool(sources), catalogue.roles.values())
-    return [_asked(claim, runs, catalogue, f"{place}: claim {claim.id}") for claim in catalogue.claims]
+    return [_asked(claim, runs, catalogue, f"{error_prefix}: claim {claim.id}") for claim in catalogue.claims]
 
 
-def _asked(claim: Claim, runs: Runs, catalogue: Catalogue, place: str) -> ClaimTrials:
-    trials, units = set[str](), list[int]()
+def _asked(claim: Claim, runs: Runs, catalogue: Catalogue, error_prefix: str) -> ClaimTrials:
+    trials: set[str] = set()
+    units: list[int] = []
     for test in (*claim.tests, *claim.beside):
         try:
             selection = selection_of(runs, catalogue, claim, test)
             if absent := selection.absent:
-                near = nearest(absent[0], runs.variants)
-                raise ConfigError(f"there is no trial of {', '.join(absent)}{at_values(test.at)}{near}")
+                hint = nearest(absent[0], runs.variants)
+                raise ConfigError(f"there is no trial of {', '.join(absent)}{at_values(test.at)}{hint}")
         except ConfigError as error:
-            raise ConfigError(f"{place}, {test.pair}: {error}") from error
+            raise ConfigError(f"{error_prefix}, {test.pair}: {error}") from error
         trials.update(trial for row in selection.pairs.values() for trial in row if not trial.endswith(MARK))
-        units.append(len({at.unit for at in selection.pairs}))
+        units.append(len({pair_key.unit for pair_key in selection.pairs}))
     return ClaimTrials(claim, frozenset(trials), min(units))
 
 
@@ -92,6 +95,7 @@ def _specs(names: Iterable[str]) -> list[SweepSpec]:
 
 def _planned(spec: SweepSpec, trials: Sequence[Trial]) -> Runs:
     planned = [
-        Planned(t.identity.trial_id, t.identity.variant, t.identity.seed, t.identity.axes, t.config) for t in trials
+        Planned(trial.identity.trial_id, trial.identity.variant, trial.identity.seed, trial.identity.axes, trial.config)
+        for trial in trials
     ]
     return planned_runs(spec.name, describe(spec, trials, ""), planned)

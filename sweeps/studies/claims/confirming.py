@@ -23,14 +23,14 @@ from minrl.sweeps.running.preparation import Confirmation, Submission
 from minrl.sweeps.studies.claims.deciding import compared_variants
 
 
-def confirmation(submission: Submission, given: str, file: str | None) -> Submission:
-    """The submission that trains the added seeds of `submission` as a confirmation of the claims `given`.
+def confirmation(submission: Submission, claim_list: str, file: str | None) -> Submission:
+    """Builds the submission that trains the added seeds to confirm the claims in `claim_list`.
 
     Raises `ConfigError` if the sweep lacks a variant of the claims, or if results of these seeds may be known.
     """
     spec = submission.spec
     seeds = submission.added_seeds
-    claims = claim_ids(given, "--confirm")
+    claims = claim_ids(claim_list, "--confirm")
     if len(seeds) < LEAST:
         raise ConfigError(f"--confirm needs at least {LEAST} new seeds: add --add-seeds {_free(submission)}")
     catalogue = load_claims(find_claims(file, [spec.name]))
@@ -46,27 +46,27 @@ def confirmation(submission: Submission, given: str, file: str | None) -> Submis
             f"results of seed {seed_range(used)} may be known, so they cannot confirm these claims: "
             f"use --add-seeds {_free(submission)}"
         )
-    own = replace(
+    confirmation_spec = replace(
         spec,
         name=name,
         seeds=seeds,
         variants={label: settings for label, settings in spec.variants.items() if label in needed},
     )
     confirms = Confirmation(spec.name, declared, f"claims {name}{claims_option(catalogue.file, [name])}")
-    return replace(submission, spec=own, added_seeds=(), confirms=confirms)
+    return replace(submission, spec=confirmation_spec, added_seeds=(), confirms=confirms)
 
 
-def spec_in_archive(given: str, runs_dir: Path) -> SweepSpec:
+def spec_in_archive(archive: str, runs_dir: Path) -> SweepSpec:
     """The sweep of an archive, so that its claims can be confirmed without its file.
 
     Raises `ConfigError` for runs of another trainer, and if the archive has several sweeps.
     """
-    runs = open_source(given, runs_dir, metric_keys=(keys.REWARD_ACCURACY,))
-    wanted = ("scale", "overrides", "variants", "axes", "seeds")
-    if is_imported(runs) or is_custom(runs) or runs.plan is None or not runs.plan.keys() >= set(wanted):
-        raise ConfigError(f"{given} does not record how to train its runs: give the sweep file")
-    content = {key: runs.plan[key] for key in (*wanted, "tuned") if runs.plan.get(key)}
-    return parse_spec({"name": first_sweep(runs.sweep), **content}, given)
+    runs = open_source(archive, runs_dir, metric_keys=(keys.REWARD_ACCURACY,))
+    required_keys = ("scale", "overrides", "variants", "axes", "seeds")
+    if is_imported(runs) or is_custom(runs) or runs.plan is None or not runs.plan.keys() >= set(required_keys):
+        raise ConfigError(f"{archive} does not record how to train its runs: give the sweep file")
+    content = {key: runs.plan[key] for key in (*required_keys, "tuned") if runs.plan.get(key)}
+    return parse_spec({"name": first_sweep(runs.sweep), **content}, archive)
 
 
 def _used(submission: Submission) -> set[int]:

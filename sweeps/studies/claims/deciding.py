@@ -47,12 +47,12 @@ EVERY = 2  # seeds that are added between two tests
 
 
 def submit_until_decided(
-    submission: Submission, claims: Collection[int], most: int | None, file: str | None, console: Console
+    submission: Submission, claims: Collection[int], max_seeds: int | None, file: str | None, console: Console
 ) -> int:
     """Runs the sweep with the seeds of its file, then adds two at a time, until all `claims` are decided.
 
     Before the first test, it evaluates the trials with more responses if this takes less time than the seeds that it
-    saves. It stops at `most` seeds. Returns the exit code.
+    saves. It stops at `max_seeds` seeds. Returns the exit code.
 
     Raises `ConfigError` before anything is run, if the sweep cannot decide these claims, or if it was started without
     these planned tests, because its results may already be known.
@@ -61,43 +61,45 @@ def submit_until_decided(
     catalogue = load_claims(find_claims(file, [spec.name]))
     if submission.added_seeds:
         raise ConfigError("--until-decided adds the seeds itself: leave out --add-seeds")
-    if most is None:
+    if max_seeds is None:
         raise ConfigError("--until-decided needs --max-seeds: the looks are planned before the first")
     _check(claims, catalogue, spec)
-    sizes = looks(len(spec.seeds), most)
-    _check_plan(submission, sizes)
-    there = len(all_seeds(spec, submission.sweep_dir, ()))
-    evaluation, is_open = _chosen(submission)
-    for size in sizes:
-        if size < there:  # already tested and undecided, so the sweep resumes here
+    seed_counts = looks(len(spec.seeds), max_seeds)
+    _check_plan(submission, seed_counts)
+    num_existing = len(all_seeds(spec, submission.sweep_dir, ()))
+    evaluation, can_choose = _chosen(submission)
+    for num_seeds in seed_counts:
+        if num_seeds < num_existing:  # already tested and undecided, so the sweep resumes here
             continue
-        following = islice(count(max(spec.seeds) + 1), size - len(spec.seeds))
-        code = submit(replace(submission, added_seeds=tuple(following), looks=sizes), console)
-        if code:
-            return code
-        if is_open:
+        added_seeds = islice(count(max(spec.seeds) + 1), num_seeds - len(spec.seeds))
+        exit_code = submit(replace(submission, added_seeds=tuple(added_seeds), looks=seed_counts), console)
+        if exit_code:
+            return exit_code
+        if can_choose:
             evaluation = _choose(*_judged(submission, claims, catalogue), console)
-            is_open = False
-        if evaluation is not None and (code := _evaluate(submission, evaluation, console)):
-            return code
-        source, asked = _judged(submission, claims, catalogue)
+            can_choose = False
+        if evaluation is not None and (exit_code := _evaluate(submission, evaluation, console)):
+            return exit_code
+        source, verdicts = _judged(submission, claims, catalogue)
         with warn_on_error("the display of the verdicts"):
-            for verdict in with_outlooks(asked, Advice([source], catalogue)):
-                said = sentence(verdict if size == most else replace(verdict, more_seeds=None))  # this loop adds them
+            for verdict in with_outlooks(verdicts, Advice([source], catalogue)):
+                result = sentence(
+                    verdict if num_seeds == max_seeds else replace(verdict, more_seeds=None)
+                )  # this loop adds them
                 text = with_commands(
-                    f"with {size} seeds, claim {verdict.claim.id}: {said}", submission.runs_dir, submission.uri
+                    f"with {num_seeds} seeds, claim {verdict.claim.id}: {result}", submission.runs_dir, submission.uri
                 )
                 console.print(text, soft_wrap=True)
-        if not any(verdict.status is ClaimStatus.undecided for verdict in asked):
+        if not any(verdict.status is ClaimStatus.undecided for verdict in verdicts):
             break
     return 0
 
 
-def looks(planned: int, most: int) -> tuple[int, ...]:
+def looks(planned: int, max_seeds: int) -> tuple[int, ...]:
     """The numbers of seeds at which claims are tested: ``(5, 7, 9, 10)`` from 5 to 10."""
-    if most <= planned:
-        raise ConfigError(f"--max-seeds {most} leaves nothing to add to the {planned} seeds of the sweep file")
-    return (*range(planned, most, EVERY), most)
+    if max_seeds <= planned:
+        raise ConfigError(f"--max-seeds {max_seeds} leaves nothing to add to the {planned} seeds of the sweep file")
+    return (*range(planned, max_seeds, EVERY), max_seeds)
 
 
 def _chosen(submission: Submission) -> tuple[Size | None, bool]:
@@ -106,20 +108,21 @@ def _chosen(submission: Submission) -> tuple[Size | None, bool]:
     If the first seeds are done, or seeds were added, the claims may have been tested, so it is too late.
     """
     rows = read_ledger(submission.sweep_dir)
-    first = [row for row in rows if row.seed in submission.spec.seeds]
-    done = [TrialRecord(row.path) for row in first if row.standing in FINISHED]
+    initial_rows = [row for row in rows if row.seed in submission.spec.seeds]
+    done = [TrialRecord(row.path) for row in initial_rows if row.standing in FINISHED]
     for record in done:
-        size, own = evaluated_as(record), final_size(record.config())
-        if size is not None and (own is None or size != own.plain()):
+        size = evaluated_as(record)
+        configured = final_size(record.config())
+        if size is not None and (configured is None or size != configured.plain()):
             return Size(size["k"], size["problems"], tuple(size["overrides"])), False
-    return None, not rows or len(done) < len(first) == len(rows)
+    return None, not rows or len(done) < len(initial_rows) == len(rows)
 
 
-def _choose(source: Runs, asked: Sequence[ClaimVerdict], console: Console) -> Size | None:
+def _choose(source: Runs, verdicts: Sequence[ClaimVerdict], console: Console) -> Size | None:
     """The evaluation that saves time compared with more seeds; None if that of the trials is precise enough."""
     responses = None
     with warn_on_error("the estimate of the evaluation's size"):
-        responses = responses_before_test(asked, source)
+        responses = responses_before_test(verdicts, source)
     if not responses:
         return None
     text = f"{responses} responses to each problem take less time than more seeds: evaluating all trials"
@@ -132,7 +135,7 @@ def _evaluate(submission: Submission, size: Size, console: Console) -> int:
     spec = submission.spec
     storage = submission.storage
     address = submission.address if storage is None else None  # with storage, this machine evaluates
-    code = reevaluate(
+    exit_code = reevaluate(
         spec.name,
         size,
         submission.runs_dir,
@@ -142,8 +145,8 @@ def _evaluate(submission: Submission, size: Size, console: Console) -> int:
         allowed_code=spec.allowed_code,
         storage=storage,
     )
-    if code or submission.uri is None:
-        return code
+    if exit_code or submission.uri is None:
+        return exit_code
     return sync([spec.name], submission.runs_dir, submission.uri, console)
 
 
@@ -163,7 +166,7 @@ def _check(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> No
 
 def compared_variants(claims: Collection[int], catalogue: Catalogue, spec: SweepSpec) -> set[str]:
     """The variants that these claims compare. Raises `ConfigError` if the sweep lacks one."""
-    found: set[str] = set()
+    variants: set[str] = set()
     for claim in catalogue.claims:
         if claim.id in claims:
             labels = [catalogue.roles[role] for role in claim.roles]
@@ -172,13 +175,13 @@ def compared_variants(claims: Collection[int], catalogue: Catalogue, spec: Sweep
                     f"claim {claim.id} compares {', '.join(absent)}, which is not in sweep {spec.name}: name another "
                     "claim, or add the variant"
                 )
-            found.update(labels)
-    return found
+            variants.update(labels)
+    return variants
 
 
-def _check_plan(submission: Submission, sizes: tuple[int, ...]) -> None:
+def _check_plan(submission: Submission, seed_counts: tuple[int, ...]) -> None:
     plan = read_plan(submission.sweep_dir)
-    if plan is None or tuple(plan.get("looks", ())) == sizes:
+    if plan is None or tuple(plan.get("looks", ())) == seed_counts:
         return
     planned = plan.get("looks") or "none"
     raise ConfigError(

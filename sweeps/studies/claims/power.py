@@ -48,33 +48,35 @@ def plans_for_new_study(source: Runs, catalogue: Catalogue, offered: Iterable[in
     Empty if `source` has too few seeds, or does not show how much responses vary.
     """
     cost = cost_of(source)
-    known = _on_final_accuracy(source, catalogue) if cost.response else []
-    found = [[plan_with(responses, each, source, cost) for each in known] for responses in offered]
+    verdicts = _on_final_accuracy(source, catalogue) if cost.response else []
+    options = [[plan_with(responses, verdict, source, cost) for verdict in verdicts] for responses in offered]
     # With fewer responses, a claim may need too many seeds for any plan.
-    plans = [[plan for plan in each if plan is not None] for each in found]
-    return min(plans, key=lambda each: (-len(each), sum(plan.seconds for plan in each)), default=[])
+    plans = [[plan for plan in option if plan is not None] for option in options]
+    return min(plans, key=lambda option: (-len(option), sum(plan.seconds for plan in option)), default=[])
 
 
 def _on_final_accuracy(source: Runs, catalogue: Catalogue) -> list[ClaimVerdict]:
     """The verdicts on claims on final accuracy, if it is known how much their responses vary."""
     widths = Widths([source])
     ids = [claim.id for claim in catalogue.claims if any(test.endpoint in ENDS for test in claim.tests)]
-    verdicts = [with_widths(each, widths) for each in judge([source], catalogue, only=ids)]
+    verdicts = [with_widths(verdict, widths) for verdict in judge([source], catalogue, only=ids)]
     return [
-        each for each in verdicts if each.status is not ClaimStatus.not_tested and any(f.width for f in each.findings)
+        verdict
+        for verdict in verdicts
+        if verdict.status is not ClaimStatus.not_tested and any(finding.width for finding in verdict.findings)
     ]
 
 
 def _told(plans: Sequence[SeedPlan]) -> str:
     seeds = sorted(plan.units for plan in plans)
     seconds = sorted(plan.seconds for plan in plans)
-    several = " (depending on the claim)" if seeds[0] < seeds[-1] else ""
+    qualifier = " (depending on the claim)" if seeds[0] < seeds[-1] else ""
     return (
         f"{POWER:.0%} power for the smallest relevant difference in final accuracy needs "
-        f"{_range(str(seeds[0]), str(seeds[-1]))} seeds{several} with evaluation.final_k={plans[0].responses}: "
+        f"{_range(str(seeds[0]), str(seeds[-1]))} seeds{qualifier} with evaluation.final_k={plans[0].responses}: "
         f"about {_range(duration(seconds[0]), duration(seconds[-1]))} at the speed of earlier runs"
     )
 
 
-def _range(least: str, most: str) -> str:
-    return least if least == most else f"{least} to {most}"
+def _range(low: str, high: str) -> str:
+    return low if low == high else f"{low} to {high}"

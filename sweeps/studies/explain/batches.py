@@ -47,29 +47,30 @@ def kind_names(config: TrialConfig) -> tuple[str, ...]:
 
 
 def kinds_of(groups: Sequence[Group], config: TrialConfig) -> list[int]:
-    """The place of each response's kind in `kind_names`."""
+    """Returns each response's kind, as an index into `get_response_kind_names`."""
     is_graded = kind_names(config) == GRADED_KINDS
     values = [
         (is_graded and group.scores) or [verdict is Verdict.correct for verdict in group.verdicts] for group in groups
     ]
     middle = (min(map(min, values)) + max(map(max, values))) / 2 if is_graded else 0.5
     kinds = []
-    for own in values:
-        if min(own) == max(own):  # a zero-variance group is of the first or the last kind
-            kinds += [3 if value > middle else 0 for value in own]
+    for group_values in values:
+        if min(group_values) == max(group_values):  # a zero-variance group is of the first or the last kind
+            kinds += [3 if value > middle else 0 for value in group_values]
         else:
-            kinds += [2 if value > fmean(own) else 1 for value in own]
+            kinds += [2 if value > fmean(group_values) else 1 for value in group_values]
     return kinds
 
 
 def score_function(groups: Sequence[Group], values: Sequence[float]) -> Loss:
     """Slopes that give the gradient of the mean of `values`, with the others of each group as the baseline."""
-    slopes, mean = dict[int, Tensor](), fmean(values)
+    slopes: dict[int, Tensor] = {}
+    mean = fmean(values)
     for group in groups:
-        own = values[len(slopes) : len(slopes) + len(group.rollouts)]
-        for rollout, value in zip(group.rollouts, own, strict=True):
-            others = (sum(own) - value) / (len(own) - 1) if len(own) > 1 else mean
-            slope = torch.tensor([[(value - others) / len(values)], [0.0]])
+        group_values = values[len(slopes) : len(slopes) + len(group.rollouts)]
+        for rollout, value in zip(group.rollouts, group_values, strict=True):
+            baseline = (sum(group_values) - value) / (len(group_values) - 1) if len(group_values) > 1 else mean
+            slope = torch.tensor([[(value - baseline) / len(values)], [0.0]])
             slopes[len(slopes)] = slope.expand(2, len(rollout.response_ids))
     return slopes
 
@@ -79,33 +80,39 @@ def probes_of(groups: Sequence[Group], entropies: Sequence[Tensor]) -> tuple[dic
 
     An update changes the entropy in two ways: at the same prefixes, and by making other responses likely.
     """
-    lengths = [float(len(each)) for each in entropies]
-    length, entropy = fmean(lengths), torch.cat(list(entropies)).mean().item()
-    above = [(each.sum().item() - entropy * len(each)) / length for each in entropies]
+    lengths = [float(len(per_token)) for per_token in entropies]
+    length = fmean(lengths)
+    entropy = torch.cat(list(entropies)).mean().item()
+    excess_entropy = [(per_token.sum().item() - entropy * len(per_token)) / length for per_token in entropies]
     direct = torch.tensor([[0.0], [1 / sum(lengths)]])
-    of_entropy = {place: slopes + direct for place, slopes in score_function(groups, above).items()}
-    return {LENGTH: score_function(groups, lengths), ENTROPY: of_entropy}, {LENGTH: length, ENTROPY: entropy}
+    entropy_slopes = {index: slopes + direct for index, slopes in score_function(groups, excess_entropy).items()}
+    return {LENGTH: score_function(groups, lengths), ENTROPY: entropy_slopes}, {LENGTH: length, ENTROPY: entropy}
 
 
 def measure(
     batch: Batch, losses: Mapping[str, Sequence[Loss]], variants: Mapping[str, Variant], sketch: Sketch
 ) -> BatchGradients:
-    """losses: of each variant, the loss of each update."""
+    """Computes the sketched gradients of all variants and probes. `losses` has each variant's loss for each update."""
     groups, config = batch.groups, batch.parts.config
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     kinds = kinds_of(groups, config)
     probes, levels = probes_of(groups, batch.score(rollouts).entropies)
-    rows = [*probes.values(), *(loss for own in losses.values() for loss in own)]
-    found = torch.zeros(len(rows), len(KINDS), sketch.width)
-    for (kind, _), places in _blocks(groups, kinds, config.trainer.updates_per_step).items():
-        used = [number for number, row in enumerate(rows) if not row.keys().isdisjoint(places)]
-        zeros = {place: torch.zeros(2, len(rollouts[place].response_ids)) for place in places}
-        slopes = torch.stack([torch.cat([rows[row].get(it, zeros[it]) for it in places], dim=1) for row in used])
-        found[used, kind] += sketch.gradients([rollouts[place] for place in places], slopes)
-    of_probes, *of_variants = found.split([len(probes), *map(len, losses.values())])
+    rows = [*probes.values(), *(loss for variant_losses in losses.values() for loss in variant_losses)]
+    gradients = torch.zeros(len(rows), len(KINDS), sketch.width)
+    for (kind, _), indices in _blocks(groups, kinds, config.trainer.updates_per_step).items():
+        used_rows = [number for number, row in enumerate(rows) if not row.keys().isdisjoint(indices)]
+        zeros = {index: torch.zeros(2, len(rollouts[index].response_ids)) for index in indices}
+        slopes = torch.stack(
+            [torch.cat([rows[row].get(index, zeros[index]) for index in indices], dim=1) for row in used_rows]
+        )
+        gradients[used_rows, kind] += sketch.gradients([rollouts[index] for index in indices], slopes)
+    probe_gradients, *variant_gradients = gradients.split([len(probes), *map(len, losses.values())])
     return BatchGradients(
-        {name: _clipped(own, variants[name], sketch) for name, own in zip(losses, of_variants, strict=True)},
-        dict(zip(probes, of_probes[..., : sketch.size].sum(1), strict=True)),
+        {
+            name: _clipped(by_update, variants[name], sketch)
+            for name, by_update in zip(losses, variant_gradients, strict=True)
+        },
+        dict(zip(probes, probe_gradients[..., : sketch.size].sum(1), strict=True)),
         levels,
         [kinds.count(kind) for kind in range(len(KINDS))],
     )
@@ -113,15 +120,15 @@ def measure(
 
 def _blocks(groups: Sequence[Group], kinds: Sequence[int], updates: int) -> dict[tuple[int, int], list[int]]:
     """The responses of one kind in one usual mini-batch. The slopes of all variants have a small basis on them."""
-    minis = [number * updates // len(groups) for number, group in enumerate(groups) for _ in group.rollouts]
+    mini_batch_ids = [number * updates // len(groups) for number, group in enumerate(groups) for _ in group.rollouts]
     blocks = defaultdict(list)
-    for place, key in enumerate(zip(kinds, minis, strict=True)):
-        blocks[key].append(place)
+    for index, key in enumerate(zip(kinds, mini_batch_ids, strict=True)):
+        blocks[key].append(index)
     return blocks
 
 
 def _clipped(by_update: Tensor, variant: Variant, sketch: Sketch) -> Gradients:
-    """by_update: [updates, kinds, width]. It clips as `torch.nn.utils.clip_grad_norm_` does."""
+    """Clips each update in `by_update` [updates, kinds, width] like `torch.nn.utils.clip_grad_norm_`, and sums them."""
     factors = (variant.config.optim.grad_clip / (sketch.norms(by_update.sum(1)) + 1e-6)).clamp(max=1)
     clipped = by_update[..., : sketch.size] * factors[:, None, None]
     scaled = clipped * clipped.new_tensor(variant.lr_scales)[:, None, None]

@@ -38,13 +38,13 @@ class Estimate:
 
 
 def jackknife(statistic: Callable[..., float], *matrices: Array) -> Estimate:
-    """matrices: [batches, batches] each."""
+    """Estimates a statistic of `matrices`, each [batches, batches], with a leave-one-batch-out interval."""
     count = len(matrices[0])
     with np.errstate(invalid="ignore", divide="ignore"):
-        others = [np.delete(np.arange(count), left) for left in range(count)]
-        without = np.array([statistic(*(each[np.ix_(rows, rows)] for each in matrices)) for rows in others])
-        error = np.sqrt((count - 1) * without.var())
-        return Estimate(float(statistic(*matrices)), float(stats.t.ppf(1 - LEVEL / 2, count - 1) * error))
+        subsets = [np.delete(np.arange(count), omitted) for omitted in range(count)]
+        replicates = np.array([statistic(*(matrix[np.ix_(rows, rows)] for matrix in matrices)) for rows in subsets])
+        standard_error = np.sqrt((count - 1) * replicates.var())
+        return Estimate(float(statistic(*matrices)), float(stats.t.ppf(1 - LEVEL / 2, count - 1) * standard_error))
 
 
 def across(products: Array) -> float:
@@ -57,18 +57,18 @@ def within(products: Array) -> np.float64:
     return np.float64(products.trace() / len(products))
 
 
-def _products(one: Tensor, other: Tensor) -> Array:
-    return np.asarray((one.double() @ other.double().T).numpy())
+def _products(first: Tensor, second: Tensor) -> Array:
+    return np.asarray((first.double() @ second.double().T).numpy())
 
 
 class Updates:
     """The steps that one variant would take on each batch, if Adam had seen gradients like these for a long time."""
 
     def __init__(self, batches: Sequence[BatchGradients], name: str, lr: float) -> None:
-        self._own = [batch.variants[name] for batch in batches]
-        updates = max(1, sum(each.updates for each in self._own))
-        self.squares = sum((each.squares for each in self._own), torch.tensor(0.0)) / updates
-        self.lr_scale = float(np.mean([each.lr_scale for each in self._own]))
+        self._batch_gradients = [batch.variants[name] for batch in batches]
+        updates = max(1, sum(batch.updates for batch in self._batch_gradients))
+        self.squares = sum((batch.squares for batch in self._batch_gradients), torch.tensor(0.0)) / updates
+        self.lr_scale = float(np.mean([batch.lr_scale for batch in self._batch_gradients]))
         is_rounding = bool(self.squares.mean().sqrt() < EPSILON)  # as that of a KL term at the reference
         self._factors = -lr / (self.squares.sqrt() + EPSILON)
         if is_rounding:
@@ -76,43 +76,45 @@ class Updates:
 
     @property
     def gradients(self) -> Tensor:
-        """[batches, weights]"""
-        return torch.stack([each.by_kind.sum(0) for each in self._own])
+        """The gradient of each batch, summed over the kinds of response: [batches, weights]."""
+        return torch.stack([batch.by_kind.sum(0) for batch in self._batch_gradients])
 
     @cached_property
     def whole(self) -> Tensor:
+        """The update on each batch, from all kinds of response: [batches, weights]."""
         return self.gradients * self._factors
 
     def of_kind(self, kind: int) -> Tensor:
-        return torch.stack([each.by_kind[kind] for each in self._own]) * self._factors
+        return torch.stack([batch.by_kind[kind] for batch in self._batch_gradients]) * self._factors
 
 
 def probes_of(batches: Sequence[BatchGradients], scale: float) -> dict[str, Tensor]:
     """For each quantity [batches, weights]: the product with an update is its change as a share of its level."""
     levels = {name: float(np.mean([batch.levels[name] for batch in batches])) for name in batches[0].levels}
     return {
-        name: torch.stack([it.probes[name] for it in batches]) * scale / (levels[name] or np.nan) for name in levels
+        name: torch.stack([batch.probes[name] for batch in batches]) * scale / (levels[name] or np.nan)
+        for name in levels
     }
 
 
 def described(
-    own: Updates, baseline: Updates, probes: Mapping[str, Tensor], kinds: Sequence[str]
+    variant: Updates, baseline: Updates, probes: Mapping[str, Tensor], kinds: Sequence[str]
 ) -> Iterator[tuple[str, str, Estimate]]:
     """Kind, quantity and estimate: for the whole update, and for the part of each kind of response."""
-    mine = _products(own.whole, own.whole)
-    theirs = _products(baseline.whole, baseline.whole)
-    yield ALL, COSINE, jackknife(_cosine, _products(own.whole, baseline.whole), mine, theirs)
-    yield ALL, SIZE, jackknife(lambda a, b: np.sqrt(within(a) / within(b)), mine, theirs)
-    yield ALL, SIGNAL, jackknife(lambda a: across(a) / within(a), mine)
+    variant_gram = _products(variant.whole, variant.whole)
+    baseline_gram = _products(baseline.whole, baseline.whole)
+    yield ALL, COSINE, jackknife(_cosine, _products(variant.whole, baseline.whole), variant_gram, baseline_gram)
+    yield ALL, SIZE, jackknife(lambda a, b: np.sqrt(within(a) / within(b)), variant_gram, baseline_gram)
+    yield ALL, SIGNAL, jackknife(lambda a: across(a) / within(a), variant_gram)
     for name, probe in probes.items():
-        yield ALL, name, push(probe, own.whole)
-        yield ALL, name + GAP, push(probe, own.whole - baseline.whole)
-    for place, kind in enumerate(kinds):
-        part = own.of_kind(place)
-        yield kind, SHARE, jackknife(lambda a, b: within(a) / within(b), _products(part, own.whole), mine)
+        yield ALL, name, push(probe, variant.whole)
+        yield ALL, name + GAP, push(probe, variant.whole - baseline.whole)
+    for index, kind in enumerate(kinds):
+        part = variant.of_kind(index)
+        yield kind, SHARE, jackknife(lambda a, b: within(a) / within(b), _products(part, variant.whole), variant_gram)
         for name, probe in probes.items():
             yield kind, name, push(probe, part)
-            yield kind, name + GAP, push(probe, part - baseline.of_kind(place))
+            yield kind, name + GAP, push(probe, part - baseline.of_kind(index))
 
 
 def push(probe: Tensor, updates: Tensor) -> Estimate:
@@ -120,22 +122,22 @@ def push(probe: Tensor, updates: Tensor) -> Estimate:
     return jackknife(across, _products(probe, updates))
 
 
-def _cosine(both: Array, one: Array, other: Array) -> float:
-    return float(within(both) / np.sqrt(within(one) * within(other)))
+def _cosine(cross: Array, first: Array, second: Array) -> float:
+    return float(within(cross) / np.sqrt(within(first) * within(second)))
 
 
-def p_of_difference(own: Updates, baseline: Updates) -> float:
+def p_of_difference(variant: Updates, baseline: Updates) -> float:
     """Tests whether the two variants point in the same direction on average.
 
     If they do, they can change places in each batch, which flips the sign of their difference. Both get one scale for
     this, because their own scales differ by chance in the same way in all batches.
     """
-    squares = sum(each.squares / each.squares.mean().clamp(min=1e-30) for each in (own, baseline))
+    squares = sum(updates.squares / updates.squares.mean().clamp(min=1e-30) for updates in (variant, baseline))
     scale = 1 / (torch.as_tensor(squares).sqrt() + EPSILON)
-    one, other = (torch.nn.functional.normalize(each.gradients * scale, dim=1) for each in (own, baseline))
-    products = _products(one - other, one - other)
+    first, second = (torch.nn.functional.normalize(updates.gradients * scale, dim=1) for updates in (variant, baseline))
+    products = _products(first - second, first - second)
     if 2 ** (len(products) - 1) <= MOST_FLIPS:
-        signs = np.array([(1, *each) for each in product((1, -1), repeat=len(products) - 1)])
+        signs = np.array([(1, *flips) for flips in product((1, -1), repeat=len(products) - 1)])
     else:
         signs = np.random.default_rng(0).choice((1, -1), (MOST_FLIPS, len(products)))
         signs[0] = 1
@@ -144,19 +146,24 @@ def p_of_difference(own: Updates, baseline: Updates) -> float:
 
 
 def likeness(
-    whole: Mapping[str, Estimate], pushes: Sequence[str], p: float, has_unseen: bool, is_scaled: bool = False
+    estimates: Mapping[str, Estimate], probe_names: Sequence[str], p: float, has_unseen: bool, is_scaled: bool = False
 ) -> Likeness:
-    """whole: the estimates of the whole update, by quantity. is_scaled: a step function has changed its size."""
-    if np.isnan(whole[COSINE].value):
+    """Decides whether a variant's update is like the baseline's.
+
+    Args:
+        estimates: Those of the whole update, by quantity.
+        is_scaled: Whether a step function has changed the update's size.
+    """
+    if np.isnan(estimates[COSINE].value):
         return Likeness.no_update
 
-    def is_pushed_otherwise(name: str) -> bool:
-        gap, own = whole[name + GAP], whole[name]
-        return abs(gap.value) - gap.half_width > ALIKE_PUSH * (abs(own.value) + own.half_width)
+    def has_different_effect(name: str) -> bool:
+        gap, effect = estimates[name + GAP], estimates[name]
+        return abs(gap.value) - gap.half_width > ALIKE_PUSH * (abs(effect.value) + effect.half_width)
 
-    cosine, size = whole[COSINE], whole[SIZE]
+    cosine, size = estimates[COSINE], estimates[SIZE]
     is_near = cosine.value - cosine.half_width >= ALIKE_COSINE and abs(size.value - 1) <= ALIKE_SIZE
-    if is_near and not any(map(is_pushed_otherwise, pushes)):
+    if is_near and not any(map(has_different_effect, probe_names)):
         return Likeness.not_shown if has_unseen else Likeness.alike
     if is_scaled and abs(size.value - 1) - size.half_width > ALIKE_SIZE:
         return Likeness.different

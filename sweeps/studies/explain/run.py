@@ -78,15 +78,17 @@ class Laboratory:
         assert isinstance(self.parts.engine, TorchEngine)
         self.sketch = Sketch(self.parts.engine.policy, self._passes, self.weights, derive(config.seed, "sketch"))
         self._variants: dict[str, Variant] = {}
-        for name, own in self.source.variants.items():
-            if reason := why_not(own):
+        for name, variant in self.source.variants.items():
+            if reason := why_not(variant):
                 self.left_out[name] = reason
                 continue
-            others = {other: other_model(other, path) for other, path in own.model.others.items()}
-            self._variants[name] = Variant(own, FrozenModels(replace(config, model=own.model), base, others, device))
+            others = {other: other_model(other, path) for other, path in variant.model.others.items()}
+            self._variants[name] = Variant(
+                variant, FrozenModels(replace(config, model=variant.model), base, others, device)
+            )
 
     def batch(self, number: int) -> Batch:
-        """Each has its own problems and seed. All count as the checkpoint's step, for methods with a schedule."""
+        """Makes a batch with its own problems and seed. It has the checkpoint's step, for methods with a schedule."""
         config = replace(self.parts.config, seed=derive(self.parts.config.seed, "explain", number))
         order = ProblemOrder(self.parts.order.problems, config.rollout.prompts_per_step, config.seed)
         return Batch(replace(self.parts, config=config, order=order), self.source.step or 1)
@@ -116,14 +118,14 @@ class Laboratory:
 
 
 def batches_for(config: TrialConfig, responses: int | None) -> int:
-    """By default a quarter of the trial's steps, from 8 to 16, and fewer of large batches.
+    """Chooses the number of batches: by default a quarter of the trial's steps, from 8 to 16, and fewer if large.
 
     Raises `ConfigError` for too few or too many.
     """
     size = config.rollout.prompts_per_step * config.rollout.n
     if responses is None:
-        usual = min(16, max(8, config.trainer.steps // 4))
-        return max(LEAST_BATCHES, min(usual, USUAL_RESPONSES // size))
+        default = min(16, max(8, config.trainer.steps // 4))
+        return max(LEAST_BATCHES, min(default, USUAL_RESPONSES // size))
     if not LEAST_BATCHES <= responses // size <= MOST_BATCHES:
         raise ConfigError(
             f"--responses {responses} must be from {LEAST_BATCHES * size} to {MOST_BATCHES * size}: intervals need "
@@ -143,25 +145,28 @@ def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done
     baseline = baseline_of(spec, request.against)
     source = find_source(spec, baseline, request.model, request.seed, request.runs_dir)
     for name, config in source.variants.items():
-        if other := find_other_rules(config, source.config):
+        if differing_rules := find_other_rules(config, source.config):
             log.warning(
-                "warning: %s gets the episodes of %s, which has another %s", name, source.name, ", ".join(other)
+                "warning: %s gets the episodes of %s, which has another %s",
+                name,
+                source.name,
+                ", ".join(differing_rules),
             )
-    count = batches_for(source.config, request.responses)
-    seconds = sampling_seconds(source, count)
+    num_batches = batches_for(source.config, request.responses)
+    seconds = sampling_seconds(source, num_batches)
     if seconds is not None and seconds > LONG_S:
-        log.warning("sampling %d batches takes an estimated %s on one GPU", count, duration(seconds))
+        log.warning("sampling %d batches takes an estimated %s on one GPU", num_batches, duration(seconds))
     batches = list[BatchGradients]()
-    lab = Laboratory(source, request.runs_dir, weights_for(count, len(source.variants)))
+    lab = Laboratory(source, request.runs_dir, weights_for(num_batches, len(source.variants)))
     try:
-        while len(batches) < count and baseline not in lab.left_out:
-            on_batch(len(batches), count)
+        while len(batches) < num_batches and baseline not in lab.left_out:
+            on_batch(len(batches), num_batches)
             batches.append(lab.measure(lab.batch(len(batches))))
     finally:
         lab.close()
     if baseline in lab.left_out:
         raise ConfigError(f"{baseline} cannot be the baseline, because {lab.left_out[baseline]}: use --against")
-    on_batch(count, count)
+    on_batch(num_batches, num_batches)
     lab.warn()
     return _saved(
         explanation_of(spec.name, baseline, lab, batches), request.out or request.runs_dir / spec.name / FOLDER
@@ -174,23 +179,25 @@ def explanation_of(sweep: str, baseline: str, lab: Laboratory, batches: Sequence
     probes = estimates.probes_of(batches, lab.sketch.scale)
     optim = source.variants[baseline].optim
     lr = optim.lr * optim.lr_scale
-    theirs = estimates.Updates(batches, baseline, lr)
+    baseline_updates = estimates.Updates(batches, baseline, lr)
     rows = []
     verdicts = {}
     for name in dict.fromkeys([baseline, *source.variants]):
         if name in lab.left_out:
             continue
-        own = estimates.Updates(batches, name, lr)
-        hidden = _unseen(source, name, baseline)
-        described = list(estimates.described(own, theirs, probes, kinds))
-        rows += [(name, kind, quantity, estimate.value, estimate.half_width) for kind, quantity, estimate in described]
-        whole = {quantity: estimate for kind, quantity, estimate in described if kind == ALL}
-        p = estimates.p_of_difference(own, theirs)
+        updates = estimates.Updates(batches, name, lr)
+        unobservable = _unseen(source, name, baseline)
+        results = list(estimates.described(updates, baseline_updates, probes, kinds))
+        rows += [(name, kind, quantity, estimate.value, estimate.half_width) for kind, quantity, estimate in results]
+        overall = {quantity: estimate for kind, quantity, estimate in results if kind == ALL}
+        p = estimates.p_of_difference(updates, baseline_updates)
         likeness = Likeness.baseline
         if name != baseline:
-            likeness = estimates.likeness(whole, list(probes), p, bool(hidden), own.lr_scale != theirs.lr_scale)
-        verdicts[name] = {"likeness": str(likeness), "p": p, "not_shown": hidden}
-    counts = [sum(of_kind) for of_kind in zip(*(batch.counts for batch in batches), strict=True)]
+            likeness = estimates.likeness(
+                overall, list(probes), p, bool(unobservable), updates.lr_scale != baseline_updates.lr_scale
+            )
+        verdicts[name] = {"likeness": str(likeness), "p": p, "not_shown": unobservable}
+    counts = [sum(kind_counts) for kind_counts in zip(*(batch.counts for batch in batches), strict=True)]
     return Explanation(
         sweep=sweep,
         baseline=baseline,
@@ -209,6 +216,6 @@ def _unseen(source: Source, name: str, baseline: str) -> list[str]:
     return unseen(source.variants[name], source.variants[baseline], source.is_own_reference)
 
 
-def _saved(found: Explanation, folder: Path) -> Explanation:
-    drawn = write_drawings([updates_drawing(found)], folder, pictures=("png",) if browser() else ())
-    return replace(found, files=(found.save(folder), *drawn))
+def _saved(explanation: Explanation, folder: Path) -> Explanation:
+    figure_files = write_drawings([updates_drawing(explanation)], folder, pictures=("png",) if browser() else ())
+    return replace(explanation, files=(explanation.save(folder), *figure_files))

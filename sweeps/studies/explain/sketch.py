@@ -19,7 +19,7 @@ _ROUNDING = 1e-6  # of a unit vector of float32 slopes
 
 
 class Sketch:
-    """A linear map from a gradient to a vector: `size` of its entries, and then `FOLD` sums that keep its norm.
+    """A linear map from a gradient to a vector: `size` of its entries, followed by sums that keep its norm.
 
     A few rows of the embeddings can have most of a gradient's norm, so a sample would not show it. For the sums, the
     gradient is cut into pieces, which are added with random signs. scale: the weights that one entry stands for.
@@ -35,24 +35,24 @@ class Sketch:
         starts = np.cumsum([0, *counts])
         self.size = min(size, total)
         self.scale = total / min(size, total)
-        chosen = np.sort(rng.choice(total, self.size, replace=False))
+        sampled_indices = np.sort(rng.choice(total, self.size, replace=False))
         device = self._weights[0].device
-        self._ends = np.searchsorted(chosen, starts).tolist()
+        self._offsets = np.searchsorted(sampled_indices, starts).tolist()
         self._entries = [
-            torch.from_numpy(chosen[first:last] - start).to(device)
-            for first, last, start in zip(self._ends, self._ends[1:], starts, strict=False)
+            torch.from_numpy(sampled_indices[first:last] - start).to(device)
+            for first, last, start in zip(self._offsets, self._offsets[1:], starts, strict=False)
         ]
         self._signs = [
             torch.from_numpy(rng.choice(np.array([-1, 1], np.float32), count // FOLD + 1)).to(device)
             for count in counts
         ]
         self.width = self.size + FOLD if self.scale > 1 else self.size
-        self._into = torch.zeros(0, device=device)
+        self._target = torch.zeros(0, device=device)
 
     def norms(self, vectors: Tensor) -> Tensor:
         """The norm of the whole gradient behind each vector [..., width]."""
-        found: Tensor = vectors[..., self.size if self.scale > 1 else 0 :].norm(dim=-1)
-        return found
+        norms: Tensor = vectors[..., self.size if self.scale > 1 else 0 :].norm(dim=-1)
+        return norms
 
     def gradients(self, rollouts: Sequence[Rollout], slopes: Tensor) -> Tensor:
         """The vectors [rows, width] for rows of slopes [rows, 2, tokens of all rollouts] (`Passes.slopes`).
@@ -62,38 +62,39 @@ class Sketch:
         factors, basis = _factorised(slopes.flatten(1))
         lengths = [len(rollout.response_ids) for rollout in rollouts]
         weights = [row.view(2, -1).split(lengths, dim=1) for row in basis]
-        vectors = torch.zeros(len(basis), self.width, device=self._into.device)
+        vectors = torch.zeros(len(basis), self.width, device=self._target.device)
         hooks = [
-            weight.register_post_accumulate_grad_hook(partial(self._add, place))
-            for place, weight in enumerate(self._weights)
+            weight.register_post_accumulate_grad_hook(partial(self._accumulate_gradient, index))
+            for index, weight in enumerate(self._weights)
         ]
         try:
             if weights:
                 for number, total in self._passes.weighted_sums(self._policy, rollouts, weights):
-                    self._into = vectors[number]
+                    self._target = vectors[number]
                     total.backward(retain_graph=True)
         finally:
             for hook in hooks:
                 hook.remove()
         return factors @ vectors.cpu()
 
-    def _add(self, place: int, weight: Tensor) -> None:
+    def _accumulate_gradient(self, index: int, weight: Tensor) -> None:
         """Takes one tensor's gradient and frees it, so that no whole gradient ever exists."""
         assert weight.grad is not None
-        flat, weight.grad = weight.grad.flatten().float(), None
-        self._into[self._ends[place] : self._ends[place + 1]] += flat[self._entries[place]]
+        flat = weight.grad.flatten().float()
+        weight.grad = None
+        self._target[self._offsets[index] : self._offsets[index + 1]] += flat[self._entries[index]]
         if self.scale > 1:
-            signs = self._signs[place]
-            sums = self._into[self.size :]
-            whole = len(flat) // FOLD * FOLD
-            sums += signs[:-1] @ flat[:whole].view(-1, FOLD)
-            sums[: len(flat) - whole] += signs[-1] * flat[whole:]
+            signs = self._signs[index]
+            sums = self._target[self.size :]
+            tail_start = len(flat) // FOLD * FOLD
+            sums += signs[:-1] @ flat[:tail_start].view(-1, FOLD)
+            sums[: len(flat) - tail_start] += signs[-1] * flat[tail_start:]
 
 
 def _factorised(rows: Tensor) -> tuple[Tensor, Tensor]:
     """Factors and a basis whose product is `rows`, up to the rounding of each row."""
     exact = rows.double()
     units = exact / exact.norm(dim=1, keepdim=True).clamp(min=torch.finfo(torch.float64).tiny)
-    _, sizes, directions = torch.linalg.svd(units, full_matrices=False)
-    basis = directions[sizes > _ROUNDING]
+    _, singular_values, directions = torch.linalg.svd(units, full_matrices=False)
+    basis = directions[singular_values > _ROUNDING]
     return (exact @ basis.T).float(), basis.float()

@@ -55,7 +55,7 @@ class Source:
 
 
 def spec_of(sweep: str, runs_dir: Path, allow_code: Sequence[str]) -> SweepSpec:
-    """sweep: a file, a built-in sweep, or a sweep in the runs folder whose file is in the current folder."""
+    """Loads a sweep file, a built-in sweep, or a sweep of the runs folder whose file is in the current folder."""
     reject_archive(sweep)
     if not Path(sweep).is_file() and (plan := read_plan(runs_dir / sweep)) is not None:
         file = str(plan.get("file", sweep))
@@ -78,12 +78,15 @@ def baseline_of(spec: SweepSpec, against: str | None) -> str:
 
 
 def find_source(spec: SweepSpec, baseline: str, model: str | None, seed: int | None, runs_dir: Path) -> Source:
-    """model: a trial's folder, or any model; by default the baseline's trial that is furthest. Raises `ConfigError`."""
+    """Finds the checkpoint at which the variants are compared. Raises `ConfigError` if there is none.
+
+    `model` is a trial's folder, or any model. The default is the baseline's trial with the most steps.
+    """
     trial = _furthest(spec, baseline, seed, runs_dir) if model is None else TrialRecord(Path(model).expanduser())
     if model is not None and (not trial.exists or trial.config().program.command is not None):
-        place = find_subject(model, runs_dir).place
+        path = find_subject(model, runs_dir).place
         variants = _variants(spec, spec.seeds[0] if seed is None else seed, {}, runs_dir)
-        return Source(model, variants[baseline], variants, Path(place))
+        return Source(model, variants[baseline], variants, Path(path))
     identity, config = trial.identity(), trial.config()
     check_code(config.task, spec.allowed_code, spec.folder)
     variants = _variants(spec, identity.seed, identity.axes, runs_dir)
@@ -108,35 +111,39 @@ def _furthest(spec: SweepSpec, baseline: str, seed: int | None, runs_dir: Path) 
         is_usable = row.step and (status := trial.status()) is not None and status.state is not State.diverged
         if is_usable and (trial.checkpoint_step() is not None or (row.path / "policy").is_dir()):
             return trial
-    which = baseline if seed is None else f"{baseline} with seed {seed}"
+    label = baseline if seed is None else f"{baseline} with seed {seed}"
     raise ConfigError(
-        f"no trial of {which} in {runs_dir / spec.name} has a checkpoint: start the sweep, choose another variant with "
+        f"no trial of {label} in {runs_dir / spec.name} has a checkpoint: start the sweep, choose another variant with "
         "--against, or give any trial or model with --model"
     )
 
 
 def _variants(spec: SweepSpec, seed: int, axes: Mapping[str, object], runs_dir: Path) -> dict[str, TrialConfig]:
-    """At these values of the axes, or else at their first ones."""
-    at = {key: tuple(it for it in values if it == axes.get(key)) or values[:1] for key, values in spec.axes.items()}
-    trials = expand(replace(spec, axes=at, tuned=None), [seed], runs_dir=runs_dir)
+    """Builds each variant's configuration at these values of the axes, or else at their first values."""
+    fixed_axes = {
+        key: tuple(value for value in values if value == axes.get(key)) or values[:1]
+        for key, values in spec.axes.items()
+    }
+    trials = expand(replace(spec, axes=fixed_axes, tuned=None), [seed], runs_dir=runs_dir)
     return {trial.identity.variant: _with_all_scores(trial.config) for trial in trials}
 
 
 def _with_all_scores(config: TrialConfig) -> TrialConfig:
-    """Variants share their scores here, so none can be spared."""
+    """Makes the trial score all problems, because the variants share their scores."""
     return replace(config, rollout=replace(config.rollout, score_problems=None))
 
 
 def load(source: Source, runs_dir: Path) -> tuple[Parts, Path]:
     """The checkpoint's policy in this process, with its reference, and the reference's folder."""
-    config, bases = _in_one_process(source.config), runs_dir / ".bases"
+    config = _in_one_process(source.config)
+    bases = runs_dir / ".bases"
     if source.is_own_reference:
         base = source.place
     else:
         assert source.trial is not None
-        if (kept := kept_base(source.trial, config, bases)) is None and is_trained_first(config.model):
+        if (base_id := kept_base(source.trial, config, bases)) is None and is_trained_first(config.model):
             raise ConfigError(f"the base model of {source.name} is not in {bases}: give its --runs-dir, or its policy/")
-        base = ensure_base(config, bases, base=kept)
+        base = ensure_base(config, bases, base=base_id)
     _check_memory(config, base)
     parts = build_parts(config, base, LocalLauncher())
     assert isinstance(parts.engine, TorchEngine)
@@ -146,16 +153,16 @@ def load(source: Source, runs_dir: Path) -> tuple[Parts, Path]:
     return parts, base
 
 
-def _weights(place: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
-    if place.name == "policy":
-        return dict(load_policy(place, torch.float32).state_dict())
-    if isinstance(found := read_checkpoint(place, mmap=True), str):
-        raise ConfigError(f"{found}. If the trial is running, try again; otherwise run `minrl doctor`")
-    return dict(drop_frozen_parts(found[1], policy)["policy"])
+def _weights(path: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
+    if path.name == "policy":
+        return dict(load_policy(path, torch.float32).state_dict())
+    if isinstance(checkpoint := read_checkpoint(path, mmap=True), str):
+        raise ConfigError(f"{checkpoint}. If the trial is running, try again; otherwise run `minrl doctor`")
+    return dict(drop_frozen_parts(checkpoint[1], policy)["policy"])
 
 
 def _in_one_process(config: TrialConfig) -> TrialConfig:
-    """Without what only training needs. The algorithm keeps its kind of reward, which decides the kinds of response."""
+    """Removes what only training needs. The type of reward stays, because it decides the kinds of response."""
     rollout = _with_all_scores(config).rollout
     if rollout.backend is GeneratorBackend.vllm and find_module("vllm") is None:
         rollout = replace(rollout, backend=GeneratorBackend.transformers)
@@ -170,17 +177,20 @@ def _in_one_process(config: TrialConfig) -> TrialConfig:
 
 
 def _check_memory(config: TrialConfig, base: Path) -> None:
-    """Policy, reference and a gradient take 4 bytes for each weight. With LoRA there is one model, of 2 or more."""
+    """Raises `ConfigError` if the models do not fit on one device.
+
+    Policy, reference and gradient each take 4 bytes per weight. With LoRA there is one model, with 2 or more.
+    """
     device = pick_device(config)
     needed = parameters_on_meta(ModelConfig(path=str(base))) * (2 if config.model.lora_rank else 12)
-    there = psutil.virtual_memory().total
+    total = psutil.virtual_memory().total
     if device.type == "cuda":
-        there = torch.cuda.get_device_properties(device).total_memory
+        total = torch.cuda.get_device_properties(device).total_memory
         if config.rollout.backend is GeneratorBackend.vllm:
-            needed += int(there * config.rollout.gpu_memory_utilization)
-    if needed > there:
+            needed += int(total * config.rollout.gpu_memory_utilization)
+    if needed > total:
         raise ConfigError(
-            f"the policy and its reference need {needed / 1e9:.0f} GB on one device, which has {there / 1e9:.0f} GB: "
+            f"the policy and its reference need {needed / 1e9:.0f} GB on one device, which has {total / 1e9:.0f} GB: "
             "use a larger GPU, or a sweep with model.lora_rank and give the policy with --model"
         )
 

@@ -32,7 +32,7 @@ from minrl.trainer.step.interface import Step
 from minrl.trainer.step.step_metrics import Tally
 from minrl.trainer.step.timer import Clock
 
-Loss = dict[int, Tensor]  # the slopes [2, T] of one mini-batch, by the place of each response in the batch
+Loss = dict[int, Tensor]  # the slopes [2, T] of one mini-batch, by the index of each response in the batch
 
 # Settings whose whole effect shows in the first update of a step, and settings without an effect on training.
 _SHOWN = (
@@ -65,18 +65,18 @@ class NotExplainedError(Exception):
 
 def unseen(config: TrialConfig, baseline: TrialConfig, is_own_reference: bool) -> list[str]:
     """The differences between two variants that one batch cannot show, in words or as settings."""
-    own = flatten(config)
-    other = flatten(baseline)
+    settings = flatten(config)
+    baseline_settings = flatten(baseline)
     ignored = (*_SHOWN, *operational_settings())
-    differing = [key for key in own | other if own.get(key) != other.get(key)]
-    found = [
-        next((words for words, starts in _WORDS.items() if key.startswith(starts)), key)
+    differing = [key for key in settings | baseline_settings if settings.get(key) != baseline_settings.get(key)]
+    descriptions = [
+        next((description for description, prefixes in _WORDS.items() if key.startswith(prefixes)), key)
         for key in differing
         if not key.startswith(ignored)
     ]
     if is_own_reference and any(key.startswith("algorithm.kl_") for key in differing):
-        found.append("the KL terms (0 at this model)")
-    return list(dict.fromkeys(found))
+        descriptions.append("the KL terms (0 at this model)")
+    return list(dict.fromkeys(descriptions))
 
 
 def find_other_rules(config: TrialConfig, sampled: TrialConfig) -> list[str]:
@@ -123,9 +123,10 @@ class Batch:
 
 @dataclass
 class Variant:
-    """config: its settings in the sweep file. frozen, state, effects: of its step function.
+    """A variant whose step runs on the shared batches.
 
-    lr_scales: the factor that this function gave the learning rate of each of the last `losses`.
+    `config` has its settings from the sweep file. `frozen`, `state` and `effects` belong to its step function.
+    `lr_scales` has that function's factor on the learning rate, for each update of the last recorded step.
     """
 
     config: TrialConfig
@@ -140,13 +141,13 @@ class Variant:
         if algorithm.rejected is Rejected.resample:
             algorithm = replace(algorithm, rejected=Rejected.drop, resample_rounds=None)
         config = replace(shared, algorithm=algorithm, trainer=self.config.trainer)
-        if batch.groups[0].rollouts[0].logprobs is None and self._needs_sampler():
+        if batch.groups[0].rollouts[0].logprobs is None and self._needs_sampler_logprobs():
             raise NotExplainedError(_NO_SAMPLER)
         recorder = _Recorder(batch, passes)
         parts = replace(batch.parts, config=config, engine=cast(Engine, recorder), frozen=self.frozen)
         parts = replace(parts, state=self.state, effects=self.effects)
-        tally = Tally(parts, _SharedSamples(batch, parts))
-        step = _RecordedStep(parts, tally, recorder)
+        step_metrics = Tally(parts, _SharedSamples(batch, parts))
+        step = _RecordedStep(parts, step_metrics, recorder)
         if algorithm.step is None:
             default_step(step)
         else:
@@ -157,20 +158,20 @@ class Variant:
                 raise NotExplainedError(f"it fails in step {batch.number} without earlier steps: {error}") from error
         if recorder.lacking is not None:  # the function has caught the error
             raise NotExplainedError(recorder.lacking)
-        if tally.audit:
-            tally.audit.end()
+        if step_metrics.audit:
+            step_metrics.audit.end()
         self.lr_scales = recorder.lr_scales
         return recorder.losses
 
-    def _needs_sampler(self) -> bool:
+    def _needs_sampler_logprobs(self) -> bool:
         is_read = "sampler_logprobs" in names_in_code(self.config)
-        has_them = self.config.rollout.backend is not GeneratorBackend.transformers
-        return self.config.algorithm.tis_clip is not None or (is_read and has_them)
+        has_logprobs = self.config.rollout.backend is not GeneratorBackend.transformers
+        return self.config.algorithm.tis_clip is not None or (is_read and has_logprobs)
 
 
 class _RecordedStep(Step):
-    def __init__(self, parts: Parts, tally: Tally, recorder: _Recorder) -> None:
-        super().__init__(parts, tally)
+    def __init__(self, parts: Parts, step_metrics: Tally, recorder: _Recorder) -> None:
+        super().__init__(parts, step_metrics)
         self._recorder = recorder
 
     def update(self, groups: Any, updates: int | None = None, lr_scale: float = 1.0, **settings: Any) -> Any:
@@ -188,10 +189,10 @@ class _UnknownMetrics(Mapping[str, float]):
     def __init__(self, recorder: _Recorder) -> None:
         self._recorder = recorder
 
-    def _read(self, *key: str) -> NoReturn:
+    def _reject_access(self, *key: str) -> NoReturn:
         self._recorder.give_up("its step function reads the metrics of real updates")
 
-    __getitem__ = __iter__ = __len__ = _read
+    __getitem__ = __iter__ = __len__ = _reject_access
 
 
 class _SharedSamples(Collector):
@@ -221,7 +222,7 @@ class _Recorder:
         self.lacking: str | None = None
         self.rollouts = [rollout for group in batch.groups for rollout in group.rollouts]
         self._batch, self._passes = batch, passes
-        self._places = {id(rollout.response_ids): place for place, rollout in enumerate(self.rollouts)}
+        self._indices = {id(rollout.response_ids): index for index, rollout in enumerate(self.rollouts)}
         self._needed_new_policy = False
 
     def give_up(self, reason: str) -> NoReturn:
@@ -242,18 +243,18 @@ class _Recorder:
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         if self._needed_new_policy:
             self.give_up("its step function uses the updated policy between two updates")
-        places = [self._place(sample.rollout) for sample in mini.samples]
-        current = self._batch.score(self.rollouts).of_rows(places)
+        indices = [self._find_rollout_index(sample.rollout) for sample in mini.samples]
+        current = self._batch.score(self.rollouts).of_rows(indices)
         loss: Loss = {}
-        for place, slopes in zip(places, self._passes.slopes(mini, scores, algorithm, current), strict=True):
+        for index, slopes in zip(indices, self._passes.slopes(mini, scores, algorithm, current), strict=True):
             if not slopes.isfinite().all():
                 raise ConfigError("its loss has a gradient that is not finite")
-            loss[place] = loss.get(place, 0) + slopes
+            loss[index] = loss.get(index, 0) + slopes
         self.losses.append(loss)
         return {}
 
-    def _place(self, rollout: Rollout) -> int:
-        place = self._places.get(id(rollout.response_ids))
-        if place is None or rollout.prompt_ids != self.rollouts[place].prompt_ids:
+    def _find_rollout_index(self, rollout: Rollout) -> int:
+        index = self._indices.get(id(rollout.response_ids))
+        if index is None or rollout.prompt_ids != self.rollouts[index].prompt_ids:
             self.give_up("its step function trains on other responses than the shared ones")
-        return place
+        return index

@@ -17,7 +17,7 @@ from minrl.trainer.trial.display.tables import size
 
 
 def print_first_step(trial: RehearsedTrial, console: Console) -> None:
-    """Comes before the other checks, so that the user can stop early if the sweep is too slow or too hard."""
+    """Prints the first step's measurements early, so that the user can stop if the sweep is too slow or too hard."""
     if trial.attention is not None:
         _print_rows([("attention", trial.attention)], console)
     if not trial.is_shrunk:
@@ -93,5 +93,7 @@ def print_conclusion(rehearsal: Rehearsal, log: Path, seconds: float, console: C
     for failure in rehearsal.failures:
         console.print(f"failed: {failure}", style="red", soft_wrap=True)
     if rehearsal.passed:
-        again = ". Repeat it on the machine with the GPUs" if any(it.is_shrunk for it in rehearsal.trials) else ""
-        console.print(f"the rehearsal passed in {duration(seconds)}{again}", style="green", soft_wrap=True)
+        advice = (
+            ". Repeat it on the machine with the GPUs" if any(trial.is_shrunk for trial in rehearsal.trials) else ""
+        )
+        console.print(f"the rehearsal passed in {duration(seconds)}{advice}", style="green", soft_wrap=True)

@@ -31,7 +31,7 @@ def by_path(trials: Sequence[Trial]) -> list[dict[str, TrialConfig]]:
     """
     groups: dict[str, dict[str, TrialConfig]] = {}
     first_seed = [trial for trial in trials if trial.identity.seed == trials[0].identity.seed]
-    for trial in sorted(first_seed, key=lambda each: _filters(each.config.algorithm)):
+    for trial in sorted(first_seed, key=lambda trial: _filters(trial.config.algorithm)):
         groups.setdefault(_path_of(trial.config), {})[variant_of(trial)] = trial.config
     return list(groups.values())
 
@@ -42,13 +42,13 @@ def _filters(algorithm: AlgorithmConfig) -> bool:
 
 
 def _path_of(config: TrialConfig) -> str:
-    """Equal for variants that differ only in the learning rate and in the arithmetic of advantages and loss."""
-    own = config.algorithm
-    functions = (own.step, own.advantage, own.loss)
-    if any(functions) or own.baseline is Baseline.critic or own.rejected is Rejected.resample:
-        algorithm = own
+    """A key that ignores the learning rate, and the arithmetic of advantages and loss."""
+    original = config.algorithm
+    functions = (original.step, original.advantage, original.loss)
+    if any(functions) or original.baseline is Baseline.critic or original.rejected is Rejected.resample:
+        algorithm = original
     else:  # an entropy bonus needs more memory
-        algorithm = AlgorithmConfig(objective=own.objective, entropy_coeff=float(own.entropy_coeff != 0))
+        algorithm = AlgorithmConfig(objective=original.objective, entropy_coeff=float(original.entropy_coeff != 0))
     return repr(replace(config, algorithm=algorithm, optim=replace(config.optim, lr=0.0, lr_scale=0.0)))
 
 
@@ -62,8 +62,8 @@ def lacks_gpus(config: TrialConfig) -> bool:
 
 def pause_of(config: TrialConfig) -> int:
     """The step after which a short trial writes its checkpoint."""
-    _, first = references(config).get(START_FROM, ("", 0))
-    return first + (config.rollout.refresh_every or 1)
+    _, start_step = references(config).get(START_FROM, ("", 0))
+    return start_step + (config.rollout.refresh_every or 1)
 
 
 class Shortener:
@@ -78,20 +78,20 @@ class Shortener:
         """The trial with one step before a checkpoint and one after it. Variants that it names are as short."""
         trunks = {trunk.label: self.short(trunk.config) for trunk in trunks_of(config).values()}
 
-        def at_end(value: str | None) -> str | None:
-            named = at_step(value)
-            return value if named is None else f"{named[0]}@{trunks[named[0]].trainer.steps}"
+        def refer_to_last_step(value: str | None) -> str | None:
+            reference = at_step(value)
+            return value if reference is None else f"{reference[0]}@{trunks[reference[0]].trainer.steps}"
 
         if lacks_gpus(config):
-            config = self._shrunk(config)
+            config = self._shrink_for_this_machine(config)
         model, rollout = config.model, config.rollout
         if model.sft.steps > FINE_TUNING_STEPS:
             self.not_checked.append(f"the fine-tuned model: it got {FINE_TUNING_STEPS} of {model.sft.steps} steps")
             model = replace(model, sft=replace(model.sft, steps=FINE_TUNING_STEPS, warmup_steps=1))
         if rollout.refresh_every is not None:
             rollout = replace(rollout, refresh_every=min(rollout.refresh_every, 2))
-        trainer = replace(config.trainer, start_from=at_end(config.trainer.start_from), trunks=None)
-        model = replace(model, others={name: at_end(path) for name, path in model.others.items()})
+        trainer = replace(config.trainer, start_from=refer_to_last_step(config.trainer.start_from), trunks=None)
+        model = replace(model, others={name: refer_to_last_step(path) for name, path in model.others.items()})
         config = replace(config, model=model, rollout=rollout, trainer=trainer)
         steps = pause_of(config) + (rollout.refresh_every or 1)
         trainer = replace(
@@ -99,7 +99,7 @@ class Shortener:
         )
         return with_trunks(replace(config, trainer=trainer), trunks.__getitem__)
 
-    def _shrunk(self, config: TrialConfig) -> TrialConfig:
+    def _shrink_for_this_machine(self, config: TrialConfig) -> TrialConfig:
         import torch  # only here, because it takes seconds
 
         gpus = torch.cuda.device_count()
@@ -109,13 +109,13 @@ class Shortener:
             self.not_checked.append(f"{config.engine.ranks} ranks (it used {ranks})")
         config = replace(
             config,
-            model=self._small_model(config.model),
+            model=self._shrink_model(config.model),
             engine=replace(config.engine, ranks=ranks, threads=1),
             resources=replace(config.resources, cpus=1.0, gpus=float(min(gpus, 1))),
         )
-        return config if gpus else self._on_cpu(config)
+        return config if gpus else self._adapt_to_cpu(config)
 
-    def _on_cpu(self, config: TrialConfig) -> TrialConfig:
+    def _adapt_to_cpu(self, config: TrialConfig) -> TrialConfig:
         self.not_checked.append("all that needs a GPU: bfloat16, its kernels, NCCL, offloading and vLLM's sleep mode")
         rollout = replace(config.rollout, sleep=False)
         if rollout.backend is GeneratorBackend.vllm and not _has_vllm_for_cpus():
@@ -125,19 +125,23 @@ class Shortener:
         engine = replace(engine, logit_chunk_tokens=min(engine.logit_chunk_tokens, CPU_CHUNK_TOKENS))
         return replace(config, rollout=rollout, engine=engine, resources=replace(config.resources, accelerator=None))
 
-    def _small_model(self, model: ModelConfig) -> ModelConfig:
+    def _shrink_model(self, model: ModelConfig) -> ModelConfig:
         others = {
-            name: path if at_step(path) else self._stand_in(ModelConfig(path)) for name, path in model.others.items()
+            name: path if at_step(path) else self._ensure_stand_in_model(ModelConfig(path))
+            for name, path in model.others.items()
         }
         if is_given(model):
             return replace(
-                model, path=self._stand_in(model), others=others, sft=replace(model.sft, dtype=Dtype.float32)
+                model,
+                path=self._ensure_stand_in_model(model),
+                others=others,
+                sft=replace(model.sft, dtype=Dtype.float32),
             )
         base = replace(model.base, skill_steps=TOY_STEPS, habit_steps=TOY_STEPS, warmup_steps=1, threads=1)
         small = replace(model, hidden_size=64, intermediate_size=128, num_layers=2, num_heads=2, num_kv_heads=None)
         return replace(small, base=base, others=others)
 
-    def _stand_in(self, model: ModelConfig) -> str:
+    def _ensure_stand_in_model(self, model: ModelConfig) -> str:
         from minrl.trainer.trial.rehearsal.tiny_model import build_stand_in  # only here, because it brings torch
 
         name = str(model.path)

@@ -56,8 +56,8 @@ class _Stage:
         self._name = name
         self._result = result
         self._console = console
-        self._check, self._doing = name, ""
-        self._begun = self._printed = time.monotonic()
+        self._current_check, self._activity = name, ""
+        self._started_at = self._printed_at = time.monotonic()
         self._has_ended = False
         self._limit_s, self._deadline = 0.0, math.inf
 
@@ -66,7 +66,7 @@ class _Stage:
         events_file.touch()
         arguments = [self._name, str(events_file), str(os.getpid())]
         with open(log, "ab") as output, open(events_file) as events:
-            logged_before = output.tell()
+            log_offset = output.tell()
             process = subprocess.Popen(
                 [sys.executable, "-P", "-m", "minrl.trainer.trial.rehearsal.stages", *arguments],
                 stdin=subprocess.PIPE,  # for the job: the address of MLflow may hold a password
@@ -79,50 +79,50 @@ class _Stage:
                 assert process.stdin is not None
                 with suppress(BrokenPipeError), process.stdin:  # its exit code then tells what happened
                     process.stdin.write(pickle.dumps(job))
-                self._follow(process, events)
+                self._monitor_process(process, events)
             finally:
                 with suppress(ProcessLookupError):
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         if not self._has_ended:
-            self._result.failure = self._died(process.returncode)
+            self._result.failure = self._make_exit_failure(process.returncode)
         failure = self._result.failure
         # Another rank's error is only in the log. A wrong result is never blamed on memory.
         if failure is not None and not failure.out_of_memory and (failure.error_type or not self._has_ended):
-            output_text = log.read_bytes()[logged_before:].decode(errors="replace")
+            output_text = log.read_bytes()[log_offset:].decode(errors="replace")
             self._result.failure = replace(failure, full_memory=find_full_memory(output_text))
 
-    def _follow(self, process: subprocess.Popen[bytes], events: TextIO) -> None:
+    def _monitor_process(self, process: subprocess.Popen[bytes], events: TextIO) -> None:
         unfinished = ""
         while not self._has_ended:
-            is_gone = process.poll() is not None
+            has_exited = process.poll() is not None
             *lines, unfinished = (unfinished + events.read()).split("\n")
             for line in lines:
-                self._take(**json.loads(line))
-            if is_gone or _is_memory_short():
+                self._handle_event(**json.loads(line))
+            if has_exited or _is_memory_short():
                 return
             if not self._has_ended and time.monotonic() > self._deadline:
                 message = (
                     f"no result within {self._limit_s:g} s, twice task.timeout_s. The grading code needs a time limit"
                 )
-                self._result.failure = Failure(self._check, self._doing, message)
+                self._result.failure = Failure(self._current_check, self._activity, message)
                 self._has_ended = True
             if self._name != "reload":  # no trial loads the plain model
-                self._take("measured", {"host_memory_bytes": resident_bytes(process.pid)})
-            if time.monotonic() - self._printed > REMINDER_S:
-                self._print(f"  ...     {self._doing or self._check}")
+                self._handle_event("measured", {"host_memory_bytes": resident_bytes(process.pid)})
+            if time.monotonic() - self._printed_at > REMINDER_S:
+                self._print(f"  ...     {self._activity or self._current_check}")
             time.sleep(POLL_S)
 
-    def _take(self, kind: str, value: Any) -> None:
+    def _handle_event(self, kind: str, value: Any) -> None:
         result = self._result
         match kind:
             case "begin":
-                self._check, self._doing = value, ""
+                self._current_check, self._activity = value, ""
             case "doing":
-                self._doing = value
+                self._activity = value
             case "passed":
-                result.checks[value] = time.monotonic() - self._begun
-                self._begun = time.monotonic()
+                result.checks[value] = time.monotonic() - self._started_at
+                self._started_at = time.monotonic()
                 self._print(f"  ok      {value} ({duration(result.checks[value])})")
             case "measured":
                 for name, number in value.items():
@@ -138,21 +138,23 @@ class _Stage:
             case "not_checked":
                 result.not_checked.append(value)
             case "error":
-                message, places = value["message"], tuple(value["places"])
+                message, locations = value["message"], tuple(value["places"])
                 full_memory = value["full_memory"] and FullMemory(value["full_memory"])
-                result.failure = Failure(self._check, self._doing, message, places, full_memory, value["type"])
+                result.failure = Failure(
+                    self._current_check, self._activity, message, locations, full_memory, value["type"]
+                )
             case "end":
                 self._has_ended = True
 
-    def _died(self, code: int) -> Failure:
+    def _make_exit_failure(self, code: int) -> Failure:
         if code == -signal.SIGKILL:
             message = "the process was killed, most likely because the machine ran out of memory"
-            return Failure(self._check, self._doing, message, full_memory=FullMemory.host)
-        how = f"by signal {-code}" if code < 0 else f"with exit code {code}"
-        return Failure(self._check, self._doing, f"the process ended {how}")
+            return Failure(self._current_check, self._activity, message, full_memory=FullMemory.host)
+        cause = f"by signal {-code}" if code < 0 else f"with exit code {code}"
+        return Failure(self._current_check, self._activity, f"the process ended {cause}")
 
     def _print(self, line: str) -> None:
-        self._printed = time.monotonic()
+        self._printed_at = time.monotonic()
         self._console.print(line, soft_wrap=True)
 
 

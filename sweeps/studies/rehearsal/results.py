@@ -73,11 +73,18 @@ class RehearsedTrial:
 
 @dataclass(frozen=True)
 class Rehearsal:
-    """The result of `minrl.rehearse`.
+    """The result of a sweep's smoke test, as `rehearse` returns it.
 
-    failures: why the sweep would not survive on this machine. report: the file to send.
-    seconds, gpu_hours, disk_bytes: of the trials that have yet to run; None if unknown. They follow from measurements
-    if `is_measured`, and otherwise from published figures of the GPU.
+    Attributes:
+        trials: The short trials, each with its ``variants``, its passed ``checks`` and what it has ``measured``.
+        failures: Why the sweep would fail on this machine.
+        warnings: Problems that do not fail the rehearsal.
+        not_checked: What the rehearsal could not test.
+        is_measured: Whether the estimates come from measurements. Otherwise they use the GPU's published figures.
+        seconds: The estimated time of the remaining trials. None if it is unknown.
+        gpu_hours: Their estimated GPU hours. None if they are unknown.
+        disk_bytes: Their estimated disk space. None if it is unknown.
+        report: The JSON report, which you can attach to a bug report.
     """
 
     trials: list[RehearsedTrial]
@@ -92,4 +99,5 @@ class Rehearsal:
 
     @property
     def passed(self) -> bool:
+        """Whether no check has failed."""
         return not self.failures

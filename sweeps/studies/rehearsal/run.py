@@ -52,11 +52,12 @@ MOSTLY_CUT_OFF, MOSTLY_WRONG = 0.5, 0.95  # shares from which the first step get
 
 
 def rehearse(submission: Submission, console: Console) -> Rehearsal:
-    """Prints what it finds, and writes a report and a log. Of its trials, nothing stays.
+    """Rehearses the sweep, prints the findings, and writes a report and a log. It removes its short trials.
 
     Raises `ConfigError` for what would keep the sweep from starting, except for missing GPUs.
     """
-    spec, begun = submission.spec, time.monotonic()
+    spec = submission.spec
+    started_at = time.monotonic()
     if spec.program is not None:
         raise ConfigError(f"{spec.source} runs a custom trainer, which minrl cannot shorten: try it with --seeds 0")
     trials = submission.trials(missing=[])
@@ -89,7 +90,7 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
         file.writelines(f"warning: {line}\n" for line in rehearsal.warnings)
         file.writelines(f"failed: {line}\n" for line in rehearsal.failures)
     with warn_on_error("the summary"):
-        print_conclusion(rehearsal, log, time.monotonic() - begun, console)
+        print_conclusion(rehearsal, log, time.monotonic() - started_at, console)
     return rehearsal
 
 
@@ -109,18 +110,18 @@ def _scratch_folder(submission: Submission) -> Iterator[Path]:
 def _job(
     submission: Submission, variants: Mapping[str, TrialConfig], shortener: Shortener, folder: Path
 ) -> RehearsalJob:
-    label, real = next(iter(variants.items()))
-    config = shortener.short(real)
+    label, real_config = next(iter(variants.items()))
+    config = shortener.short(real_config)
     check_trial_machine(config, submission.runs_dir)
     for check in checks(submission.runs_dir):
         check(config)
     return RehearsalJob(
         config=config,
-        identity=TrialIdentity(REHEARSALS, label, real.seed, uuid.uuid4().hex[:16]),
+        identity=TrialIdentity(REHEARSALS, label, real_config.seed, uuid.uuid4().hex[:16]),
         pause=pause_of(config),
-        real_steps=max(real.trainer.steps, config.trainer.steps),
+        real_steps=max(real_config.trainer.steps, config.trainer.steps),
         variants=variants,
-        is_shrunk=lacks_gpus(real),
+        is_shrunk=lacks_gpus(real_config),
         folder=folder / "work",
         runs_dir=submission.runs_dir,
         tracking=None if submission.uri is None else Tracking(submission.uri),
@@ -128,7 +129,7 @@ def _job(
 
 
 def _rehearse_path(job: RehearsalJob, log: Path, console: Console) -> RehearsedTrial:
-    """If memory runs out, it tries again with smaller settings, so that those that it names are known to fit."""
+    """Rehearses one job. If memory runs out, it retries with smaller settings, so that its advice is tested."""
     console.print(f"\n{', '.join(job.variants)}", style="bold", soft_wrap=True)
     result = _attempt(job, log, console)
     if job.is_shrunk:  # the forecast is all that is known about the real model's memory
@@ -183,8 +184,8 @@ def _concluded(
 ) -> Rehearsal:
     """Adds up the sweep's needs, prints them, and compares them with this machine."""
     failures = [trial.describe_failure() for trial in rehearsed if trial.failure is not None]
-    warnings = [line for each in rehearsed for line in (*each.warnings, *_weak_signal(each))]
-    unchecked = [*not_checked, *(line for each in rehearsed for line in each.not_checked), NEVER_CHECKED]
+    warnings = [line for trial in rehearsed for line in (*trial.warnings, *_weak_signal(trial))]
+    unchecked = [*not_checked, *(line for trial in rehearsed for line in trial.not_checked), NEVER_CHECKED]
     if submission.uri is None:
         unchecked.append("MLflow, because of --offline")
     if submission.storage is not None:
@@ -192,13 +193,13 @@ def _concluded(
     if failures:
         unchecked.append("all that comes after a failed check")
     to_run = [trial for trial, row in zip(trials, submission.rows(trials), strict=True) if submission.has_to_run(row)]
-    is_measured = not any(each.is_shrunk for each in rehearsed)
+    is_measured = not any(trial.is_shrunk for trial in rehearsed)
     totals = None
     if to_run and not failures:
-        together = count_concurrent_trials(submission, to_run) if is_measured else 1
+        concurrency = count_concurrent_trials(submission, to_run) if is_measured else 1
         disk_problems = None
         with warn_on_error("the estimate of time and disk space"):
-            totals = measured_totals(to_run, rehearsed, together) if is_measured else forecast_totals(to_run)
+            totals = measured_totals(to_run, rehearsed, concurrency) if is_measured else forecast_totals(to_run)
             disk_problems = _lack_of_disk(totals, submission, to_run)
             print_totals(totals, len(to_run), is_measured, submission.spec.price, console)
         if disk_problems is None:
@@ -208,7 +209,7 @@ def _concluded(
         else:
             warnings += disk_problems
         if is_measured:
-            failures += _lack_of_memory(rehearsed, together)
+            failures += _lack_of_memory(rehearsed, concurrency)
     return Rehearsal(
         trials=rehearsed,
         failures=failures,
@@ -246,13 +247,15 @@ def _find_memory_failure(trial: RehearsedTrial) -> Failure | None:
     return Failure("memory next to Ray", "", message, full_memory=FullMemory.host)
 
 
-def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], together: int) -> Iterator[str]:
-    """For trials that each fit alone."""
-    each, usable = max(map(_host_bytes_at_end, rehearsed)), _usable_host_bytes()
-    if together * each > usable:
+def _lack_of_memory(rehearsed: Sequence[RehearsedTrial], concurrency: int) -> Iterator[str]:
+    """Yields a message if trials that each fit in the host's memory do not fit at this concurrency."""
+    trial_bytes = max(map(_host_bytes_at_end, rehearsed))
+    usable = _usable_host_bytes()
+    needed = concurrency * trial_bytes
+    if needed > usable:
         yield (
-            f"with {plural(together, 'trial')} at a time, the sweep needs {size(together * each)} of host memory, and "
-            f"Ray leaves {size(usable)} on this machine: add --concurrency {int(usable // each)}"
+            f"with {plural(concurrency, 'trial')} at a time, the sweep needs {size(needed)} of host memory, and "
+            f"Ray leaves {size(usable)} on this machine: add --concurrency {int(usable // trial_bytes)}"
         )
 
 

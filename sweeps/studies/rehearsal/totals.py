@@ -17,44 +17,44 @@ from minrl.trainer.trial.machine_needs import peak_disk
 from minrl.trainer.trial.preflight import heldout_problems
 
 
-def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial], together: int) -> Totals:
-    """The totals on this machine, if so many trials run `together`, and all steps are like the first."""
-    measured = {variant: each.measured for each in rehearsed for variant in each.variants}
-    kinds = {variant_of(trial): trial.config for trial in trials}
-    tasks = {repr(config.task): config for config in kinds.values()}
+def measured_totals(trials: Sequence[Trial], rehearsed: Sequence[RehearsedTrial], concurrency: int) -> Totals:
+    """The totals on this machine, if `concurrency` trials run at a time, and all steps are like the first."""
+    measured = {variant: result.measured for result in rehearsed for variant in result.variants}
+    configs = {variant_of(trial): trial.config for trial in trials}
+    tasks = {repr(config.task): config for config in configs.values()}
     heldout = {task: heldout_problems(config) for task, config in tasks.items()}
     seconds = [
         trial_seconds(trial.config, measured[variant_of(trial)], heldout[repr(trial.config.task)], evaluates_base)
         for trial, evaluates_base in zip(trials, mark_base_evaluations(trials), strict=True)
     ]
     hours = sum_gpu_hours(trials, seconds)
-    disks = {name: _disk(config, measured[name]) for name, config in kinds.items()}
+    disks = {name: _disk(config, measured[name]) for name, config in configs.items()}
     names = [variant_of(trial) for trial in trials]
     return Totals(
-        seconds=in_turn(seconds, together),
+        seconds=in_turn(seconds, concurrency),
         gpu_hours=hours,
         gpu_hours_range=(hours, hours),
         trial_seconds=tuple(seconds),
-        disk_bytes=peak_disk([disks[name] for name in names], together),
-        machine=f"this machine, {together} at a time",
+        disk_bytes=peak_disk([disks[name] for name in names], concurrency),
+        machine=f"this machine, {concurrency} at a time",
     )
 
 
 def trial_seconds(
     config: TrialConfig, measured: Mapping[str, float], heldout: int | None, evaluates_base: bool = False
 ) -> float:
-    """A response of an evaluation is taken to cost as much as one of the first step."""
+    """Estimates a trial's time. It assumes that a response in an evaluation costs as much as one in the first step."""
     settings = config.evaluation
     responses = config.rollout.prompts_per_step * config.rollout.n
-    to_answer = (measured["sample_s"] + measured["verify_s"]) / responses
-    to_score = measured["score_s"] / responses
-    during, final = evaluated(config, heldout)
-    scored = min(during, settings.score_problems or during)
-    evaluation = settings.k * (during * to_answer + scored * to_score)
+    answer_s = (measured["sample_s"] + measured["verify_s"]) / responses
+    score_s = measured["score_s"] / responses
+    periodic_problems, final_problems = evaluated(config, heldout)
+    scored = min(periodic_problems, settings.score_problems or periodic_problems)
+    evaluation_s = settings.k * (periodic_problems * answer_s + scored * score_s)
     policies = final_policies(config) + (1 if evaluates_base else 0)
-    last = policies * final * (settings.final_k or 0) * to_answer
-    once = measured["start_s"] + measured.get("compile_s", 0.0)
-    return once + config.trainer.steps * measured["step_s"] + evaluations(config) * evaluation + last
+    final_s = policies * final_problems * (settings.final_k or 0) * answer_s
+    startup_s = measured["start_s"] + measured.get("compile_s", 0.0)
+    return startup_s + config.trainer.steps * measured["step_s"] + evaluations(config) * evaluation_s + final_s
 
 
 def _disk(config: TrialConfig, measured: Mapping[str, float]) -> Disk:

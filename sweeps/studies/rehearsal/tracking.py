@@ -12,13 +12,13 @@ from minrl.trainer.trial.rehearsal.job import RehearsalJob
 def mlflow_warning(job: RehearsalJob, tracking: Tracking) -> str | None:
     """What MLflow lacks of the finished trial; None if it has every metric and file."""
     try:
-        lacks = missing(tracking, REHEARSALS, [TrialRecord(job.trial_path)])
+        gaps = missing(tracking, REHEARSALS, [TrialRecord(job.trial_path)])
     except store_errors() as error:
         return f"MLflow stopped answering ({one_line(error, tracking.uri)}). Trials would finish without it"
-    for lack in lacks:
-        if lack.points or lack.files:
+    for gap in gaps:
+        if gap.points or gap.files:
             return (
-                f"MLflow did not get {lack.points} values of metrics and {len(lack.files)} files; the log has the "
+                f"MLflow did not get {gap.points} values of metrics and {len(gap.files)} files; the log has the "
                 "cause. Trials would still finish, and `minrl sync` sends these later"
             )
     return None

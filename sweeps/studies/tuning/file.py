@@ -38,17 +38,17 @@ def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]]
     """Writes the sweep of `spec` with the `chosen` overrides of each variant, and the record of the search."""
     content = read_yaml(Path(spec.source))
     content["name"] = f"{spec.name}{TUNED}"
-    content["variants"] = {label: _with(spec.variants[label], own) for label, own in chosen.items()}
+    content["variants"] = {label: _with(spec.variants[label], overrides) for label, overrides in chosen.items()}
     if spec.program is not None and spec.overrides:  # as text, so that they keep their spelling
         content["overrides"] = list(map(str, spec.overrides))
     content.pop("axes", None)
     content["tuned"] = tuned.plain()
-    about = f"# {spec.about}\n" if spec.about else ""
+    comment = f"# {spec.about}\n" if spec.about else ""
     text = yaml.safe_dump(content, sort_keys=False, allow_unicode=True, width=120, default_flow_style=None)
     for module in built_in_modules(spec):
         write_atomically(file.with_name(module.name), module.read_bytes())
     write_atomically(
-        file, f"{about}# Each variant has its best {' and '.join(tuned.over)}, chosen by `minrl tune`.\n{text}"
+        file, f"{comment}# Each variant has its best {' and '.join(tuned.over)}, chosen by `minrl tune`.\n{text}"
     )
 
 

@@ -42,10 +42,10 @@ class Values:
         tried = _numbers(self.tried)
         if len(tried) < 2:
             return self
-        before = self.tried.index(self.given[0])
-        after = len(tried) - 1 - self.tried.index(self.given[-1])
-        low = _next(tried[1], tried[0]) if tried[0] in chosen and before < MOST_ADDED else []
-        high = _next(tried[-2], tried[-1]) if tried[-1] in chosen and after < MOST_ADDED else []
+        added_below = self.tried.index(self.given[0])
+        added_above = len(tried) - 1 - self.tried.index(self.given[-1])
+        low = _next(tried[1], tried[0]) if tried[0] in chosen and added_below < MOST_ADDED else []
+        high = _next(tried[-2], tried[-1]) if tried[-1] in chosen and added_above < MOST_ADDED else []
         return replace(self, tried=(*low, *tried, *high))
 
 
@@ -57,45 +57,48 @@ def grid_of(over: Mapping[str, Sequence[Scalar]], earlier: Mapping[str, Sequence
     is_same_search = earlier.keys() == over.keys()
     grid = {}
     for key, values in over.items():
-        given = tuple(_numbers(values) or values)
+        initial = tuple(_numbers(values) or values)
         added = earlier.get(key, ()) if is_same_search else ()
-        both = (*given, *added)
-        grid[key] = Values(given, tuple(dict.fromkeys(_numbers(both) or both)))
+        combined = (*initial, *added)
+        grid[key] = Values(initial, tuple(dict.fromkeys(_numbers(combined) or combined)))
     return grid
 
 
 def best(means: Mapping[Point, float], grid: Grid) -> Point:
-    """The point with the highest mean. Of equal ones, it is the closest to the middle of the given values."""
+    """The grid cell with the highest mean. A tie goes to the cell closest to the middle of the given values."""
 
-    def order(point: Point) -> tuple[float, float]:
-        steps = (values.distance(value) for values, value in zip(grid.values(), point, strict=True))
-        return round(means[point], 9), -sum(steps)
+    def sort_key(cell: Point) -> tuple[float, float]:
+        steps = (values.distance(value) for values, value in zip(grid.values(), cell, strict=True))
+        return round(means[cell], 9), -sum(steps)
 
-    return max(means, key=order)
+    return max(means, key=sort_key)
 
 
 def widened(grid: Grid, chosen: Collection[Point]) -> Grid:
-    """The grid with the next value at each end that is in one of the points `chosen`."""
+    """Adds the next value at each end of the grid on which one of the `chosen` cells lies."""
     columns = zip(*chosen, strict=True)
     return {key: values.widened(column) for (key, values), column in zip(grid.items(), columns, strict=True)}
 
 
-def read_over(given: Sequence[str]) -> dict[str, tuple[Scalar, ...]]:
+def read_over(options: Sequence[str]) -> dict[str, tuple[Scalar, ...]]:
     """Converts ``["optim.lr=1e-4,3e-4"]`` to ``{"optim.lr": (1e-4, 3e-4)}``. Raises `ConfigError` for anything else."""
-    found: dict[str, tuple[Scalar, ...]] = {}
-    for each in given:
-        key, _, listed = each.partition("=")
-        values = tuple(map(scalar, filter(None, map(str.strip, listed.split(",")))))
-        if not key or key in found or len(set(values)) < 2 or len(set(values)) < len(values):
-            raise ConfigError(f"--over {each!r}: write each setting once, with different values: optim.lr=1e-4,3e-4")
-        found[key] = values
-    return found
+    parsed: dict[str, tuple[Scalar, ...]] = {}
+    for option in options:
+        key, _, listed = option.partition("=")
+        texts = [text.strip() for text in listed.split(",")]
+        values = tuple(scalar(text) for text in texts if text)
+        if not key or key in parsed or len(set(values)) < 2 or len(set(values)) < len(values):
+            raise ConfigError(f"--over {option!r}: write each setting once, with different values: optim.lr=1e-4,3e-4")
+        parsed[key] = values
+    return parsed
 
 
 def _numbers(values: Sequence[Scalar]) -> list[int | float]:
     """The values in order if all are finite numbers above 0, otherwise nothing."""
-    found = [value for value in values if isinstance(value, int | float) and not isinstance(value, bool) and value > 0]
-    return sorted(found) if len(found) == len(values) and all(map(math.isfinite, found)) else []
+    numbers = [
+        value for value in values if isinstance(value, int | float) and not isinstance(value, bool) and value > 0
+    ]
+    return sorted(numbers) if len(numbers) == len(values) and all(map(math.isfinite, numbers)) else []
 
 
 def _next(inner: float, outer: float) -> list[int | float]:

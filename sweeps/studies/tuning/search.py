@@ -57,9 +57,9 @@ def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec
         )
     if spec.tuned is not None:
         raise ConfigError(f"{spec.source} is tuned already: tune the original file, with --over for each setting")
-    if others := spec.axes.keys() - grid.keys():
+    if untuned_axes := spec.axes.keys() - grid.keys():
         raise ConfigError(
-            f"{spec.source}: write the values of the axis {min(others)} as variants, each of which is tuned"
+            f"{spec.source}: write the values of the axis {min(untuned_axes)} as variants, each of which is tuned"
         )
     if used := set(spec.seeds) & set(seeds):
         raise ConfigError(f"{spec.source} has seed {min(used)}: tune with other seeds, e.g. --seeds 1000-1001")
@@ -97,9 +97,9 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
         if chosen:
             later = ", ".join(variant for variant in tuning.spec.variants if variant not in chosen)
             console.print(f"\ntuning {later}, with trunks and teachers at their best values", soft_wrap=True)
-        code = submit(tuning, console)
-        if code or any(row.standing not in FINISHED for row in tuning.rows(tuning.trials())):
-            return code
+        exit_code = submit(tuning, console)
+        if exit_code or any(row.standing not in FINISHED for row in tuning.rows(tuning.trials())):
+            return exit_code
         runs = open_source(
             tuning.spec.name, submission.runs_dir, submission.uri, METRICS if spec.program is None else ALL_KEYS
         )
@@ -110,12 +110,15 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
             continue
         for key, values in wider.items():
             if added := [written(value) for value in values.tried if value not in grid[key].tried]:
-                told = f"\na best value is at an end of the grid: all variants are also trained at {key}="
-                console.print(told + ", ".join(added), soft_wrap=True)
+                message = f"\na best value is at an end of the grid: all variants are also trained at {key}="
+                console.print(message + ", ".join(added), soft_wrap=True)
         grid, chosen = wider, {}  # a trunk or teacher may have another best value now
-    settings = {variant: dict(zip(grid, point, strict=True)) for variant, point in chosen.items()}
-    written_as = as_override if spec.program is None else setting
-    overrides = {label: [written_as(key, value) for key, value in of.items()] for label, of in settings.items()}
+    settings = {variant: dict(zip(grid, cell, strict=True)) for variant, cell in chosen.items()}
+    format_setting = as_override if spec.program is None else setting
+    overrides = {
+        label: [format_setting(key, value) for key, value in best_values.items()]
+        for label, best_values in settings.items()
+    }
     spent = {"trials": len(runs.runs)}
     with warn_on_error("the sum of the costs"):
         spent = cost(runs)
@@ -140,13 +143,13 @@ def _is_valid(spec: SweepSpec) -> bool:
 def _print_chosen(
     grid: Grid, chosen: Mapping[str, Point], means: Mapping[str, Mapping[Point, float]], console: Console
 ) -> None:
-    rows = [(variant, *map(written, point), f"{means[variant][point]:.3f}") for variant, point in chosen.items()]
+    rows = [(variant, *map(written, cell), f"{means[variant][cell]:.3f}") for variant, cell in chosen.items()]
     console.print()
     console.print(TextTable(["variant", *(f"best {key}" for key in grid), "accuracy"], rows, "lr"))
-    for place, (key, values) in enumerate(grid.items()):
-        if ends := [variant for variant, point in chosen.items() if values.is_end(point[place])]:
-            told = f"{key} of {', '.join(ends)} is still at an end of the grid: a better value may be beyond it"
-            console.print(told, soft_wrap=True)
+    for index, (key, values) in enumerate(grid.items()):
+        if at_edge := [variant for variant, cell in chosen.items() if values.is_end(cell[index])]:
+            message = f"{key} of {', '.join(at_edge)} is still at an end of the grid: a better value may be beyond it"
+            console.print(message, soft_wrap=True)
 
 
 def _print_cost(tuned: Tuned, next_command: str, console: Console) -> None:
@@ -175,7 +178,8 @@ def mean_accuracies(runs: Runs, grid: Grid) -> dict[str, dict[Point, float]]:
 
     Raises `ConfigError` if a run was not evaluated.
     """
-    histories, table = Histories(runs, after_stop="zero"), runs.runs
+    histories = Histories(runs, after_stop="zero")
+    table = runs.runs
     measured = histories.measure(endpoint_of(Ends(histories).endpoint(_main(runs), list(table["run_id"]))))
     has_failed = measured.isna() & histories.ended_early & is_custom(runs)
     values = measured.mask(has_failed, min(0.0, measured.min())).to_numpy()
@@ -183,19 +187,22 @@ def mean_accuracies(runs: Runs, grid: Grid) -> dict[str, dict[Point, float]]:
         first = missing.iloc[0]
         raise ConfigError(f"{first['point']} with seed {first['seed']} was not evaluated at its end")
     tried = {key: {written(value): value for value in values.tried} for key, values in grid.items()}
-    found: dict[str, dict[Point, list[float]]] = {}
+    accuracies: dict[str, dict[Point, list[float]]] = {}
     for row, value in zip(table.to_dict("records"), values, strict=True):
-        point = tuple(by_text[written(row[key])] for key, by_text in tried.items())
-        found.setdefault(str(row["variant"]), {}).setdefault(point, []).append(float(value))
-    return {variant: {point: sum(of) / len(of) for point, of in points.items()} for variant, points in found.items()}
+        cell = tuple(by_text[written(row[key])] for key, by_text in tried.items())
+        accuracies.setdefault(str(row["variant"]), {}).setdefault(cell, []).append(float(value))
+    return {
+        variant: {cell: sum(per_seed) / len(per_seed) for cell, per_seed in cells.items()}
+        for variant, cells in accuracies.items()
+    }
 
 
 def _main(runs: Runs) -> str:
-    """A custom trainer may have logged only a reward. Raises `ConfigError` if it has no clear main result."""
-    found = headlines(runs) if is_custom(runs) else [STEADY]
-    if len(found) != 1 or found == [MEAN] or not more_is_better(endpoint_of(found[0])):
+    """Chooses the endpoint to maximise. Raises `ConfigError` if a custom trainer has no single accuracy or reward."""
+    candidates = headlines(runs) if is_custom(runs) else [STEADY]
+    if len(candidates) != 1 or candidates == [MEAN] or not more_is_better(endpoint_of(candidates[0])):
         raise ConfigError(f"{runs.sweep} has no single accuracy or reward to choose by: log one, such as eval_accuracy")
-    return found[0]
+    return candidates[0]
 
 
 def cost(runs: Runs) -> dict[str, int]:

@@ -15,24 +15,26 @@ Parents = Mapping[str, list[str]]  # the variants that one names, each with the 
 
 
 def parents_of(search: SweepSpec, runs_dir: Path) -> dict[str, Parents]:
-    """For each variant of a tuning sweep. Raises `ConfigError` like `expand`."""
-    found: dict[str, Parents] = {}
+    """Finds the trunks and teachers of each variant of a tuning sweep. Raises `ConfigError` for invalid trials."""
+    parents: dict[str, Parents] = {}
     for trial in expand(search, search.seeds[:1], missing=[], runs_dir=runs_dir):
         labels = [label for label, _ in references(trial.config).values()]
-        found[trial.identity.variant] = {label: inherited_axes(trial.config, label, search.axes) for label in labels}
-    return found
+        parents[trial.identity.variant] = {label: inherited_axes(trial.config, label, search.axes) for label in labels}
+    return parents
 
 
 def next_stage(search: SweepSpec, parents: Mapping[str, Parents], chosen: Mapping[str, Point]) -> SweepSpec:
     """The tuning sweep with only those variants whose parents have `chosen` values."""
-    variants = {label: own for label, own in search.variants.items() if parents[label].keys() <= chosen.keys()}
-    held = {label: dict(zip(search.axes, point, strict=True)) for label, point in chosen.items()}
+    variants = {
+        label: overrides for label, overrides in search.variants.items() if parents[label].keys() <= chosen.keys()
+    }
+    held = {label: dict(zip(search.axes, cell, strict=True)) for label, cell in chosen.items()}
     return replace(search, variants=variants, held=held)
 
 
 def best_with(parents: Parents, chosen: Mapping[str, Point], means: Mapping[Point, float], grid: Grid) -> Point:
-    """A variant's best point among those that it can have with its parents at their `chosen` ones."""
+    """A variant's best grid cell among those that agree with the `chosen` cells of its parents."""
     for label, shared in parents.items():
-        for place in map(list(grid).index, shared):
-            means = {point: mean for point, mean in means.items() if point[place] == chosen[label][place]}
+        for index in map(list(grid).index, shared):
+            means = {cell: mean for cell, mean in means.items() if cell[index] == chosen[label][index]}
     return best(means, grid)

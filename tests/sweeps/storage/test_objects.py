@@ -89,7 +89,7 @@ def test_a_request_to_stop_one_trial_reaches_its_node(
     assert trial.prepare(None)
     assert (trial.stopped(), requested_stop(trial.path)) == (False, None)
     request_stop(tmp_path / "mine" / "grpo-seed0", "empty answers")
-    StorageSync(storage, tmp_path / "mine")._send_requests()
+    StorageSync(storage, tmp_path / "mine")._upload_stop_requests()
     assert (trial.stopped(), requested_stop(trial.path)) == (False, "empty answers"), "the sweep continues"
     trial.leave()
 
@@ -187,7 +187,7 @@ def test_a_folder_is_sent_while_it_is_written_to(storage: Storage, tmp_path: Pat
 def test_files_of_its_own_stay_where_they_are(storage: Storage, tmp_path: Path) -> None:
     write(tmp_path / "a", figures__x="1", _lock="1", y="1")
     (tmp_path / "a" / "_lock").rename(tmp_path / "a" / ".lock")
-    Copy(storage, "t", tmp_path / "a", but={"figures"}).push()
+    Copy(storage, "t", tmp_path / "a", exclude={"figures"}).push()
     assert storage.listed("t").keys() == {"y"}
 
 

@@ -132,7 +132,7 @@ HERE = {"python": "3.11.7", "code_hash": "a", "versions": {"torch": "2.13.0+cpu"
     ],
 )
 def test_what_keeps_a_node_from_running_a_trial(changed: Mapping[str, Any], fault: str | None) -> None:
-    told = _fault({**HERE, "sees": True, **changed}, HERE, "/shared/runs", stored=False)
+    told = _fault({**HERE, "sees": True, **changed}, HERE, "/shared/runs", uses_storage=False)
     assert told is None if fault is None else fault in str(told)
 
 

@@ -66,7 +66,7 @@ def test_a_change_reaches_other_machines_without_models(on: Callable[[str], Stor
     there.refresh()
     copy = there.path / path.name
     assert [file.name for file in copy.iterdir()] == ["status.json"]
-    with there.changing(copy, whole=True):
+    with there.changing(copy, with_models=True):
         assert (copy / model).read_text() == "weights"
         copy.rename(tmp_path / "aside")
     assert (tmp_path / "aside" / model).exists()

@@ -99,7 +99,7 @@ def grade(inputs, ids, tokenizer, options):
     rewards = torch.tensor([probe.reward(text, right=options.right, wrong=options.wrong) for text in texts])
     rewards -= options.length_penalty * is_response.sum(1)
     mask = is_response.float()
-    if options.fault == "no end token":
+    if options.fault == "no EOS token":
         mask = mask * ~is_end
     if options.fault == "padding is trained":
         mask = torch.ones_like(mask)

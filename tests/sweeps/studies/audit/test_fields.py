@@ -25,7 +25,7 @@ CHANGES = {
     "advantage.epsilon": ({}, {"epsilon": 0.1}, "normalization"),
     "advantage.kl_reward": (KL_REWARD, {"kl_reward": 0.04}, "KL in the reward"),
     "advantage.kl_reward_is_mean": (KL_REWARD, {"kl_reward_mean": True}, "KL in the reward"),
-    "mask": ({}, {"fault": "no end token"}, "tokens"),
+    "mask": ({}, {"fault": "no EOS token"}, "tokens"),
     "average.mode": ({}, {"average": "constant"}, "average"),
     "average.scope": ({"average": "tokens", "micro": 2}, {"average": "micro"}, "average"),
     "average.counts_rejected": (ZEROED, {"keep": "mixed"}, "average"),

@@ -84,7 +84,7 @@ def test_a_sound_loop_matches_its_preset(preset, options):
         ({"kl": 0.04, "kl_form": "k3_ratio"}, {"KL loss": "k3 times the ratio, 0.04"}),
         ({"entropy": 0.013, "temperature": 0.8}, {"entropy bonus": "0.013"}),
         ({"fault": "length with the prompt"}, {"average": "each response, counting the prompt"}),
-        ({"fault": "no end token"}, {"tokens": "no end token"}),
+        ({"fault": "no EOS token"}, {"tokens": "no EOS token"}),
         ({"fault": "cut-off masked"}, {"tokens": "none of cut-off responses"}),
         (
             {"fault": "cut-off hidden", "average": "tokens"},
@@ -239,7 +239,7 @@ def test_the_sweep_tests_what_minrl_can_set_and_names_the_rest(tmp_path):
 
 
 def test_no_sweep_is_written_if_minrl_cannot_set_any_difference(tmp_path):
-    why = write_sweep(audited({"fault": "no end token"}), find_expected("grpo"), tmp_path / "audit.yaml")
+    why = write_sweep(audited({"fault": "no EOS token"}), find_expected("grpo"), tmp_path / "audit.yaml")
 
     assert "no setting" in why
     assert not list(tmp_path.iterdir())

@@ -59,7 +59,7 @@ def in_this_process(monkeypatch):
         Events(file).measured(host_memory_bytes=1)
         run_stage(stage._name, job, Events(file))
         for line in file.getvalue().splitlines():
-            stage._take(**json.loads(line))
+            stage._handle_event(**json.loads(line))
 
     monkeypatch.setattr(process._Stage, "run", run)
 
