@@ -31,104 +31,104 @@ SINGLE = 200  # with more runs, the file has no single or smoothed curves, and n
 _IMPORT = re.compile(r'(?<=from ")(\.[^"]+)(?=")')
 
 
-def report_file(shown: Session, out: Path | None) -> Path:
+def report_file(session: Session, out: Path | None) -> Path:
     """`out`, or a file in the runs folder. Raises `ConfigError` for a folder."""
     if out is not None and out.is_dir():
         raise ConfigError(f"{out} is a folder: give the file to write, e.g. {out / 'report.html'}")
-    return out or shown.runs_dir / "reports" / f"{shown.title}.html"
+    return out or session.runs_dir / "reports" / f"{session.title}.html"
 
 
-def write_page(shown: Session, file: Path) -> None:
+def write_page(session: Session, file: Path) -> None:
     """Writes the page, and creates the file's folder. Raises `ConfigError` if there is nothing to show."""
-    shown.sent = True
+    session.sent = True
     with progress_bar("reading runs"):
-        asked_for = list(_asked(shown))
-    every = followed(asked_for, "writing the page")
-    documents = {address(name, asked): _packed(shown, name, asked) for name, asked in every}
+        requests = list(_asked(session))
+    tracked_requests = followed(requests, "writing the page")
+    documents = {address(name, params): _packed(session, name, params) for name, params in tracked_requests}
     file.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(file, _page(documents))
 
 
-def address(name: str, asked: dict[str, str | None]) -> str:
+def address(name: str, params: dict[str, str | None]) -> str:
     """The address of a document, as documents.js builds it."""
-    return "&".join([name, *(f"{key}={value}" for key, value in sorted(asked.items()) if value)])
+    return "&".join([name, *(f"{key}={value}" for key, value in sorted(params.items()) if value)])
 
 
-def _asked(shown: Session) -> Iterator[tuple[str, dict[str, str | None]]]:
+def _asked(session: Session) -> Iterator[tuple[str, dict[str, str | None]]]:
     """Every document that the page can request, except that samples are limited to one seed."""
-    overview = answer(shown, "overview", {})
+    overview = answer(session, "overview", {})
     for name in ("overview", "summary", "board", "settings", "claims", "figure", "samples"):
         yield name, {}
     for name in OFFERED:
         yield "figure", {"name": name}
-    variants = dict.fromkeys(point["variant"] for point in overview["points"])
-    references = variants if len(variants) <= PAIRED else [overview["against"]]
-    single = sum(point["runs"] for point in overview["points"]) <= SINGLE
+    variants = dict.fromkeys(cell["variant"] for cell in overview["points"])
+    baseline_variants = variants if len(variants) <= PAIRED else [overview["against"]]
+    is_detailed = sum(cell["runs"] for cell in overview["points"]) <= SINGLE
     sections = [section["panels"] for section in overview["sections"]]
     panels = [panel for section in sections for panel in section]
-    shown_twice = {panel["metric"] for panel in panels}
-    further = [panel for section in overview["health"] for panel in section["panels"]]
-    axes = overview["x"] if single else overview["x"][:1]
+    main_metrics = {panel["metric"] for panel in panels}
+    health_panels = [panel for section in overview["health"] for panel in section["panels"]]
+    axes = overview["x"] if is_detailed else overview["x"][:1]
     for panel in panels:
-        windows = WINDOWS[:1] if panel["markers"] or not single else WINDOWS
+        windows = WINDOWS[:1] if panel["markers"] or not is_detailed else WINDOWS
         for window in windows:
             for axis in axes:
                 x = None if axis["id"] == "step" else axis["id"]
                 yield "curves", {"metric": panel["metric"], "x": x, "window": window}
-            if single:
+            if is_detailed:
                 yield "seeds", {"metric": panel["metric"], "window": window}
     for metric in overview["others"]:
         yield "curves", {"metric": metric}
-    for panel in further:
-        if single and panel["metric"] not in shown_twice:
+    for panel in health_panels:
+        if is_detailed and panel["metric"] not in main_metrics:
             yield "seeds", {"metric": panel["metric"]}
-    for file in _listed(shown, "claims", "files"):
+    for file in _listed(session, "claims", "files"):
         yield "claims", {"file": file}
     for panel in overview["compared"]:
-        for variant in references:
+        for variant in baseline_variants:
             against = None if variant == overview["against"] else variant
             window = None if panel["markers"] else WINDOWS[1]
             yield "differences", {"metric": panel["metric"], "against": against, "window": window}
-    for of, against in product(variants, references):
+    for of, against in product(variants, baseline_variants):
         if of != against:
             yield "contrast", {"of": of, "against": None if against == overview["against"] else against}
-    points = [point["id"] for point in overview["points"]]
-    baselines = [point["id"] for point in overview["points"] if point["variant"] == overview["against"]]
-    partners = points if len(points) <= PAIRED else baselines
-    for point in points:
-        yield "solved", {"point": point}
+    cells = [cell["id"] for cell in overview["points"]]
+    baselines = [cell["id"] for cell in overview["points"] if cell["variant"] == overview["against"]]
+    partners = cells if len(cells) <= PAIRED else baselines
+    for cell in cells:
+        yield "solved", {"point": cell}
         for other in (None, *partners):
-            if other != point:
-                yield "changes", {"point": point, "beside": other}
-    for step in reversed(_listed(shown, "samples", "steps")):  # the last one is still cached
+            if other != cell:
+                yield "changes", {"point": cell, "beside": other}
+    for step in reversed(_listed(session, "samples", "steps")):  # the last one is still cached
         yield "samples", {"step": str(step)}
 
 
-def _listed(shown: Session, name: str, key: str) -> Sequence[Any]:
+def _listed(session: Session, name: str, key: str) -> Sequence[Any]:
     """A list in a document. Empty without the document: an archive may lack samples, and tuning runs test no claim."""
     try:
-        listed: Sequence[Any] = answer(shown, name, {})[key]
+        items: Sequence[Any] = answer(session, name, {})[key]
     except ConfigError:
         return []
-    return listed
+    return items
 
 
-def _packed(shown: Session, name: str, asked: dict[str, str | None]) -> str:
+def _packed(session: Session, name: str, params: dict[str, str | None]) -> str:
     try:
-        found = answer(shown, name, {key: value for key, value in asked.items() if value})
+        document = answer(session, name, {key: value for key, value in params.items() if value})
     except ConfigError as error:
-        found = {"problem": str(error)}
-    return base64.b64encode(gzip.compress(as_json(found).encode(), compresslevel=4, mtime=0)).decode()
+        document = {"problem": str(error)}
+    return base64.b64encode(gzip.compress(as_json(document).encode(), compresslevel=4, mtime=0)).decode()
 
 
 def _page(documents: dict[str, str]) -> str:
     text = (PAGE / "index.html").read_text("utf-8")
     modules = {file.relative_to(PAGE).as_posix(): file.read_text("utf-8") for file in sorted(PAGE.rglob("*.js"))}
-    places = {f"page/{name}": _as_address(_renamed(source, name)) for name, source in modules.items()}
+    import_map = {f"page/{name}": _as_address(_renamed(source, name)) for name, source in modules.items()}
     head = [
         f'<meta http-equiv="Content-Security-Policy" content="{POLICY}">',
         f"<style>{(PAGE / 'style.css').read_text('utf-8')}</style>",
-        _script("importmap", {"imports": places}),
+        _script("importmap", {"imports": import_map}),
         _script("application/json", documents, "documents"),
         f'<script type="text/plain" id="plotly">{get_plotlyjs()}</script>',
         '<script type="module">import "page/main.js";</script>',
@@ -143,7 +143,7 @@ def _page(documents: dict[str, str]) -> str:
 def _renamed(source: str, name: str) -> str:
     """Replaces relative paths of imports by names of an import map, because modules inside a page have no paths."""
     folder = posixpath.dirname(f"page/{name}")
-    return _IMPORT.sub(lambda found: posixpath.normpath(posixpath.join(folder, found[1])), source)
+    return _IMPORT.sub(lambda match: posixpath.normpath(posixpath.join(folder, match[1])), source)
 
 
 def _as_address(source: str) -> str:
@@ -151,5 +151,5 @@ def _as_address(source: str) -> str:
 
 
 def _script(kind: str, content: Any, name: str = "") -> str:
-    told = f' id="{name}"' if name else ""
-    return f'<script type="{kind}"{told}>{json.dumps(content).replace("<", chr(92) + "u003c")}</script>'
+    id_attribute = f' id="{name}"' if name else ""
+    return f'<script type="{kind}"{id_attribute}>{json.dumps(content).replace("<", chr(92) + "u003c")}</script>'

@@ -42,31 +42,35 @@ OPENED = 3  # other sweeps whose runs stay in memory
 log = logging.getLogger(__name__)
 
 
-def application(shown: Session) -> Starlette:
+def application(session: Session) -> Starlette:
     """Serves the page at ``/``, and documents at ``/documents/<name>?<parameters>``.
 
     Documents are JSON. Errors have status 422 and a `problem`. ``/sweeps/<sweep>`` serves the same for another sweep of
     the runs folder.
     """
-    beside = lru_cache(OPENED)(shown.beside)
-    at_a_time = CapacityLimiter(DOCUMENTS)
+    open_other_sweep = lru_cache(OPENED)(session.beside)
+    limiter = CapacityLimiter(DOCUMENTS)
 
-    async def document(request: Request) -> Response:
-        return await to_thread.run_sync(answered, request, limiter=at_a_time)
+    async def serve_document(request: Request) -> Response:
+        return await to_thread.run_sync(build_response, request, limiter=limiter)
 
-    def answered(request: Request) -> Response:
+    def build_response(request: Request) -> Response:
         try:
-            of = request.path_params.get("sweep")
-            found = answer(shown if of is None else beside(of), request.path_params["name"], dict(request.query_params))
-            told, status = as_json(found), 200
+            sweep = request.path_params.get("sweep")
+            content = answer(
+                session if sweep is None else open_other_sweep(sweep),
+                request.path_params["name"],
+                dict(request.query_params),
+            )
+            body, status = as_json(content), 200
         except ConfigError as error:
-            told, status = as_json({"problem": str(error)}), 422
+            body, status = as_json({"problem": str(error)}), 422
         except Exception as error:  # an error in one view must not affect the others
             log.exception("%s", request.url)
-            told, status = as_json({"problem": f"{type(error).__name__}: {error}"}), 500
-        return Response(told, status, media_type="application/json")
+            body, status = as_json({"problem": f"{type(error).__name__}: {error}"}), 500
+        return Response(body, status, media_type="application/json")
 
-    pages = [Route("/", _file(PAGE / "index.html")), Route("/documents/{name}", document)]
+    pages = [Route("/", _file(PAGE / "index.html")), Route("/documents/{name}", serve_document)]
     return Starlette(
         routes=[
             *pages,
@@ -93,10 +97,10 @@ class _Headers:
         self._app = app
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
-        async def with_policy(message: Any) -> None:
+        async def send_with_headers(message: Any) -> None:
             if message["type"] == "http.response.start":
-                told = {"content-security-policy": POLICY, "x-content-type-options": "nosniff"}
-                message["headers"] += [(name.encode(), value.encode()) for name, value in told.items()]
+                headers = {"content-security-policy": POLICY, "x-content-type-options": "nosniff"}
+                message["headers"] += [(name.encode(), value.encode()) for name, value in headers.items()]
             await send(message)
 
-        await self._app(scope, receive, with_policy)
+        await self._app(scope, receive, send_with_headers)

@@ -50,20 +50,22 @@ DOCUMENTS: Mapping[str, Callable[..., Document]] = {
 }
 
 
-def answer(shown: Session, name: str, asked: Mapping[str, str]) -> Document:
+def answer(session: Session, name: str, params: Mapping[str, str]) -> Document:
     """The document `name` with these text parameters. Raises `ConfigError` for unknown names and parameters."""
     if name not in DOCUMENTS:
         raise ConfigError(f"there is no document {name!r}{nearest(name, list(DOCUMENTS))}")
-    document = DOCUMENTS[name]
-    known = {key: each.default for key, each in inspect.signature(document).parameters.items() if key != "shown"}
-    for key in asked:
-        if key not in known:
-            raise ConfigError(f"the document {name} has no parameter {key!r}{nearest(key, list(known))}")
-    for key, default in known.items():
-        if default is inspect.Parameter.empty and key not in asked:
+    build = DOCUMENTS[name]
+    defaults = {
+        key: parameter.default for key, parameter in inspect.signature(build).parameters.items() if key != "session"
+    }
+    for key in params:
+        if key not in defaults:
+            raise ConfigError(f"the document {name} has no parameter {key!r}{nearest(key, list(defaults))}")
+    for key, default in defaults.items():
+        if default is inspect.Parameter.empty and key not in params:
             raise ConfigError(f"the document {name} needs {key}")
-    return document(shown, **asked)
+    return build(session, **params)
 
 
-def as_json(found: Any) -> str:
-    return json.dumps(found, allow_nan=False, separators=(",", ":"))
+def as_json(document: Any) -> str:
+    return json.dumps(document, allow_nan=False, separators=(",", ":"))

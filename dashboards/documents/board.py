@@ -26,8 +26,8 @@ Cell = dict[str, Any]
 GONE = "its process has ended: run the sweep again to resume from the last checkpoint"
 
 
-def board(shown: Session) -> dict[str, Any]:
-    """sweeps: name, submitted (text), seeds and rows.
+def board(session: Session) -> dict[str, Any]:
+    """Returns the state of all trials. Each entry of `sweeps` has name, submitted (text), seeds and rows.
 
     Each row has a point, and a cell for each seed, which is None if this trial is not planned. A cell has standing,
     step, steps, accuracy (held-out, or else training), seconds_left, doing, reason and alarms. problem: why there are
@@ -35,30 +35,30 @@ def board(shown: Session) -> dict[str, Any]:
     """
     problem, sources = None, dict[str, Runs]()
     try:
-        sources = {runs.sweep: runs for runs in shown.seen().sources}
+        sources = {runs.sweep: runs for runs in session.seen().sources}
     except ConfigError as error:
         problem = str(error)
-    names = sweep_names(shown.runs_dir)
-    told = [_from_directories(shown, name, sources.get(name)) for name in shown.stored if name in names]
-    told += [_from_runs(runs) for name, runs in sources.items() if name not in {each["name"] for each in told}]
-    if not told and problem is not None:
+    names = sweep_names(session.runs_dir)
+    boards = [_from_directories(session, name, sources.get(name)) for name in session.stored if name in names]
+    boards += [_from_runs(runs) for name, runs in sources.items() if name not in {sweep["name"] for sweep in boards}]
+    if not boards and problem is not None:
         raise ConfigError(problem)
-    return {"sweeps": told, "problem": problem}
+    return {"sweeps": boards, "problem": problem}
 
 
-def _from_directories(shown: Session, name: str, runs: Runs | None) -> dict[str, Any]:
-    rows = read_ledger(shown.runs_dir / name)
-    said = alarms(runs) if runs is not None else {}
-    cells = [(row.label, row.seed, _cell(row, shown, said.get(row.trial_id, []))) for row in rows]
-    return {"name": name, "submitted": dated(_submitted(shown, name)), **_grid(cells)}
+def _from_directories(session: Session, name: str, runs: Runs | None) -> dict[str, Any]:
+    rows = read_ledger(session.runs_dir / name)
+    alarms_by_trial = alarms(runs) if runs is not None else {}
+    cells = [(row.label, row.seed, _cell(row, session, alarms_by_trial.get(row.trial_id, []))) for row in rows]
+    return {"name": name, "submitted": dated(_submitted(session, name)), **_grid(cells)}
 
 
-def _cell(row: TrialRow, shown: Session, said: Sequence[str]) -> Cell:
+def _cell(row: TrialRow, session: Session, trial_alarms: Sequence[str]) -> Cell:
     running = row.standing is TrialState.running
     reason = row.reason or (GONE if row.standing is TrialState.interrupted else None)
     # For example the path of a corrupted file: exported pages are shared, and must not contain local paths.
     if reason is not None:
-        reason = reason.replace(f"{shown.runs_dir}{os.sep}", "")
+        reason = reason.replace(f"{session.runs_dir}{os.sep}", "")
     return {
         "standing": str(row.standing),
         "step": row.step,
@@ -67,17 +67,20 @@ def _cell(row: TrialRow, shown: Session, said: Sequence[str]) -> Cell:
         "seconds_left": row.seconds_left if running else None,
         "doing": row.doing,
         "reason": reason,
-        "alarms": list(said),
+        "alarms": list(trial_alarms),
     }
 
 
 def _from_runs(runs: Runs) -> dict[str, Any]:
-    """For archives, and for stores whose trial folders are elsewhere."""
+    """Builds the board from logged runs, for archives and for stores whose trial folders are elsewhere."""
     if runs.runs["trial_id"].isna().any():  # imported runs have none
         runs = replace(runs, runs=runs.runs.assign(trial_id=runs.runs["trial_id"].fillna(runs.runs["run_id"])))
-    said, found = alarms(runs), held_out_keys(runs).get(keys.VAL_ALL)
-    chosen = runs.metrics[runs.metrics["key"] == (end_key(runs, found[0], END) if found else keys.REWARD_ACCURACY)]
-    last = chosen.groupby("run_id", observed=True)["value"].last()
+    alarms_by_trial = alarms(runs)
+    held_out = held_out_keys(runs).get(keys.VAL_ALL)
+    accuracy_rows = runs.metrics[
+        runs.metrics["key"] == (end_key(runs, held_out[0], END) if held_out else keys.REWARD_ACCURACY)
+    ]
+    last = accuracy_rows.groupby("run_id", observed=True)["value"].last()
     accuracy = dict(zip(runs.runs["trial_id"], last.reindex(runs.runs["run_id"]), strict=True))
     cells = []
     for row in completeness(runs).to_dict("records"):
@@ -90,7 +93,7 @@ def _from_runs(runs: Runs) -> dict[str, Any]:
             "accuracy": _known(value),
             "seconds_left": None,
             "reason": _known(row["reason"]),
-            "alarms": said.get(str(row["trial_id"]), []),
+            "alarms": alarms_by_trial.get(str(row["trial_id"]), []),
         }
         cells.append((str(row["point"]), int(row["seed"]), cell))
     started = runs.runs["started"].min()
@@ -100,11 +103,11 @@ def _from_runs(runs: Runs) -> dict[str, Any]:
 def _grid(cells: Sequence[tuple[str, int, Cell]]) -> dict[str, Any]:
     seeds = sorted({seed for _, seed, _ in cells})
     rows: dict[str, dict[int, Cell]] = {}
-    for point, seed, cell in cells:
-        rows.setdefault(point, {})[seed] = cell
+    for label, seed, cell in cells:
+        rows.setdefault(label, {})[seed] = cell
     return {
         "seeds": seeds,
-        "rows": [{"point": p, "cells": [row.get(seed) for seed in seeds]} for p, row in rows.items()],
+        "rows": [{"point": label, "cells": [row.get(seed) for seed in seeds]} for label, row in rows.items()],
     }
 
 
@@ -112,10 +115,10 @@ def _known(value: Any) -> Any:
     return None if value is None or pd.isna(value) else value
 
 
-def _submitted(shown: Session, name: str) -> float:
+def _submitted(session: Session, name: str) -> float:
     """Seconds since the epoch; 0 if the plan cannot be read."""
     try:
-        return float((read_plan(shown.runs_dir / name) or {}).get("submitted_at", 0))
+        return float((read_plan(session.runs_dir / name) or {}).get("submitted_at", 0))
     except DamagedError:
         return 0.0
 
@@ -135,22 +138,22 @@ _FINITE = (keys.ACTOR_PG_LOSS, keys.ACTOR_GRAD_NORM, keys.TRAINED_ENTROPY)
 
 def alarms(runs: Runs) -> dict[str, list[str]]:
     """A short description of each problem, by trial id. Trials without problems are left out."""
-    read, warnings = (*_JUMPING, *_FINITE), logged_warnings(runs)
-    curves = runs.metrics[runs.metrics["key"].isin(read)].groupby(["run_id", "key"], observed=True)["value"]
+    metric_keys, warnings = (*_JUMPING, *_FINITE), logged_warnings(runs)
+    curves = runs.metrics[runs.metrics["key"].isin(metric_keys)].groupby(["run_id", "key"], observed=True)["value"]
     values: dict[str, dict[str, pd.Series[float]]] = {}
     for (run_id, key), curve in curves:
         values.setdefault(str(run_id), {})[str(key)] = curve
     trials = runs.runs[["run_id", "trial_id"]].to_numpy()
-    said = {trial: [*warnings.get(run_id, ()), *_of(values.get(run_id, {}))] for run_id, trial in trials}
-    return {str(trial): words for trial, words in said.items() if words}
+    alarms_by_trial = {trial: [*warnings.get(run_id, ()), *_of(values.get(run_id, {}))] for run_id, trial in trials}
+    return {str(trial): messages for trial, messages in alarms_by_trial.items() if messages}
 
 
 def _of(values: Mapping[str, pd.Series[float]]) -> Iterator[str]:
-    newest = {key: each.iloc[-NEWEST:] for key, each in values.items()}
+    newest = {key: curve.iloc[-NEWEST:] for key, curve in values.items()}
     for key in _FINITE:
         if key in newest and not np.isfinite(newest[key].iloc[-1]):
             yield f"{key} is not finite"
-    for key, words in _JUMPING.items():
-        usual = values[key].iloc[-NEWEST - BEFORE : -NEWEST].abs().median() if key in values else np.nan
-        if np.isfinite(usual) and newest[key].median() > max(JUMP * usual, LEAST_JUMP):
-            yield f"{words} jumped from {usual:.2g} to {newest[key].median():.2g} nats"
+    for key, description in _JUMPING.items():
+        earlier_median = values[key].iloc[-NEWEST - BEFORE : -NEWEST].abs().median() if key in values else np.nan
+        if np.isfinite(earlier_median) and newest[key].median() > max(JUMP * earlier_median, LEAST_JUMP):
+            yield f"{description} jumped from {earlier_median:.2g} to {newest[key].median():.2g} nats"

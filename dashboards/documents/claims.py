@@ -31,7 +31,7 @@ COLUMNS = [
 ]
 
 
-def claims(shown: Session, file: str | None = None) -> dict[str, Any]:
+def claims(session: Session, file: str | None = None) -> dict[str, Any]:
     """The verdict on each claim.
 
     rows: claim, statement, verdict, shown (the verdict for readers), sentence, next_step (a part of it),
@@ -43,24 +43,26 @@ def claims(shown: Session, file: str | None = None) -> dict[str, Any]:
     """
     if file is not None and file not in of_sweeps():
         raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, list(of_sweeps()))}")
-    seen = shown.seen()
-    rows = judged(seen, file)
-    rows = [row | {name: _for_reader(row[name], shown, seen) for name in ("sentence", "next_step")} for row in rows]
-    return {"rows": rows, "heading": heading_for(kinds(seen.runs.runs)), "files": list(of_sweeps())}
+    snapshot = session.seen()
+    rows = judged(snapshot, file)
+    rows = [
+        row | {name: _for_reader(row[name], session, snapshot) for name in ("sentence", "next_step")} for row in rows
+    ]
+    return {"rows": rows, "heading": heading_for(kinds(snapshot.runs.runs)), "files": list(of_sweeps())}
 
 
-def _for_reader(text: str, shown: Session, seen: Snapshot) -> str:
-    """Commands that work on this machine. A page that is sent to others names archives without their folders."""
-    if not shown.sent:
-        return with_commands(text, shown.runs_dir, shown.tracking_uri)
-    for path in (Path(source.source) for source in seen.sources if source.source):
+def _for_reader(text: str, session: Session, snapshot: Snapshot) -> str:
+    """Adds the runs folder and store to the commands in `text`. An exported page names archives without folders."""
+    if not session.sent:
+        return with_commands(text, session.runs_dir, session.tracking_uri)
+    for path in (Path(source.source) for source in snapshot.sources if source.source):
         text = text.replace(f"{path}:", f"{path.name}:")
     return text
 
 
-def judged(seen: Snapshot, file: str | None = None) -> list[dict[str, Any]]:
+def judged(snapshot: Snapshot, file: str | None = None) -> list[dict[str, Any]]:
     """The rows of `claims`."""
-    table = seen.verdicts(file)
+    table = snapshot.verdicts(file)
     rows = table[COLUMNS].rename(columns={"p_holm": "p", "label": "shown"}).to_dict("records")
     return [{str(key): None if pd.isna(value) else _plain(value) for key, value in row.items()} for row in rows]
 

@@ -18,25 +18,25 @@ from minrl.dashboards.documents.points import Notation, collapses_in_points
 from minrl.dashboards.documents.session import Session
 
 
-def contrast(shown: Session, of: str, against: str | None = None, budget: str = "step") -> dict[str, Any]:
+def contrast(session: Session, of: str, against: str | None = None, budget: str = "step") -> dict[str, Any]:
     """Variant `of` minus variant `against`, at equal `budget`.
 
     Returns sentence; notes on runs; settings: key, first, second; rows: endpoint, unit, effect, low, high, p, n, runs
     (those that are not complete), text (effect, low and high in `unit`, which is points for an accuracy). Without a
     test there is no interval and no p, but there may be a spread: that of repeats, or over problems.
     """
-    seen = shown.seen()
-    chosen = reference(seen_runs(seen), against)
-    seen.runs.check([of])
-    equal = budget_named(budget)
-    comparisons = seen.comparisons if equal is XAxis.step else seen.comparisons.at_budget(equal)
-    by_endpoint = contrasted(comparisons, of, chosen)
-    settings = differing(seen.settings, of, chosen)
+    snapshot = session.seen()
+    baseline = reference(seen_runs(snapshot), against)
+    snapshot.runs.check([of])
+    budget_axis = budget_named(budget)
+    comparisons = snapshot.comparisons if budget_axis is XAxis.step else snapshot.comparisons.at_budget(budget_axis)
+    by_endpoint = contrasted(comparisons, of, baseline)
+    settings = differing(snapshot.settings, of, baseline)
     headline = next(iter(by_endpoint.values()))
     notes = [*run_notes_of(list(by_endpoint.values())), *collapses_in_points([headline])]
     return {
         "of": of,
-        "against": chosen,
+        "against": baseline,
         "sentence": sentence(by_endpoint, sizes=False),
         "notes": [*notes, *method_lines(by_endpoint.values())],
         "settings": [{"key": setting.key, "first": setting.first, "second": setting.second} for setting in settings],
@@ -45,18 +45,18 @@ def contrast(shown: Session, of: str, against: str | None = None, budget: str = 
 
 
 def _row(difference: PairedDifference) -> dict[str, Any]:
-    notation = Notation(difference)
+    formatter = Notation(difference)
     values = (difference.effect, difference.low, difference.high)
     effect, low, high = numbers(values)
     return {
         "endpoint": difference.definition.words,
-        "unit": notation.unit,
+        "unit": formatter.unit,
         "n": difference.n,
         "effect": effect,
         "low": low,
         "high": high,
-        "spread": notation.spread(difference),
+        "spread": formatter.spread(difference),
         "p": difference.p if difference.is_tested else None,
         "runs": difference.marks,
-        "text": [notation.number(value, "+") for value in values],
+        "text": [formatter.number(value, "+") for value in values],
     }

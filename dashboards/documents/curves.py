@@ -24,45 +24,52 @@ Lines = list[dict[str, Any]]
 BAND = ("x", "mean", "low", "high", "seeds")
 
 
-def curves(shown: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
-    """lines: point; x, mean, low, high, seeds (lists). These are the mean, minimum, maximum and number of seeds."""
-    runs = seen_runs(shown.seen())
+def curves(session: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
+    """Returns the mean curve of each grid cell.
+
+    Each entry of `lines` has point (the cell) and the lists x, mean, low, high and seeds. The last four are the mean,
+    minimum, maximum and number of seeds.
+    """
+    runs = seen_runs(session.seen())
     axis = _asked(runs, metric, x)
     return {"lines": _lines(mean_curves(runs, metric, axis, whole(window, "window", 1)))}
 
 
-def seeds(shown: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
-    """lines: point, seed, base (None if there is only one base model); x, mean (lists), for each single run."""
-    runs = seen_runs(shown.seen())
+def seeds(session: Session, metric: str, x: str = "step", window: str = "1") -> dict[str, Any]:
+    """Returns the curve of each run.
+
+    Each entry of `lines` has point (the grid cell), seed, base (None with one base model), and the lists x and mean.
+    """
+    runs = seen_runs(session.seen())
     axis = _asked(runs, metric, x)
     run_ids = runs.runs["run_id"].tolist()
-    seed_of = dict(zip(run_ids, runs.runs["seed"].tolist(), strict=True))
-    base_of = dict(zip(run_ids, runs.runs[BASE_SEED].tolist(), strict=True)) if len(bases(runs)) > 1 else {}
+    seed_by_run = dict(zip(run_ids, runs.runs["seed"].tolist(), strict=True))
+    base_by_run = dict(zip(run_ids, runs.runs[BASE_SEED].tolist(), strict=True)) if len(bases(runs)) > 1 else {}
     lines: Lines = []
-    for point, table in seed_tables(runs, metric, axis, whole(window, "window", 1)):
+    for cell, table in seed_tables(runs, metric, axis, whole(window, "window", 1)):
         values = table.to_numpy(float).T
-        steps, written = rounded(table.index), rounded(values)
-        for run_id, own, text in zip(table.columns, values, written, strict=True):
-            logged = np.flatnonzero(~np.isnan(own))
-            if len(kept := logged[thinned(own[logged])]):
-                named = {"point": point, "seed": seed_of[run_id], "base": base_of.get(run_id)}
-                lines.append({**named, "x": steps[kept].tolist(), "mean": text[kept].tolist()})
+        steps, rounded_values = rounded(table.index), rounded(values)
+        for run_id, run_values, run_rounded in zip(table.columns, values, rounded_values, strict=True):
+            logged = np.flatnonzero(~np.isnan(run_values))
+            if len(indices := logged[thinned(run_values[logged])]):
+                labels = {"point": cell, "seed": seed_by_run[run_id], "base": base_by_run.get(run_id)}
+                lines.append({**labels, "x": steps[indices].tolist(), "mean": run_rounded[indices].tolist()})
     return {"lines": lines}
 
 
 def differences(
-    shown: Session, metric: str, against: str | None = None, x: str = "step", window: str = "1"
+    session: Session, metric: str, against: str | None = None, x: str = "step", window: str = "1"
 ) -> dict[str, Any]:
-    """lines: as in `curves`, for each run minus the run of variant `against` with the same seed and base model.
+    """Returns mean curves, like `curves`, of each run minus the run of `against` with the same seed and base model.
 
     low and high are the 95% interval of the mean at this x alone, None for fewer than three pairs. seeds is the number
     of pairs. against: the variant's label.
     """
-    runs = seen_runs(shown.seen())
+    runs = seen_runs(session.seen())
     axis = _asked(runs, metric, x)
-    chosen = reference(runs, against)
-    single = single_differences(runs, pairs_of_runs(runs, chosen), metric, axis, whole(window, "window", 1))
-    return {"lines": _lines(mean_differences(single, runs.looks)), "against": chosen}
+    baseline = reference(runs, against)
+    pair_differences = single_differences(runs, pairs_of_runs(runs, baseline), metric, axis, whole(window, "window", 1))
+    return {"lines": _lines(mean_differences(pair_differences, runs.looks)), "against": baseline}
 
 
 def _asked(runs: Runs, metric: str, x: str) -> XAxis:
@@ -75,11 +82,11 @@ def _asked(runs: Runs, metric: str, x: str) -> XAxis:
 
 def _lines(table: pd.DataFrame, columns: Sequence[str] = BAND) -> Lines:
     values = np.array([table[name].to_numpy(float) for name in columns])
-    written, means = rounded(values), values[columns.index("mean")]
-    codes, points = pd.factorize(table["point"])
+    rounded_values, means = rounded(values), values[columns.index("mean")]
+    codes, cells = pd.factorize(table["point"])
     lines: Lines = []
-    for code, point in enumerate(points):
-        own = np.flatnonzero(codes == code)
-        kept = written[:, own[thinned(means[own])]].tolist()
-        lines.append({"point": str(point), **dict(zip(columns, kept, strict=True))})
+    for code, cell in enumerate(cells):
+        indices = np.flatnonzero(codes == code)
+        downsampled = rounded_values[:, indices[thinned(means[indices])]].tolist()
+        lines.append({"point": str(cell), **dict(zip(columns, downsampled, strict=True))})
     return lines

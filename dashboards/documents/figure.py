@@ -32,23 +32,24 @@ def offered(runs: Runs) -> list[str]:
     return [name for name in OFFERED if suits(name, runs)]
 
 
-def figure(shown: Session, name: str | None = None) -> dict[str, Any]:
+def figure(session: Session, name: str | None = None) -> dict[str, Any]:
     """One figure in Plotly's format: data, layout.
 
     Without a name, figures: name, title, missing (why it cannot be drawn).
     """
-    runs = shown.seen().runs
-    known: dict[str, Figure | Summary] = {**FIGURES, **SUMMARIES}
+    runs = session.seen().runs
+    figures: dict[str, Figure | Summary] = {**FIGURES, **SUMMARIES}
     if name is None:
         return {
             "figures": [
-                {"name": each, "title": OFFERED[each], "missing": known[each].missing(runs)} for each in offered(runs)
+                {"name": figure_id, "title": OFFERED[figure_id], "missing": figures[figure_id].missing(runs)}
+                for figure_id in offered(runs)
             ]
         }
     if name not in OFFERED:
         raise ConfigError(f"there is no figure {name!r} here{nearest(name, list(OFFERED))}")
-    drawn = FIGURES[name](runs, XAxis.step) if name in FIGURES else SUMMARIES[name](runs)
-    if drawn is None:
-        raise ConfigError(f"no {name}: {known[name].missing(runs)}")
-    found: dict[str, Any] = json.loads(to_json(drawn.grid.spec, validate=False))  # validation takes longer
-    return found
+    drawing = FIGURES[name](runs, XAxis.step) if name in FIGURES else SUMMARIES[name](runs)
+    if drawing is None:
+        raise ConfigError(f"no {name}: {figures[name].missing(runs)}")
+    spec: dict[str, Any] = json.loads(to_json(drawing.grid.spec, validate=False))  # validation takes longer
+    return spec

@@ -11,28 +11,30 @@ from minrl.sweeps.progress.history import Past
 from minrl.sweeps.progress.history import history as past_sweeps
 
 
-def history(shown: Session) -> dict[str, Any]:
-    """sweeps, newest first: name, submitted (text), about, notes, states, accuracy, shown, problem.
+def history(session: Session) -> dict[str, Any]:
+    """Returns `sweeps`, newest first. Each has name, submitted (text), about, notes, states, accuracy, shown, problem.
 
     states: the number of trials by state. accuracy: of the worst and the best variant, as means over seeds; None if
     there is none. shown: whether this page shows the sweep.
     """
-    return {"sweeps": [_told(past, past.name in shown.stored) for past in past_sweeps(shown.runs_dir, glance=True)]}
-
-
-def _told(past: Past, here: bool) -> dict[str, Any]:
-    found: dict[str, list[float]] = {}
-    for row in past.rows:
-        if (accuracy := row.accuracy) is not None:
-            found.setdefault(row.label, []).append(accuracy)
-    means = [fmean(each) for each in found.values()]
     return {
-        "name": past.name,
-        "submitted": past.date,
-        "about": past.about,
-        "notes": list(past.notes),
-        "states": dict(Counter(str(row.standing) for row in past.rows)),
+        "sweeps": [_told(sweep, sweep.name in session.stored) for sweep in past_sweeps(session.runs_dir, glance=True)]
+    }
+
+
+def _told(sweep: Past, is_shown: bool) -> dict[str, Any]:
+    accuracies: dict[str, list[float]] = {}
+    for row in sweep.rows:
+        if (accuracy := row.accuracy) is not None:
+            accuracies.setdefault(row.label, []).append(accuracy)
+    means = [fmean(values) for values in accuracies.values()]
+    return {
+        "name": sweep.name,
+        "submitted": sweep.date,
+        "about": sweep.about,
+        "notes": list(sweep.notes),
+        "states": dict(Counter(str(row.standing) for row in sweep.rows)),
         "accuracy": [min(means), max(means)] if means else None,
-        "shown": here,
-        "problem": past.problem,
+        "shown": is_shown,
+        "problem": sweep.problem,
     }

@@ -24,7 +24,7 @@ SMOOTHING_OF_FEW = {40: 5}
 SMOOTHING_OF_MANY = {15: 5, 100: 15}
 
 
-def overview(shown: Session) -> dict[str, Any]:
+def overview(session: Session) -> dict[str, Any]:
     """What the page needs before it draws anything.
 
     title; of (models and tasks); caption; version; running (whether any run is); finished (the number of runs).
@@ -34,46 +34,48 @@ def overview(shown: Session) -> dict[str, Any]:
     x: id, label. against: the default baseline. too_few: a sentence if no variant has enough runs for an interval.
     single: whether each variant is one imported run. without: parts of views that have nothing to show.
     """
-    seen = shown.seen()
-    runs = seen_runs(seen)
-    first = sections(runs, runs.logged)
-    variant_of = runs.runs.drop_duplicates("point").set_index("point")["variant"]
-    chosen = {panel["metric"] for section in first for panel in section["panels"]}
-    panels = [section["panels"] for section in first]
-    parts = panels[:1] if is_imported(runs) else [section[:COMPARED] for section in panels[:2]]
+    snapshot = session.seen()
+    runs = seen_runs(snapshot)
+    main_sections = sections(runs, runs.logged)
+    variant_by_cell = runs.runs.drop_duplicates("point").set_index("point")["variant"]
+    panel_metrics = {panel["metric"] for section in main_sections for panel in section["panels"]}
+    panels = [section["panels"] for section in main_sections]
+    compared_sections = panels[:1] if is_imported(runs) else [section[:COMPARED] for section in panels[:2]]
     counts = runs.runs["point"].value_counts()
-    of_health = health(runs.logged)
-    with_spikes = {panel["metric"] for section in of_health for panel in section["panels"]}  # which must stay visible
+    health_sections = health(runs.logged)
+    with_spikes = {
+        panel["metric"] for section in health_sections for panel in section["panels"]
+    }  # which must stay visible
     noisy = {panel["metric"] for section in panels for panel in section if not panel["markers"]} - with_spikes
     return {
-        "title": shown.title,
+        "title": session.title,
         "of": describe(runs),
         "caption": caption(runs, band=False),
-        "version": seen.version,
+        "version": snapshot.version,
         "running": bool((runs.runs["state"] == "running").any()),
         "finished": int((runs.runs["state"] == "done").sum()),
         "smoothing": _smoothing(runs, noisy),
         "points": [
             {
-                "id": point,
-                "variant": str(variant_of[point]),
-                "name": look.name,
-                "colour": look.colour,
-                "dash": look.dash,
-                "runs": int(counts[point]),
+                "id": cell,
+                "variant": str(variant_by_cell[cell]),
+                "name": style.name,
+                "colour": style.colour,
+                "dash": style.dash,
+                "runs": int(counts[cell]),
             }
-            for point, look in looks(runs.points).items()
-            if point in counts
+            for cell, style in looks(runs.points).items()
+            if cell in counts
         ],
-        "sections": first,
-        "compared": [panel for section in parts for panel in section],
-        "health": of_health,
-        "others": [key for key in runs.logged if key not in chosen],
+        "sections": main_sections,
+        "compared": [panel for section in compared_sections for panel in section],
+        "health": health_sections,
+        "others": [key for key in runs.logged if key not in panel_metrics],
         "x": [{"id": str(axis), "label": axis.label} for axis in XAxis if axis.key is None or axis.key in runs.logged],
         "against": reference(runs),
         "too_few": too_few(runs),
         "single": is_imported(runs) and has_single_runs(runs),
-        "without": [*seen.without, *_empty_views(seen)],
+        "without": [*snapshot.without, *_empty_views(snapshot)],
     }
 
 
@@ -81,28 +83,28 @@ def _smoothing(runs: Runs, metrics: Collection[str]) -> dict[str, int]:
     rule = SMOOTHING_OF_MANY if runs.runs["point"].nunique() > FEW_CURVES else SMOOTHING_OF_FEW
     logged = runs.metrics.loc[runs.metrics["key"].isin(metrics), ["key", "step"]]
     return {
-        str(metric): max(window for least, window in rule.items() if steps >= least)
+        str(metric): max(window for min_steps, window in rule.items() if steps >= min_steps)
         for metric, steps in logged.groupby("key", observed=True)["step"].nunique().items()
         if steps >= min(rule)
     }
 
 
-def seen_runs(seen: Snapshot) -> Runs:
+def seen_runs(snapshot: Snapshot) -> Runs:
     """The runs of the page. Imported ones have the mean of their benchmarks, and their base model."""
-    return seen.comparisons.runs if is_imported(seen.runs) else seen.runs
+    return snapshot.comparisons.runs if is_imported(snapshot.runs) else snapshot.runs
 
 
-def seen_against(seen: Snapshot) -> str:
+def seen_against(snapshot: Snapshot) -> str:
     """The default baseline."""
-    return reference(seen_runs(seen))
+    return reference(seen_runs(snapshot))
 
 
-def _empty_views(seen: Snapshot) -> list[str]:
-    runs = seen.runs
+def _empty_views(snapshot: Snapshot) -> list[str]:
+    runs = snapshot.runs
     if not is_imported(runs):
         return []
-    has = dict.fromkeys(("curves", "differences"), not runs.has_one_step)
-    has |= dict.fromkeys(("board", "claims"), not has_single_runs(runs))
-    has |= {"figures": bool(offered(runs)), "health": has["curves"] and bool(health(runs.logged))}
-    has["settings"] = not seen.settings.empty
-    return [view for view, there in has.items() if not there]
+    has_data = dict.fromkeys(("curves", "differences"), not runs.has_one_step)
+    has_data |= dict.fromkeys(("board", "claims"), not has_single_runs(runs))
+    has_data |= {"figures": bool(offered(runs)), "health": has_data["curves"] and bool(health(runs.logged))}
+    has_data["settings"] = not snapshot.settings.empty
+    return [view for view, is_filled in has_data.items() if not is_filled]

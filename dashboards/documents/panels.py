@@ -66,22 +66,22 @@ Sections = Mapping[str, Sequence[Panel | None]]
 
 
 def sections(runs: Runs, logged: Collection[str]) -> list[dict[str, Any]]:
-    """The panels that compare variants come first. Imported runs have the metrics of their table."""
+    """Groups the panels into sections, first those that compare variants. Imported runs show their table's metrics."""
     if is_imported(runs):
-        first = [] if runs.has_one_step else compared(runs)
-        others = [panel for panel in studied_panels(runs) if first and panel not in first]
-        sets = benchmarks(runs).values()
-        usual = [panel for panel in (_pass_at(logged), LENGTH, *GROUPS) if first and panel]
-        there = {panel.key for panel in (*first, *others)}
-        found: Sections = {
-            "Main metrics": first,
-            "Benchmarks": [panel for panel in others if panel.key in sets],
+        main_panels = [] if runs.has_one_step else compared(runs)
+        others = [panel for panel in studied_panels(runs) if main_panels and panel not in main_panels]
+        benchmark_keys = benchmarks(runs).values()
+        standard_panels = [panel for panel in (_pass_at(logged), LENGTH, *GROUPS) if main_panels and panel]
+        included_keys = {panel.key for panel in (*main_panels, *others)}
+        panels_by_title: Sections = {
+            "Main metrics": main_panels,
+            "Benchmarks": [panel for panel in others if panel.key in benchmark_keys],
             "Other metrics": [
-                *(it for it in others if it.key not in sets),
-                *(it for it in usual if it.key not in there),
+                *(panel for panel in others if panel.key not in benchmark_keys),
+                *(panel for panel in standard_panels if panel.key not in included_keys),
             ],
         }
-        return _told(found, logged)
+        return _told(panels_by_title, logged)
     sample = describe_scored_sample(runs)
     divergence = f"Entropy and divergence, from {sample}" if sample else "Entropy and divergence"
     return _told(
@@ -101,7 +101,7 @@ def health(logged: Collection[str]) -> list[dict[str, Any]]:
     phases = sorted(key for key in logged if key.startswith(f"{keys.TIMING}/"))
     times = [Panel(key, f"Time: {key.rpartition('/')[2].replace('_', ' ')}", "seconds a step") for key in phases]
     parts = sorted(key for key in logged if key.startswith(keys.reward(keys.PART)))
-    found: Sections = {
+    panels_by_title: Sections = {
         "Parts of the reward": [Panel(key, key.removeprefix(keys.reward(keys.PART)), "mean score") for key in parts],
         "Updates": UPDATES,
         "Responses": LENGTHS,
@@ -109,19 +109,22 @@ def health(logged: Collection[str]) -> list[dict[str, Any]]:
         "Sampler and trainer": GAP,
         "Time and memory": [*times, *MACHINE],
     }
-    return _told(found, logged)
+    return _told(panels_by_title, logged)
 
 
 def _pass_at(logged: Collection[str]) -> Panel | None:
     """pass@k for the largest k."""
-    tries = max((int(key.removeprefix(PASS)) for key in logged if key.startswith(PASS)), default=0)
-    return Panel(f"{PASS}{tries}", f"Solved in {tries} tries", "share of problems", markers=True) if tries else None
+    max_k = max((int(key.removeprefix(PASS)) for key in logged if key.startswith(PASS)), default=0)
+    return Panel(f"{PASS}{max_k}", f"Solved in {max_k} tries", "share of problems", markers=True) if max_k else None
 
 
-def _told(found: Sections, logged: Collection[str]) -> list[dict[str, Any]]:
+def _told(panels_by_title: Sections, logged: Collection[str]) -> list[dict[str, Any]]:
     """Sections for JSON, without panels of metrics that were not logged."""
-    kept = {title: [_panel(each) for each in panels if each and each.key in logged] for title, panels in found.items()}
-    return [{"title": title, "panels": panels} for title, panels in kept.items() if panels]
+    logged_panels = {
+        title: [_panel(panel) for panel in panels if panel and panel.key in logged]
+        for title, panels in panels_by_title.items()
+    }
+    return [{"title": title, "panels": panels} for title, panels in logged_panels.items() if panels]
 
 
 def _panel(panel: Panel) -> dict[str, Any]:

@@ -25,7 +25,7 @@ class Notation:
 
     @classmethod
     def of(cls, differences: Iterable[PairedDifference]) -> Notation:
-        """The largest values decide, because small percentages look like shares."""
+        """Chooses the unit from the comparison with the largest values, because small percentages look like shares."""
         return cls(max(differences, key=_largest_value))
 
     @property
@@ -38,7 +38,7 @@ class Notation:
         return unit_of(self.example)
 
     def number(self, value: float, sign: str = "") -> str:
-        """A dash for a value that is missing or infinite. sign: "+" for a difference."""
+        """Formats a value, or returns a dash if it is not finite. Pass the sign "+" for a difference."""
         return in_points(self.example, value, sign) if isfinite(value) else "-"
 
     def level(self, value: float) -> str:
@@ -49,12 +49,12 @@ class Notation:
         return text
 
     def spread(self, difference: PairedDifference) -> str:
-        """``repeats ± 3.1``: what stands in for the interval of a test; "" if nothing does."""
+        """Formats the interval of an untested difference, such as ``repeats ± 3.1``; "" if it has none."""
         kind = spread_kind(difference)
         return kind and f"{kind} {PLUS_MINUS} {self.number(difference.half_width)}"
 
     def size(self, difference: PairedDifference) -> str:
-        """``+1.8 ± 0.8``, with half of the 95% interval or else the `spread`; a dash without runs."""
+        """Formats ``+1.8 ± 0.8``, with half of the 95% interval or the fallback interval; a dash without runs."""
         if not difference.n:
             return "-"
         effect = self.number(difference.effect, "+")
@@ -67,37 +67,37 @@ def _largest_value(difference: PairedDifference) -> float:
     return max((abs(value) for value in difference.by_run.values() if isfinite(value)), default=0.0)
 
 
-def panel_in_points(panel: ResultPanel, notation: Notation) -> ResultPanel:
+def panel_in_points(panel: ResultPanel, formatter: Notation) -> ResultPanel:
     """A panel of accuracies with its values in percent and its differences in points. Other panels stay as they are."""
-    point = per_point(notation.example)
-    if point is None:
+    point_size = per_point(formatter.example)
+    if point_size is None:
         return panel
-    return replace(panel, unit=PERCENT, rows=tuple(_row_in_points(row, notation, point) for row in panel.rows))
+    return replace(panel, unit=PERCENT, rows=tuple(_row_in_points(row, formatter, point_size) for row in panel.rows))
 
 
-def _row_in_points(row: VariantRow, notation: Notation, point: float) -> VariantRow:
-    def text(value: float | None, sign: str = "") -> str:
-        return "" if value is None else _with_minus(notation.number(value, sign))
+def _row_in_points(row: VariantRow, formatter: Notation, point_size: float) -> VariantRow:
+    def format_value(value: float | None, sign: str = "") -> str:
+        return "" if value is None else _with_minus(formatter.number(value, sign))
 
-    def scaled(value: float | None) -> float | None:
-        return None if value is None else value / point
+    def to_points(value: float | None) -> float | None:
+        return None if value is None else value / point_size
 
     def dot_in_percent(dot: Dot) -> Dot:
-        return dot.with_value(dot.value / point, text(dot.value) + PERCENT)
+        return dot.with_value(dot.value / point_size, format_value(dot.value) + PERCENT)
 
-    interval = row.interval and f"({row.spread} {PLUS_MINUS} {text(row.half)})"
+    interval = row.interval and f"({row.spread} {PLUS_MINUS} {format_value(row.half)})"
     return replace(
         row,
         dots=tuple(map(dot_in_percent, row.dots)),
-        mean=scaled(row.mean),
-        effect=scaled(row.effect),
-        low=scaled(row.low),
-        high=scaled(row.high),
-        half=scaled(row.half),
-        mean_text=text(row.mean),
-        difference=text(row.effect, "+") or row.difference,
-        interval=interval if row.low is None else f"({text(row.low)} to {text(row.high)})",
-        margin=row.margin and f"{PLUS_MINUS} {text(row.half)}",
+        mean=to_points(row.mean),
+        effect=to_points(row.effect),
+        low=to_points(row.low),
+        high=to_points(row.high),
+        half=to_points(row.half),
+        mean_text=format_value(row.mean),
+        difference=format_value(row.effect, "+") or row.difference,
+        interval=interval if row.low is None else f"({format_value(row.low)} to {format_value(row.high)})",
+        margin=row.margin and f"{PLUS_MINUS} {format_value(row.half)}",
     )
 
 
@@ -107,5 +107,5 @@ def _with_minus(text: str) -> str:
 
 def collapses_in_points(differences: Sequence[PairedDifference]) -> list[str]:
     """`collapse_lines` with the differences of accuracies in points."""
-    notation = Notation.of(differences)
-    return collapse_lines(differences, notation.size, " points" if notation.is_points else "")
+    formatter = Notation.of(differences)
+    return collapse_lines(differences, formatter.size, " points" if formatter.is_points else "")

@@ -46,18 +46,18 @@ NOTE = (
 PROVISIONAL = "In brackets: the newest evaluation of variants without a finished run."
 
 
-def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
+def rows(snapshot: Snapshot, column: Column | None, against: str, names: Mapping[str, str]) -> dict[str, Any]:
     """The headline of every variant before and after training, and its difference from `against` in `column`.
 
     title, variants, head, rows (text), note, method (the note without the signs of the table). `against` comes first,
     then the others, largest difference first.
     """
-    comparisons = seen.comparisons
+    comparisons = snapshot.comparisons
     runs = comparisons.runs
     ranked = column.ranked if column else ()
     variants = dict.fromkeys([against, *(entry.difference.of for entry in ranked), *comparisons.variants])
-    notation = Notation.of(entry.difference for entry in ranked) if ranked else None
-    differences = _starred_sizes(ranked, notation) if notation else {}
+    formatter = Notation.of(entry.difference for entry in ranked) if ranked else None
+    differences = _starred_sizes(ranked, formatter) if formatter else {}
     endpoint = comparisons.endpoint(column.endpoint if column else next(iter(headlines(runs)), END))
     evaluated = held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", *EVALUATED_AFTER) else None
     measured = comparisons.measured(endpoint)
@@ -67,41 +67,43 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     before = {**before, **{variant: value for variant, value in final_bases.items() if value is not None}}
     is_final = is_imported(runs) and runs.has_one_step
     has_before = not is_imported(runs) or (bool(before.keys() - {base_variant(runs)}) and not is_final)
-    level = notation.level if notation else lambda value: number(value, scale, 3)
+    format_mean = formatter.level if formatter else lambda value: number(value, scale, 3)
     after = {
-        variant: _after(comparisons.level(variant, endpoint, against if ranked else None), newest.get(variant), level)
+        variant: _after(
+            comparisons.level(variant, endpoint, against if ranked else None), newest.get(variant), format_mean
+        )
         for variant in variants
     }
     lines = []
     for variant in variants:
         line = [names[variant]]
         if has_before:
-            line.append(level(before.get(variant, math.nan)))
+            line.append(format_mean(before.get(variant, math.nan)))
         line.append(after[variant])
         if ranked:
             line.append(differences.get(variant, ""))
         lines.append(line)
 
-    ended = endpoint in EVALUATED_AFTER
-    title = measured.words if runs.has_one_step and not ended else measured.subject
+    is_after_training = endpoint in EVALUATED_AFTER
+    title = measured.words if runs.has_one_step and not is_after_training else measured.subject
     if endpoint in (*ENDPOINTS, MEAN):
         title = title.capitalize()
     if not is_final:
         if has_before:
             title += " before and"
-        title += " after training" if ended else " late in training"
+        title += " after training" if is_after_training else " late in training"
 
     head = ["variant"]
     if has_before:
         head.append("before")
     if is_final:
         head.append("value")
-    elif ended:
+    elif is_after_training:
         head.append("after")
     else:
         head.append("late")
-    if notation:
-        unit = ", points" if notation.is_points else ""
+    if formatter:
+        unit = ", points" if formatter.is_points else ""
         head.append(f"minus {names[against]}{unit}")
 
     notes = [PROVISIONAL] if any(text.startswith("(") for text in after.values()) else []
@@ -116,11 +118,11 @@ def rows(seen: Snapshot, column: Column | None, against: str, names: Mapping[str
     return {**texts, "variants": list(variants), "head": head, "rows": lines}
 
 
-def _starred_sizes(ranked: Sequence[Ranked], notation: Notation) -> dict[str, str]:
+def _starred_sizes(ranked: Sequence[Ranked], formatter: Notation) -> dict[str, str]:
     """The difference of each variant as text, with a star if it is significant."""
     sizes = {}
     for entry in ranked:
-        text = notation.size(entry.difference)
+        text = formatter.size(entry.difference)
         if entry.is_clear:
             text += " *"
         sizes[entry.difference.of] = text
@@ -141,107 +143,116 @@ def _read_final_bases(comparisons: Comparisons, endpoint: str) -> dict[str, floa
 
 def _before_and_newest(runs: Runs, key: str) -> tuple[Mapping[str, float], Mapping[str, float]]:
     """The mean of the metric `key` at step 0 and at the last step of each run, by variant."""
-    chosen = runs.metrics.loc[runs.metrics["key"] == key, ["run_id", "variant", "step", "value"]]
-    last = chosen.drop_duplicates("run_id", keep="last")
-    return _means(chosen[chosen["step"] == 0]), _means(last)
+    metric_rows = runs.metrics.loc[runs.metrics["key"] == key, ["run_id", "variant", "step", "value"]]
+    last = metric_rows.drop_duplicates("run_id", keep="last")
+    return _means(metric_rows[metric_rows["step"] == 0]), _means(last)
 
 
-def _means(part: pd.DataFrame) -> dict[str, float]:
-    means = part.groupby("variant", observed=True)["value"].mean()
+def _means(metric_rows: pd.DataFrame) -> dict[str, float]:
+    means = metric_rows.groupby("variant", observed=True)["value"].mean()
     return {str(variant): float(value) for variant, value in means.items()}
 
 
-def _after(mean: float, newest: float | None, as_text: Callable[[float], str]) -> str:
+def _after(mean: float, newest: float | None, format_value: Callable[[float], str]) -> str:
     """The mean over finished runs. If there are none, the newest value in brackets."""
-    return f"({as_text(newest)})" if math.isnan(mean) and newest is not None else as_text(mean)
+    return f"({format_value(newest)})" if math.isnan(mean) and newest is not None else format_value(mean)
 
 
-def states(seen: Snapshot) -> dict[str, str]:
+def states(snapshot: Snapshot) -> dict[str, str]:
     """``5 runs done``, or ``3 of 5 runs done, 2 running``, by variant."""
     counts: dict[str, Counter[str]] = {}
-    for runs in seen.sources:
-        for variant, standing in _standings(runs):
-            counts.setdefault(variant, Counter())[standing] += 1
-    return {variant: _state(found) for variant, found in counts.items()}
+    for runs in snapshot.sources:
+        for variant, state in _standings(runs):
+            counts.setdefault(variant, Counter())[state] += 1
+    return {variant: _state(state_counts) for variant, state_counts in counts.items()}
 
 
-def stated_statuses(seen: Snapshot) -> dict[str, set[str]]:
+def stated_statuses(snapshot: Snapshot) -> dict[str, set[str]]:
     """By variant, the statuses of runs that `states` covers."""
-    stated: dict[str, set[str]] = {}
-    for runs in seen.sources:
-        for variant, standing in _standings(runs):
-            stated.setdefault(variant, {Status.unfinished}).add(standing)
-    return stated
+    statuses: dict[str, set[str]] = {}
+    for runs in snapshot.sources:
+        for variant, state in _standings(runs):
+            statuses.setdefault(variant, {Status.unfinished}).add(state)
+    return statuses
 
 
 def _standings(runs: Runs) -> list[tuple[str, str]]:
     """The variant and state of every planned trial. While trials are running, those without a run are waiting."""
     table = completeness(runs)
-    standings = table["standing"].astype(str)
-    if (standings == RunState.running).any():
-        standings = standings.replace(str(RunState.missing), str(TrialState.planned))
-    return list(zip(table["variant"].astype(str), standings, strict=True))
+    trial_states = table["standing"].astype(str)
+    if (trial_states == RunState.running).any():
+        trial_states = trial_states.replace(str(RunState.missing), str(TrialState.planned))
+    return list(zip(table["variant"].astype(str), trial_states, strict=True))
 
 
-def _state(found: Counter[str]) -> str:
-    done, total = found[RunState.done], found.total()
+def _state(state_counts: Counter[str]) -> str:
+    done, total = state_counts[RunState.done], state_counts.total()
     runs = "run" if total == 1 else "runs"
     if done == total:
         return f"{total} {runs} done"
-    others = [f"{count} {standing}" for standing, count in found.items() if standing != RunState.done]
+    others = [f"{count} {state}" for state, count in state_counts.items() if state != RunState.done]
     return ", ".join([f"{done} of {total} {runs} done", *others])
 
 
-def next_step(seen: Snapshot, shown: Session, ranked: Sequence[Ranked]) -> dict[str, str] | None:
+def next_step(snapshot: Snapshot, session: Session, ranked: Sequence[Ranked]) -> dict[str, str] | None:
     """The most useful next step: command, what (its description). None if there is nothing left to do."""
-    found = _of_sweep(seen, shown, ranked) or (_of_pair(shown, ranked) if has_endpoints(seen.runs) else None)
-    if found is None:
+    suggestion = _of_sweep(snapshot, session, ranked) or (
+        _of_pair(session, ranked) if has_endpoints(snapshot.runs) else None
+    )
+    if suggestion is None:
         return None
-    arguments, what = found
-    if shown.stored and not shown.sent:
-        return {"command": command(arguments, shown.runs_dir, shown.tracking_uri), "what": what}
-    return {"command": f"{'minrl' if shown.sent else program()} {arguments}", "what": what}
+    arguments, description = suggestion
+    if session.stored and not session.sent:
+        return {"command": command(arguments, session.runs_dir, session.tracking_uri), "what": description}
+    return {"command": f"{'minrl' if session.sent else program()} {arguments}", "what": description}
 
 
-def _of_sweep(seen: Snapshot, shown: Session, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
+def _of_sweep(snapshot: Snapshot, session: Session, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
     """How to follow, resume or extend the sweep. None for several sweeps, and without a sweep file."""
-    file = _file(seen, shown)
+    file = _file(snapshot, session)
     if file is None:
         return None
-    [source] = seen.sources
-    standings = [standing for _, standing in _standings(source)]
-    left = sum(standing not in keys.ENDED for standing in standings)
-    if RunState.running in standings:
+    [source] = snapshot.sources
+    trial_states = [state for _, state in _standings(source)]
+    num_left = sum(state not in keys.ENDED for state in trial_states)
+    if RunState.running in trial_states:
         return f"status {shlex.quote(source.sweep)} --watch", "shows the time left"
-    if left:
+    if num_left:
         return (
             f"sweep {shlex.quote(file)}",
-            f"trains the {'trial that is' if left == 1 else f'{left} trials that are'} left",
+            f"trains the {'trial that is' if num_left == 1 else f'{num_left} trials that are'} left",
         )
-    if ranked and not any(each.difference.is_tested for each in ranked):
-        more = more_seeds(source.runs["seed"].astype(int).tolist(), file)
-        return None if more is None else (more, f"adds seeds: {LEAST} or more for each variant give an interval")
+    if ranked and not any(entry.difference.is_tested for entry in ranked):
+        arguments = more_seeds(source.runs["seed"].astype(int).tolist(), file)
+        return (
+            None if arguments is None else (arguments, f"adds seeds: {LEAST} or more for each variant give an interval")
+        )
     return None
 
 
-def _file(seen: Snapshot, shown: Session) -> str | None:
+def _file(snapshot: Snapshot, session: Session) -> str | None:
     """The page's only sweep, as an argument of `minrl sweep`. None if there is none."""
-    if len(shown.given) != 1 or len(shown.stored) != 1 or len(seen.sources) != 1 or is_imported(seen.sources[0]):
+    if (
+        len(session.given) != 1
+        or len(session.stored) != 1
+        or len(snapshot.sources) != 1
+        or is_imported(snapshot.sources[0])
+    ):
         return None
-    if "confirms" in (seen.sources[0].plan or {}):  # its file is that of the first sweep
+    if "confirms" in (snapshot.sources[0].plan or {}):  # its file is that of the first sweep
         return None
-    noted = str((seen.sources[0].plan or {}).get("file", ""))
-    if noted in shipped_specs():
-        return noted
-    return next((name for name in (shown.given[0], noted) if name and Path(name).is_file()), None)
+    recorded_file = str((snapshot.sources[0].plan or {}).get("file", ""))
+    if recorded_file in shipped_specs():
+        return recorded_file
+    return next((name for name in (session.given[0], recorded_file) if name and Path(name).is_file()), None)
 
 
-def _of_pair(shown: Session, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
+def _of_pair(session: Session, ranked: Sequence[Ranked]) -> tuple[str, str] | None:
     """How to compare the variant with the largest difference in detail."""
-    compared = [each for each in ranked if each.difference.n]
+    compared = [entry for entry in ranked if entry.difference.n]
     if not compared:
         return None
-    largest = max(compared, key=lambda each: (each.is_clear, abs(each.difference.effect))).difference
-    given = " ".join(map(shlex.quote, shown.given))
+    largest = max(compared, key=lambda entry: (entry.is_clear, abs(entry.difference.effect))).difference
+    sources = " ".join(map(shlex.quote, session.given))
     pair = f"--of {shlex.quote(largest.of)} --against {shlex.quote(largest.against)}"
-    return f"compare {given} {pair}", "shows how these two differ in settings, accuracy, entropy and KL"
+    return f"compare {sources} {pair}", "shows how these two differ in settings, accuracy, entropy and KL"

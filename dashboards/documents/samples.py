@@ -25,7 +25,7 @@ LISTS = ("logprobs", "entropies", "ref_logprobs")  # one number for each token
 Counts = Mapping[tuple[str, str], float]  # (problem, point): share of correct responses
 
 
-def samples(shown: Session, step: str | None = None, seed: str | None = None) -> dict[str, Any]:
+def samples(session: Session, step: str | None = None, seed: str | None = None) -> dict[str, Any]:
     """Recorded responses at one step, for one seed.
 
     steps, seeds: all that were recorded. step, seed: the shown ones; by default the last step and the first seed.
@@ -36,54 +36,54 @@ def samples(shown: Session, step: str | None = None, seed: str | None = None) ->
     the lists pieces (the text of each token), logprobs, entropies and ref_logprobs (nats), which are empty in files of
     earlier versions. An episode also has turns, each with text, forced, tokens (their number), calls and reply.
     """
-    seen = shown.seen()
-    seeds = sorted({int(each) for each in seen.runs.runs["seed"]})
-    steps = sorted({step for steps in _steps(seen) for step in steps})
+    snapshot = session.seen()
+    seeds = sorted({int(value) for value in snapshot.runs.runs["seed"]})
+    steps = sorted({step for steps in _steps(snapshot) for step in steps})
     if not steps:
-        where = (
+        hint = (
             "`minrl export --samples` writes an archive that has them"
-            if not shown.stored
+            if not session.stored
             else "they come with a trial's first evaluation"
         )
-        raise ConfigError(f"no responses are recorded here: {where}")
-    chosen = steps[-1] if step is None else whole(step, "step")
-    of = seeds[0] if seed is None else whole(seed, "seed")
-    heldout = seen.runs.runs["heldout"].max()
+        raise ConfigError(f"no responses are recorded here: {hint}")
+    selected_step = steps[-1] if step is None else whole(step, "step")
+    selected_seed = seeds[0] if seed is None else whole(seed, "seed")
+    heldout = snapshot.runs.runs["heldout"].max()
     return {
         "steps": steps,
         "seeds": seeds,
-        "step": chosen,
-        "seed": of,
+        "step": selected_step,
+        "seed": selected_seed,
         "heldout": None if pd.isna(heldout) else int(heldout),
-        "problems": _problems(seen, of, chosen, steps[0]),
+        "problems": _problems(snapshot, selected_seed, selected_step, steps[0]),
     }
 
 
 @lru_cache(maxsize=1)  # a report asks for the last step several times
-def _problems(seen: Snapshot, seed: int, step: int, first: int) -> list[dict[str, Any]]:
-    table, before = _table(seen, seed, step), _solved(_table(seen, seed, first))
+def _problems(snapshot: Snapshot, seed: int, step: int, first_step: int) -> list[dict[str, Any]]:
+    table, initial_accuracy = _table(snapshot, seed, step), _solved(_table(snapshot, seed, first_step))
     problems: dict[str, dict[str, Any]] = {}
     for row in _rounded(table).to_dict("records"):  # one pass, because a data frame for each group takes seconds
-        name, point = str(row["problem_id"]), str(row["point"])
-        asked = {"id": name, "prompt": _prompt(row), "answer": str(row["answer"]), "groups": {}}
-        groups = problems.setdefault(name, asked)["groups"]
-        empty: dict[str, Any] = {"point": point, "before": before.get((name, point)), "responses": []}
-        groups.setdefault(point, empty)["responses"].append(_response(row))
-    return [{**each, "groups": list(each["groups"].values())} for each in problems.values()]
+        problem_id, cell = str(row["problem_id"]), str(row["point"])
+        new_problem = {"id": problem_id, "prompt": _prompt(row), "answer": str(row["answer"]), "groups": {}}
+        groups = problems.setdefault(problem_id, new_problem)["groups"]
+        new_group: dict[str, Any] = {"point": cell, "before": initial_accuracy.get((problem_id, cell)), "responses": []}
+        groups.setdefault(cell, new_group)["responses"].append(_response(row))
+    return [{**problem, "groups": list(problem["groups"].values())} for problem in problems.values()]
 
 
 @lru_cache(maxsize=1)
-def _steps(seen: Snapshot) -> Sequence[Sequence[int]]:
+def _steps(snapshot: Snapshot) -> Sequence[Sequence[int]]:
     """All steps with recorded responses, for each sweep."""
-    return [recorded_steps(SAMPLES, runs) for runs in seen.sources]
+    return [recorded_steps(SAMPLES, runs) for runs in snapshot.sources]
 
 
 @lru_cache(maxsize=2)  # the first step is needed together with every other step
-def _table(seen: Snapshot, seed: int, step: int) -> pd.DataFrame:
-    """The responses, with the point of each. A trial that two sweeps share counts once."""
-    recorded = [runs for runs, steps in zip(seen.sources, _steps(seen), strict=True) if step in steps]
+def _table(snapshot: Snapshot, seed: int, step: int) -> pd.DataFrame:
+    """Reads the responses, each with its grid cell. A trial that two sweeps share counts once."""
+    recorded = [runs for runs, steps in zip(snapshot.sources, _steps(snapshot), strict=True) if step in steps]
     tables = []
-    for runs in recorded or seen.sources:
+    for runs in recorded or snapshot.sources:
         responses = read_samples([runs], [seed], step)
         axes = [axis for axis in runs.axes if axis != BASE_SEED]
         tables.append(responses.assign(point=point_names(responses, axes)))
@@ -92,17 +92,17 @@ def _table(seen: Snapshot, seed: int, step: int) -> pd.DataFrame:
 
 def _solved(table: pd.DataFrame) -> Counts:
     shares: Any = table["verdict"].eq(CORRECT).groupby([table["problem_id"], table["point"]]).mean()
-    return {(str(problem), str(point)): float(share) for (problem, point), share in shares.items()}
+    return {(str(problem), str(cell)): float(share) for (problem, cell), share in shares.items()}
 
 
 def _rounded(table: pd.DataFrame) -> pd.DataFrame:
-    """The responses with `numbers` instead of floats. One call for each column is much faster than one for each row."""
+    """Rounds the floats for JSON. One call per column is much faster than one per row."""
     columns: dict[str, Sequence[Any]] = {name: numbers(table[name]) for name in ("reward", "advantage")}
     for name in set(LISTS) & set(table):
-        lists = [np.asarray(_listed(each), dtype=float) for each in table[name]]
-        ends = np.cumsum([0, *map(len, lists)]).tolist()
-        every = numbers(np.concatenate([np.empty(0), *lists]))
-        columns[name] = [every[start:end] for start, end in pairwise(ends)]
+        lists = [np.asarray(_listed(values), dtype=float) for values in table[name]]
+        offsets = np.cumsum([0, *map(len, lists)]).tolist()
+        flat_values = numbers(np.concatenate([np.empty(0), *lists]))
+        columns[name] = [flat_values[start:end] for start, end in pairwise(offsets)]
     return table.assign(**{name: pd.Series(column, table.index, object) for name, column in columns.items()})
 
 
@@ -118,26 +118,26 @@ def _prompt(row: Mapping[Any, Any]) -> str:
 
 
 def _response(row: Mapping[Any, Any]) -> dict[str, Any]:
-    """row: from `_rounded`."""
+    """Converts a row from `_round_float_columns` to the page's format."""
     pieces = _listed(row.get("pieces"))
-    told = list(map(str, pieces)) if len(pieces) == len(row["logprobs"]) else []
+    token_texts = list(map(str, pieces)) if len(pieces) == len(row["logprobs"]) else []
     turns = _turns(row.get("turns"))
     return {
         "text": row["response"],
         "verdict": row["verdict"],
         "finish": row["finish_reason"],
         "kept": bool(row["kept"]),
-        "pieces": told,
+        "pieces": token_texts,
         **{name: row[name] for name in ("reward", "advantage")},
         "score": numbers([row["score"]])[0] if row.get("score") is not None else None,
         "parts": {name: numbers([value])[0] for name, value in keys.parts_in(row).items()},
-        **{name: row.get(name, []) if told else [] for name in LISTS},
+        **{name: row.get(name, []) if token_texts else [] for name in LISTS},
         **({"turns": turns} if turns else {}),
     }
 
 
 def _turns(recorded: object) -> list[dict[str, Any]]:
-    """Empty for a response with one turn. An archive can contain anything, which is then shown as text."""
+    """Parses the JSON of a multi-turn episode; empty for one turn. Invalid JSON from an archive is shown as text."""
     if not isinstance(recorded, str):
         return []
     try:
@@ -161,5 +161,5 @@ def _turn(turn: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _listed(value: Any) -> Sequence[Any]:
-    """Empty if a file of an earlier version does not have this column."""
+    """Returns the sequence, or an empty one if a file of an earlier version lacks the column."""
     return value if hasattr(value, "__len__") else []

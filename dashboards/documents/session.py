@@ -67,7 +67,7 @@ class Snapshot:
             return ()
         views = {"samples": SAMPLES, "solved": SOLVED}
         return tuple(
-            view for view, folder in views.items() if not any(recorded_steps(folder, each) for each in self.sources)
+            view for view, folder in views.items() if not any(recorded_steps(folder, runs) for runs in self.sources)
         )
 
     def verdicts(self, file: str | None) -> pd.DataFrame:
@@ -96,17 +96,17 @@ class Session:
     ) -> None:
         sources = given if isinstance(given, Sources) else Sources(tuple(given), runs_dir, arguments=tuple(given))
         self.given, self.runs_dir, self.title = sources.arguments, runs_dir, sources.label
-        self._own, self._study = sources.own, sources.others
+        self._minrl_sources, self._imported_runs = sources.own, sources.others
         self.sent = False  # whether the page is a file for other users, which must not name folders of this machine
         self._accept_differences = accept_differences
         self._against = against
         self._metrics = metrics
         self.tracking_uri = tracking_uri or default_uri(runs_dir)
         self._archives: dict[str, list[Runs]] = {}
-        self._memories: defaultdict[str, Memory] = defaultdict(Memory)
-        self._seen: Snapshot | None = None
-        self._marks: object = None
-        self._rest_until = 0.0
+        self._caches: defaultdict[str, Memory] = defaultdict(Memory)
+        self._snapshot: Snapshot | None = None
+        self._fingerprint: object = None
+        self._next_refresh_time = 0.0
         self._lock = threading.Lock()  # requests come from several threads
 
     def seen(self) -> Snapshot:
@@ -116,25 +116,25 @@ class Session:
         too old does this function wait, so that a view is not blocked by a store without news. Raises `ConfigError` if
         a sweep does not exist, or has logged nothing yet.
         """
-        seen, now = self._seen, time.monotonic()
-        if self.sent and seen is not None:
-            return seen  # all parts of a file show the same runs
-        if seen is None or now >= self._rest_until + OLD_S:
+        snapshot, now = self._snapshot, time.monotonic()
+        if self.sent and snapshot is not None:
+            return snapshot  # all parts of a file show the same runs
+        if snapshot is None or now >= self._next_refresh_time + OLD_S:
             with self._lock:
-                if self._seen is None or time.monotonic() >= self._rest_until:
-                    self._read()
-                assert self._seen is not None
-                return self._seen
-        if now >= self._rest_until and self._lock.acquire(blocking=False):
-            threading.Thread(target=self._read_meanwhile, daemon=True).start()
-        return seen
+                if self._snapshot is None or time.monotonic() >= self._next_refresh_time:
+                    self._refresh_snapshot()
+                assert self._snapshot is not None
+                return self._snapshot
+        if now >= self._next_refresh_time and self._lock.acquire(blocking=False):
+            threading.Thread(target=self._refresh_in_background, daemon=True).start()
+        return snapshot
 
-    def _read_meanwhile(self) -> None:
-        """Runs in a thread that already holds the lock."""
+    def _refresh_in_background(self) -> None:
+        """Reads the runs in a background thread, and releases the lock that the caller acquired."""
         try:
-            self._read()
+            self._refresh_snapshot()
         except Exception:  # the next request reads again, and reports the error
-            self._seen = None
+            self._snapshot = None
         finally:
             self._lock.release()
 
@@ -153,31 +153,34 @@ class Session:
     @property
     def stored(self) -> list[str]:
         """The names of those sweeps that are not from archives, and may therefore be running."""
-        return [sweep_name(each) for each in self._own if split_archive(each, self.runs_dir)[0] is None]
+        return [sweep_name(source) for source in self._minrl_sources if split_archive(source, self.runs_dir)[0] is None]
 
     @property
     def fixed(self) -> list[Runs]:
         """The runs that are read only once: those of archives and of other tools."""
-        archives = [each for each in self._own if split_archive(each, self.runs_dir)[0] is not None]
-        return [*(runs for each in archives for runs in self._open(each)), *self._study]
+        archives = [source for source in self._minrl_sources if split_archive(source, self.runs_dir)[0] is not None]
+        return [*(runs for source in archives for runs in self._load_source(source)), *self._imported_runs]
 
-    def _read(self) -> None:
-        begun = time.monotonic()
-        sources = (*(runs for each in self._own for runs in self._open(each)), *self._study)
-        marks = [(len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"])) for runs in sources]
-        if self._seen is None or marks != self._marks:
-            version = 1 if self._seen is None else self._seen.version + 1
-            chosen = as_chosen(sources, self._against, self._metrics, self._accept_differences)
-            self._seen = Snapshot(tuple(chosen), version, self._accept_differences)
-            self._marks = marks
-        spent = time.monotonic() - begun
-        self._rest_until = time.monotonic() + max(REST_S, REST_FACTOR * spent)
+    def _refresh_snapshot(self) -> None:
+        start_time = time.monotonic()
+        sources = (
+            *(runs for source in self._minrl_sources for runs in self._load_source(source)),
+            *self._imported_runs,
+        )
+        fingerprint = [(len(runs.metrics), tuple(runs.runs["run_id"]), tuple(runs.runs["state"])) for runs in sources]
+        if self._snapshot is None or fingerprint != self._fingerprint:
+            version = 1 if self._snapshot is None else self._snapshot.version + 1
+            selected = as_chosen(sources, self._against, self._metrics, self._accept_differences)
+            self._snapshot = Snapshot(tuple(selected), version, self._accept_differences)
+            self._fingerprint = fingerprint
+        elapsed = time.monotonic() - start_time
+        self._next_refresh_time = time.monotonic() + max(REST_S, REST_FACTOR * elapsed)
 
-    def _open(self, given: str) -> list[Runs]:
-        archive, sweep = split_archive(given, self.runs_dir)
+    def _load_source(self, source: str) -> list[Runs]:
+        archive, sweep = split_archive(source, self.runs_dir)
         if archive is None:
-            memory = self._memories[given]
-            return [load(self.tracking_uri, sweep_name(given), cache=memory, environments=True, runs_dir=self.runs_dir)]
-        if given not in self._archives:
-            self._archives[given] = read_archive(archive, sweep)
-        return self._archives[given]
+            cache = self._caches[source]
+            return [load(self.tracking_uri, sweep_name(source), cache=cache, environments=True, runs_dir=self.runs_dir)]
+        if source not in self._archives:
+            self._archives[source] = read_archive(archive, sweep)
+        return self._archives[source]

@@ -14,35 +14,35 @@ from minrl.dashboards.documents.session import Session
 WRITTEN = ("name", "scale", "overrides", "variants", "axes", "seeds")
 
 
-def settings(shown: Session) -> dict[str, Any]:
+def settings(session: Session) -> dict[str, Any]:
     """The settings of all variants, and how they were run.
 
     variants; rows: key, values (one per variant); shared: settings that are the same in all variants, with their value;
     code: commit, hardware and number of runs for each combination; packages: name, versions (several if runs differ);
     files: sweep, content (YAML) of each sweep file, from its plan.
     """
-    seen = shown.seen()
-    runs = seen.runs
-    table = seen.settings
+    snapshot = session.seen()
+    runs = snapshot.runs
+    table = snapshot.settings
     differ = table.nunique(axis=1) > 1
-    told = runs.runs[["git_commit", "git_dirty", "hardware"]].fillna("not recorded")
-    made = told.value_counts(sort=False).reset_index().to_dict("records")
+    provenance = runs.runs[["git_commit", "git_dirty", "hardware"]].fillna("not recorded")
+    provenance_counts = provenance.value_counts(sort=False).reset_index().to_dict("records")
     return {
         "variants": list(map(str, table.columns)),
         "rows": [{"key": str(key), "values": list(map(str, row))} for key, row in table[differ].iterrows()],
         "shared": [{"key": str(key), "value": str(row.iloc[0])} for key, row in table[~differ].iterrows()],
         "code": [
             {
-                "commit": str(each["git_commit"])[:12] + (" (changed since)" if each["git_dirty"] is True else ""),
-                "hardware": str(each["hardware"]),
-                "runs": int(each["count"]),
+                "commit": str(record["git_commit"])[:12] + (" (changed since)" if record["git_dirty"] is True else ""),
+                "hardware": str(record["hardware"]),
+                "runs": int(record["count"]),
             }
-            for each in made
+            for record in provenance_counts
         ],
         "packages": list(packages(runs.environments)),
         "files": [
             {"sweep": source.sweep, "content": _sweep_file(source.plan)}
-            for source in seen.sources
+            for source in snapshot.sources
             if source.plan and not is_imported(source)
         ],
     }
@@ -50,10 +50,15 @@ def settings(shown: Session) -> dict[str, Any]:
 
 def packages(environments: Iterable[Mapping[str, Any]]) -> Iterator[dict[str, Any]]:
     """Python and packages with the versions of all runs. Those with different versions come first."""
-    told = [{"Python": str(each.get("python", "?")), **each.get("versions", {})} for each in environments]
-    names = dict.fromkeys(name for each in told for name in each)
-    found = {name: sorted({str(each.get(name, "none")) for each in told}) for name in names}
-    for name, versions in sorted(found.items(), key=lambda item: len(item[1]) < 2):
+    run_versions = [
+        {"Python": str(environment.get("python", "?")), **environment.get("versions", {})}
+        for environment in environments
+    ]
+    names = dict.fromkeys(name for installed in run_versions for name in installed)
+    versions_by_package = {
+        name: sorted({str(installed.get(name, "none")) for installed in run_versions}) for name in names
+    }
+    for name, versions in sorted(versions_by_package.items(), key=lambda item: len(item[1]) < 2):
         yield {"name": name, "versions": versions}
 
 

@@ -18,54 +18,55 @@ from minrl.dashboards.documents.plain import numbers
 from minrl.dashboards.documents.session import Session, Snapshot
 
 
-def solved(shown: Session, point: str) -> dict[str, Any]:
-    """steps; problems: id, difficulty, shares.
+def solved(session: Session, point: str) -> dict[str, Any]:
+    """Returns each problem's accuracy over time: `steps`, and `problems` with id, difficulty and shares.
 
     shares has the share of correct responses for each step, over all seeds; None if the problem was not evaluated.
     """
-    table = _recorded(shown.seen(), point)
-    counted = table.groupby(["problem_id", "difficulty", "step"], sort=False)[["correct", "responses"]].sum()
-    shares = (counted["correct"] / counted["responses"]).unstack("step").sort_index(axis=1)
+    table = _recorded(session.seen(), point)
+    counts = table.groupby(["problem_id", "difficulty", "step"], sort=False)[["correct", "responses"]].sum()
+    shares = (counts["correct"] / counts["responses"]).unstack("step").sort_index(axis=1)
     rows = zip(shares.index, shares.to_numpy(), strict=True)
     problems = [{"id": str(name), "difficulty": str(level), "shares": numbers(row)} for (name, level), row in rows]
     return {"steps": [int(step) for step in shares.columns], "problems": problems}
 
 
-def changes(shown: Session, point: str, beside: str | None = None) -> dict[str, Any]:
-    """better, worse: the ids of problems whose change sampling cannot explain. note: the rule, or why it finds none.
+def changes(session: Session, point: str, beside: str | None = None) -> dict[str, Any]:
+    """Finds the problems whose accuracy changed by more than sampling noise.
 
-    The last evaluation is compared with the first one, or with the last one of the point `beside`.
+    It compares the last evaluation with the first one, or with the last one of the grid cell `beside`. `better` and
+    `worse` have the problem ids. `note` states the rule, or why it finds none.
     """
-    seen = shown.seen()
+    snapshot = session.seen()
     if beside is None:
-        found = in_training(_recorded(seen, point))
+        changed = in_training(_recorded(snapshot, point))
     else:
-        found = between_variants(_last(seen, point), _last(seen, beside))
-    return {"better": list(found.better), "worse": list(found.worse), "note": found.note}
+        changed = between_variants(_last(snapshot, point), _last(snapshot, beside))
+    return {"better": list(changed.better), "worse": list(changed.worse), "note": changed.note}
 
 
 @lru_cache(maxsize=9)  # a file has the changes for all pairs of up to eight points
-def _recorded(seen: Snapshot, point: str) -> pd.DataFrame:
-    parts = [part for runs in seen.sources if len((part := _of_point(runs, point)).runs)]
+def _recorded(snapshot: Snapshot, cell: str) -> pd.DataFrame:
+    parts = [part for runs in snapshot.sources if len((part := _of_point(runs, cell)).runs)]
     if not parts:
-        raise ConfigError(f"there is no variant {point!r}")
+        raise ConfigError(f"there is no variant {cell!r}")
     table = pd.concat([read_solved([part], step="all") for part in parts], ignore_index=True)
     table = table.drop_duplicates(["base", "seed", "step", "problem_id"])
     return table[["base", "seed", "step", "problem_id", "difficulty", "correct", "responses"]]
 
 
 @lru_cache(maxsize=9)
-def _last(seen: Snapshot, point: str) -> pd.DataFrame:
-    """The counts of the last evaluation, summed over runs. A report compares them with those of every other point."""
-    table = _recorded(seen, point)
+def _last(snapshot: Snapshot, cell: str) -> pd.DataFrame:
+    """Sums the counts of the last evaluation over runs. A report compares them with every other grid cell's."""
+    table = _recorded(snapshot, cell)
     last = table[table["step"] == table["step"].max()]
     sums: pd.DataFrame = last.groupby(["step", "problem_id"], sort=False)[["correct", "responses"]].sum()
     return sums.reset_index()
 
 
-def _of_point(runs: Runs, point: str) -> Runs:
-    """Selects a point's rows in the run table, but not in the metrics, which may have millions of rows."""
+def _of_point(runs: Runs, cell: str) -> Runs:
+    """Selects a grid cell's rows in the run table, but not in the metrics, which may have millions of rows."""
     names = runs.runs["point"]
     if BASE_SEED in runs.axes:
         names = point_names(runs.runs, [axis for axis in runs.axes if axis != BASE_SEED])
-    return replace(runs, runs=runs.runs[names == point])
+    return replace(runs, runs=runs.runs[names == cell])

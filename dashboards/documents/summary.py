@@ -40,10 +40,11 @@ from minrl.sweeps.progress.table import with_trials
 TESTED = ("supported", "contradicted", "no relevant difference", "does not fully hold", "undecided")
 
 
-def summary(shown: Session) -> dict[str, Any]:
-    """result: the data of the picture, as in `result_of`. Accuracies are in percent, and differences in points.
+def summary(session: Session) -> dict[str, Any]:
+    """Returns the content of the summary view.
 
-    answer: the table of `result.rows` with the state of each variant, and next (command, what; None if nothing is left
+    result: the data of the result figure. Accuracies are in percent, and differences in points.
+    answer: the main result table with the state of each variant, and next (command, what; None if nothing is left
     to do).
     findings: sentences, of which the first one belongs to the answer. mind: warnings.
     verdicts: statement, verdict and sentence of each tested claim.
@@ -51,54 +52,58 @@ def summary(shown: Session) -> dict[str, Any]:
     beside: every variant minus the baseline, at the endpoints that have no picture. results: held-out accuracy at the
     end, by set. Both have head, rows (text) and note, or are None. not_shown: a line on the other metrics, or None.
     """
-    seen = shown.seen()
-    found = _of(seen)
-    ranked = _ranked(seen)
-    state = states(seen)
-    answer = found["answer"]
-    marked = marks(_columns(seen)[:1], stated_statuses(seen)) if ranked else {}
+    snapshot = session.seen()
+    document = _of(snapshot)
+    ranked = _ranked(snapshot)
+    progress = states(snapshot)
+    answer = document["answer"]
+    status_notes = marks(_columns(snapshot)[:1], stated_statuses(snapshot)) if ranked else {}
     rows = zip(answer["variants"], answer["rows"], strict=True)
-    lines = [[*row, ", ".join(filter(None, (state.get(variant), marked.get(variant))))] for variant, row in rows]
+    lines = [
+        [*row, ", ".join(filter(None, (progress.get(variant), status_notes.get(variant))))] for variant, row in rows
+    ]
     table = {**answer, "head": [*answer["head"], "state"], "rows": lines}
-    return {**found, "answer": {**table, "next": next_step(seen, shown, ranked)}}
+    return {**document, "answer": {**table, "next": next_step(snapshot, session, ranked)}}
 
 
 @lru_cache(maxsize=1)  # the first view of finished sweeps, and the slowest document
-def _of(seen: Snapshot) -> dict[str, Any]:
-    mind = list(_warnings(seen))
+def _of(snapshot: Snapshot) -> dict[str, Any]:
+    warnings = list(_warnings(snapshot))
     try:
-        tested = [claim for claim in judged(seen) if claim["verdict"] in TESTED]
+        tested = [claim for claim in judged(snapshot) if claim["verdict"] in TESTED]
     except ConfigError as error:
         tested = []
-        is_draft = bool(drafts.questions(seen.sources))  # its first warning says so
+        is_draft = bool(drafts.questions(snapshot.sources))  # its first warning says so
         if not is_draft:
-            mind.append(f"Claims could not be tested: {_first_line(error)}")
-    columns = _columns(seen)
-    names = variant_names(seen.comparisons.variants)
-    result = _in_points(seen, result_of(seen.comparisons, seen_against(seen)))
-    mind += dict.fromkeys(_run_notes(columns, result))
-    if not columns and len(seen.comparisons.variants) > 1:
-        mind.append(f"Variants could not be compared: {_compared(seen)[1]}.")
-    if columns and (at_tokens := caveat(seen.comparisons, seen_against(seen), names)):
-        mind.insert(0, at_tokens)
-    answer = answer_rows(seen, columns[0] if columns else None, seen_against(seen), names)
-    pictured = {panel.endpoint for panel in result.panels if any(row.is_baseline for row in panel.rows)}
-    hint = "choose with `minrl compare --metric`" if seen.runs.has_one_step else "see the curves"
+            warnings.append(f"Claims could not be tested: {_first_line(error)}")
+    columns = _columns(snapshot)
+    names = variant_names(snapshot.comparisons.variants)
+    result = _in_points(snapshot, result_of(snapshot.comparisons, seen_against(snapshot)))
+    warnings += dict.fromkeys(_run_notes(columns, result))
+    if not columns and len(snapshot.comparisons.variants) > 1:
+        warnings.append(f"Variants could not be compared: {_compared(snapshot)[1]}.")
+    if columns and (token_caveat := caveat(snapshot.comparisons, seen_against(snapshot), names)):
+        warnings.insert(0, token_caveat)
+    answer = answer_rows(snapshot, columns[0] if columns else None, seen_against(snapshot), names)
+    plotted_endpoints = {panel.endpoint for panel in result.panels if any(row.is_baseline for row in panel.rows)}
+    hint = "choose with `minrl compare --metric`" if snapshot.runs.has_one_step else "see the curves"
     return {
         "result": asdict(result),
         "answer": answer,
         "findings": list(_findings(columns, names, tested)),
-        "mind": mind,
-        "parts": _parts(seen, columns),
-        "beside": _beside(seen, names, pictured, answer["method"]),
-        "not_shown": not_shown(seen.comparisons, [column.endpoint for column in columns], hint) if columns else None,
+        "mind": warnings,
+        "parts": _parts(snapshot, columns),
+        "beside": _beside(snapshot, names, plotted_endpoints, answer["method"]),
+        "not_shown": not_shown(snapshot.comparisons, [column.endpoint for column in columns], hint)
+        if columns
+        else None,
         "verdicts": sorted(tested, key=lambda claim: TESTED.index(claim["verdict"])),
-        "results": _results(seen, columns, pictured),
+        "results": _results(snapshot, columns, plotted_endpoints),
     }
 
 
-def _parts(seen: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None:
-    ablation = measure_ablation(seen.comparisons, columns[0]) if columns else None
+def _parts(snapshot: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None:
+    ablation = measure_ablation(snapshot.comparisons, columns[0]) if columns else None
     if ablation is None:
         return None
     table = ablation.table
@@ -112,14 +117,16 @@ def _parts(seen: Snapshot, columns: Sequence[Column]) -> dict[str, Any] | None:
     }
 
 
-def _in_points(seen: Snapshot, result: Result) -> Result:
-    """Panels without a baseline have no differences, and keep their unit."""
+def _in_points(snapshot: Snapshot, result: Result) -> Result:
+    """Converts accuracies to percent. Panels without a baseline have no differences, and keep their unit."""
     panels = []
     for panel in result.panels:
         others = [row.label for row in panel.rows if not row.is_baseline]
         if len(others) < len(panel.rows):
-            notation = Notation.of(seen.comparisons.attempt(of, result.against, panel.endpoint) for of in others)
-            panels.append(panel_in_points(panel, notation))
+            formatter = Notation.of(
+                snapshot.comparisons.attempt(variant, result.against, panel.endpoint) for variant in others
+            )
+            panels.append(panel_in_points(panel, formatter))
         else:
             panels.append(panel)
     return replace(result, panels=tuple(panels))
@@ -133,25 +140,25 @@ def _run_notes(columns: Sequence[Column], result: Result) -> list[str]:
 
 
 def _differences(*columns: Column) -> list[PairedDifference]:
-    return [each.difference for column in columns for each in column.ranked]
+    return [entry.difference for column in columns for entry in column.ranked]
 
 
 @lru_cache(maxsize=1)
-def _compared(seen: Snapshot) -> tuple[Sequence[Column], str]:
+def _compared(snapshot: Snapshot) -> tuple[Sequence[Column], str]:
     """The columns, or the reason why there is nothing to compare."""
     try:
-        return beside(seen.comparisons, seen_against(seen)), ""
+        return beside(snapshot.comparisons, seen_against(snapshot)), ""
     except ConfigError as error:
         return [], _first_line(error)
 
 
-def _columns(seen: Snapshot) -> Sequence[Column]:
-    return _compared(seen)[0]
+def _columns(snapshot: Snapshot) -> Sequence[Column]:
+    return _compared(snapshot)[0]
 
 
-def _ranked(seen: Snapshot) -> Sequence[Ranked]:
+def _ranked(snapshot: Snapshot) -> Sequence[Ranked]:
     """The differences at the headline endpoint."""
-    columns = _columns(seen)
+    columns = _columns(snapshot)
     return columns[0].ranked if columns else []
 
 
@@ -172,82 +179,93 @@ def _findings(
         if column.endpoint in others and not column.is_headline:
             yield sentences([column.ranked], names, sizes=False)[0]
     if tested:
-        ordered = sorted(tested, key=lambda each: TESTED.index(each["verdict"]))
+        ordered = sorted(tested, key=lambda claim: TESTED.index(claim["verdict"]))
         counts = Counter(
-            each["verdict"] if each["verdict"] == ClaimStatus.undecided else each["shown"] for each in ordered
+            claim["verdict"] if claim["verdict"] == ClaimStatus.undecided else claim["shown"] for claim in ordered
         )
         kinds = ", ".join(f"{count} {label}" for label, count in counts.items())
         yield f"Claims of papers, on these runs: {kinds}."
 
 
-def _beside(seen: Snapshot, names: Mapping[str, str], pictured: Collection[str], method: str) -> dict[str, Any] | None:
+def _beside(
+    snapshot: Snapshot, names: Mapping[str, str], plotted_endpoints: Collection[str], method: str
+) -> dict[str, Any] | None:
     """The columns that neither a picture nor the answer shows. Its note leaves out the lines that `method` has."""
-    columns = _columns(seen)
-    others = [column for column in columns[1:] if column.endpoint not in pictured]
+    columns = _columns(snapshot)
+    others = [column for column in columns[1:] if column.endpoint not in plotted_endpoints]
     if not others:
         return None
-    against = seen_against(seen)
-    marked = marks(columns)
+    against = seen_against(snapshot)
+    status_notes = marks(columns)
     variants = [against, *(difference.of for difference in _differences(columns[0]))]
     headings, cells = zip(*(_column(column, against) for column in others), strict=True)
     head = ["variant", *headings]
-    if marked:
+    if status_notes:
         head.append(MARKS)
     rows = []
     for variant in variants:
         row = [names[variant], *(by_variant[variant] for by_variant in cells)]
-        if marked:
-            row.append(marked.get(variant, ""))
+        if status_notes:
+            row.append(status_notes.get(variant, ""))
         rows.append(row)
     return {
         "title": f"Other metrics: every variant minus {names[against]}",
         "head": head,
         "rows": rows,
         "note": " ".join(line for line in note(others).splitlines() if line not in method),
-        "marked": bool(marked),
+        "marked": bool(status_notes),
     }
 
 
 def _column(column: Column, against: str) -> tuple[str, dict[str, str]]:
     """The heading, and the cells by variant: the baseline's mean, and the differences of the others."""
-    notation = Notation.of(_differences(column))
-    cells = {it.difference.of: notation.size(it.difference) + (" *" if it.is_clear else "  ") for it in column.ranked}
-    heading = ", ".join(filter(None, (column.words, notation.unit)))
-    return heading, {against: f"{notation.level(column.level)}  ", **cells}
+    formatter = Notation.of(_differences(column))
+    cells = {
+        entry.difference.of: formatter.size(entry.difference) + (" *" if entry.is_clear else "  ")
+        for entry in column.ranked
+    }
+    heading = ", ".join(filter(None, (column.words, formatter.unit)))
+    return heading, {against: f"{formatter.level(column.level)}  ", **cells}
 
 
-def _warnings(seen: Snapshot) -> Iterator[str]:
-    yield from drafts.heading(seen.sources)
-    warned = logged_warnings(seen.runs)
-    trials = seen.runs.runs[["run_id", "point", "seed"]].itertuples(index=False)
-    named = with_trials((f"{point}, seed {seed}", warned.get(run_id, ())) for run_id, point, seed in trials)
-    yield from (f"{names}: {warning}." for warning, names in named.items())
-    yield from (f"{line}." for runs in seen.sources if (line := incomplete(runs)))
-    if has_mixed_code(seen.runs):
+def _warnings(snapshot: Snapshot) -> Iterator[str]:
+    yield from drafts.heading(snapshot.sources)
+    warnings_by_run = logged_warnings(snapshot.runs)
+    trials = snapshot.runs.runs[["run_id", "point", "seed"]].itertuples(index=False)
+    trials_by_warning = with_trials(
+        (f"{grid_cell}, seed {seed}", warnings_by_run.get(run_id, ())) for run_id, grid_cell, seed in trials
+    )
+    yield from (f"{names}: {warning}." for warning, names in trials_by_warning.items())
+    yield from (f"{line}." for runs in snapshot.sources if (line := incomplete(runs)))
+    if has_mixed_code(snapshot.runs):
         yield "The runs were made by different versions of the trainer: a difference may come from the code."
-    if found := differences(seen.runs, studied(seen.sources)):
-        first, second, differing = found
-        settings = few([f"{each.key} ({each.first} and {each.second})" for each in differing], 3)
+    if mismatch := differences(snapshot.runs, studied(snapshot.sources)):
+        first, second, differing = mismatch
+        settings = few([f"{setting.key} ({setting.first} and {setting.second})" for setting in differing], 3)
         yield f"{first} and {second} differ in settings that no sweep file varies: {settings}."
 
 
-def _results(seen: Snapshot, columns: Sequence[Column], pictured: Collection[str]) -> dict[str, Any] | None:
+def _results(
+    snapshot: Snapshot, columns: Sequence[Column], plotted_endpoints: Collection[str]
+) -> dict[str, Any] | None:
     """Every variant on each held-out set or benchmark. first: whether this is the main result.
 
     None for a single set, because the answer already shows it. Levels of difficulty are shown as curves instead.
     """
-    comparisons = seen.comparisons
+    comparisons = snapshot.comparisons
     runs = comparisons.runs
     if not comparisons.benchmarks and len([name for name in end_keys(runs) if not name.startswith(keys.LEVEL)]) < 2:
         return None
     table = final_table(runs, comparisons.histories)
     table = table[table["set"].isin(comparisons.benchmarks) | ~table["set"].str.startswith(keys.LEVEL)]
-    found = benchmark_differences(comparisons, seen_against(seen)) if columns and not is_tuning(runs) else {}
-    with_difference = MEAN not in pictured or bool(runs.axes)
-    text = as_text(table, runs, found, with_difference=with_difference)
-    if found and with_difference:
-        points = list(table.drop_duplicates(["method", "point"])["point"].astype(str))
-        text = _with_points(text, points, found)
+    set_differences = (
+        benchmark_differences(comparisons, seen_against(snapshot)) if columns and not is_tuning(runs) else {}
+    )
+    with_difference = MEAN not in plotted_endpoints or bool(runs.axes)
+    text = as_text(table, runs, set_differences, with_difference=with_difference)
+    if set_differences and with_difference:
+        grid_cells = list(table.drop_duplicates(["method", "point"])["point"].astype(str))
+        text = _with_points(text, grid_cells, set_differences)
     return {
         "title": "Every variant on each benchmark" if is_imported(runs) else "Held-out accuracy at the end, by set",
         "head": ["variant", *text.head[1:]],
@@ -263,17 +281,21 @@ def _difference_column(table: TableText) -> int:
     return last - 1 if table.head[last] == "runs" else last
 
 
-def _with_points(table: TableText, points: Sequence[str], differences: Differences) -> TableText:
-    """Writes the difference of the benchmarks' mean in points. points: the point of each row."""
-    place = _difference_column(table)
+def _with_points(table: TableText, grid_cells: Sequence[str], differences: Differences) -> TableText:
+    """Rewrites the difference of the benchmarks' mean in percentage points. `grid_cells` has one entry per row."""
+    index = _difference_column(table)
     mean = next(name for _, name in differences)
-    of_mean = {point: ranked.difference for (point, name), ranked in differences.items() if name == mean}
-    notation = Notation.of(of_mean.values())
-    unit = ", points" if notation.is_points else ""
-    column = [table.head[place] + unit]
-    column += [notation.size(of_mean[point]) if point in of_mean else "" for point in points]
+    mean_differences = {
+        grid_cell: ranked.difference for (grid_cell, name), ranked in differences.items() if name == mean
+    }
+    formatter = Notation.of(mean_differences.values())
+    unit = ", points" if formatter.is_points else ""
+    column = [table.head[index] + unit]
+    column += [
+        formatter.size(mean_differences[grid_cell]) if grid_cell in mean_differences else "" for grid_cell in grid_cells
+    ]
     cells = zip((table.head, *table.rows), column, strict=True)
-    head, *rows = ([*row[:place], cell, *row[place + 1 :]] for row, cell in cells)
+    head, *rows = ([*row[:index], cell, *row[index + 1 :]] for row, cell in cells)
     return replace(table, head=head, rows=rows)
 
 

@@ -211,7 +211,7 @@ function conversation(each) {
   let first = 0;
   for (const turn of each.turns) {
     const hasTokens = turn.tokens > 0 && each.pieces.length > 0;
-    if (turn.forced) add("forced", given(turn.forced));
+    if (turn.forced) add("prefix", given(turn.forced));
     if (hasTokens) add("model", written(tokens(each, first, first + turn.tokens)));
     else if (turn.text !== turn.forced) add("model", written(searched(turn.text)));
     first += turn.tokens;
