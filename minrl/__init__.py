@@ -1,6 +1,12 @@
-"""Ablation studies of reinforcement learning for language models. docs/reference/python.md describes these names.
+"""Ablation studies of reinforcement learning for language models.
 
-Each is imported on first use, so that ``import minrl`` takes no time.
+``dir(minrl)`` lists the public names, and ``help(minrl.open_study)`` describes one. Each is imported on first use,
+so that ``import minrl`` takes no time. The examples in the docstrings assume these lines::
+
+    import minrl
+
+    study = minrl.open_study("word_problems.zip")
+    step = minrl.open_step("algorithm=grpo")
 """
 
 from __future__ import annotations
@@ -80,7 +86,7 @@ __all__ = [
 _MODULES = {
     "api.opening": ("open_study", "import_runs"),
     "api.preparing": ("init", "prepare_data", "rehearse"),
-    "sweeps.rehearsal.results": ("Rehearsal",),
+    "sweeps.studies.rehearsal.results": ("Rehearsal",),
     "api.auditing": ("audit",),
     "sweeps.studies.audit.result": ("Audit",),
     "api.explaining": ("explain",),

@@ -14,34 +14,34 @@ from minrl.core.files import default_runs_directory, output_path, runs_directory
 PathLike = str | os.PathLike[str]
 
 
-def runs_folder(given: PathLike | None) -> Path:
-    """By default MINRL_RUNS_DIR, or ``runs``."""
-    return runs_directory(os.fspath(given or default_runs_directory()))
+def runs_folder(path: PathLike | None) -> Path:
+    """Returns the runs folder, which defaults to MINRL_RUNS_DIR, or else ``runs``."""
+    return runs_directory(os.fspath(path or default_runs_directory()))
 
 
-def tracking_address(given: str | None) -> str | None:
-    """By default MLFLOW_TRACKING_URI. None stands for the store in the runs folder.
+def tracking_address(tracking_uri: str | None) -> str | None:
+    """Returns the MLflow URI, by default MLFLOW_TRACKING_URI. None means the store in the runs folder.
 
     The path of a SQLite file is made absolute, because a notebook may change its directory later.
     """
-    uri = given or os.environ.get("MLFLOW_TRACKING_URI") or None
+    uri = tracking_uri or os.environ.get("MLFLOW_TRACKING_URI") or None
     file = None if uri is None or "?" in uri else sqlite_file(uri)
     return uri if file is None or file.is_absolute() else sqlite_uri(file.absolute())
 
 
 def as_text(numbers: str | int | Iterable[int]) -> str:
-    """Seeds or ids of claims as an option takes them: ``5,7``."""
-    return (
-        ",".join(map(str, numbers)) if isinstance(numbers, Iterable) and not isinstance(numbers, str) else str(numbers)
-    )
+    """Formats seeds or claim ids as a command-line value, such as ``5,7``."""
+    if isinstance(numbers, Iterable) and not isinstance(numbers, str):
+        return ",".join(map(str, numbers))
+    return str(numbers)
 
 
 def several(names: str | Sequence[str]) -> list[str]:
     return [names] if isinstance(names, str) else list(names)
 
 
-def optional_path(given: PathLike | None) -> Path | None:
-    return None if given is None else output_path(os.fspath(given))
+def optional_path(path: PathLike | None) -> Path | None:
+    return None if path is None else output_path(os.fspath(path))
 
 
 def x_axis_named(name: str) -> XAxis:

@@ -27,24 +27,37 @@ def audit(
     sweep: PathLike | None = None,
     timeout: float = TIMEOUT_S,
 ) -> Audit:
-    """Runs a training command on a tiny model, and names the algorithm that it computes, like `minrl audit`.
+    """Identifies the algorithm that a training script computes, like ``minrl audit``.
 
-    command: its words, or one text that is split as a shell would split it. expect: a preset such as "grpo", or the
-    JSON file of an earlier audit. sweep: a new sweep file to write, which tests the differences. timeout: in seconds.
-    Raises `ConfigError` for a mistake, and if the command crashes, hangs or never updates.
+    It runs the command on a tiny model, and fits a formula to the gradients.
+
+    Args:
+        command: The training command, as a list of arguments or as one string in shell syntax.
+        expect: The expected algorithm: a preset such as "grpo", or the JSON file of an earlier audit.
+        sweep: A new sweep file to write, which tests the differences. It needs ``expect``.
+        timeout: The time limit in seconds.
+
+    Returns:
+        The formula, and how it differs from the expected one.
+
+    Raises:
+        ConfigError: If an argument is invalid, or the command crashes, hangs or never updates the model.
+
+    Example:
+        >>> result = minrl.audit("python train.py", expect="grpo")  # doctest: +SKIP
     """
     require_full("minrl.audit", in_new_environment=True)
     from minrl.sweeps.studies.audit import run  # only here, because it brings PyTorch
 
     try:
-        words = shlex.split(command) if isinstance(command, str) else [os.fspath(word) for word in command]
+        argv = shlex.split(command) if isinstance(command, str) else [os.fspath(word) for word in command]
     except ValueError as error:
         raise ConfigError(f"the command {command!r} cannot be split into words ({error}): give it as a list") from error
     expected = None if expect is None else run.find_expected(os.fspath(expect))
     file = None if sweep is None else _new_file(sweep, has_expectation=expected is not None)
-    result = run.run_audit(words, expected, timeout)
-    if file is not None and expected is not None and (why := run.write_sweep(result, expected, file)) is not None:
-        hint(f"{file} is not written, because {why}")
+    result = run.run_audit(argv, expected, timeout)
+    if file is not None and expected is not None and (reason := run.write_sweep(result, expected, file)) is not None:
+        hint(f"{file} is not written, because {reason}")
     return result
 
 

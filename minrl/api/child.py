@@ -40,39 +40,39 @@ def call_in_child(function: str, *arguments: Any, path: Sequence[Path] = (), **o
     """
     with tempfile.TemporaryDirectory(prefix="minrl-") as folder:
         Path(folder, CALL).write_bytes(_pickled((function, arguments, options)))
-        code = _run(folder, path)
+        exit_code = _run(folder, path)
         if not Path(folder, RESULT).is_file():
-            how = f"by signal {-code}, perhaps out of memory" if code < 0 else f"with exit code {code}"
-            raise MachineError(f"minrl's process ended {how}: see its output above. Call again to resume")
-        found = pickle.loads(Path(folder, RESULT).read_bytes())
-    if isinstance(found, Exception):
-        raise found
-    return found
+            cause = f"by signal {-exit_code}, perhaps out of memory" if exit_code < 0 else f"with exit code {exit_code}"
+            raise MachineError(f"minrl's process ended {cause}: see its output above. Call again to resume")
+        result = pickle.loads(Path(folder, RESULT).read_bytes())
+    if isinstance(result, Exception):
+        raise result
+    return result
 
 
 def _pickled(value: Any) -> bytes:
-    """Paths travel as bytes: the new process decodes file names as UTF-8, whatever the caller's locale is."""
+    """Pickles a value with its paths as bytes, because the child uses UTF-8 whatever the caller's locale is."""
     with io.BytesIO() as file:
         pickler = pickle.Pickler(file)
-        pickler.dispatch_table = {**copyreg.dispatch_table, type(Path()): lambda it: (path_of, (os.fsencode(it),))}
+        pickler.dispatch_table = {**copyreg.dispatch_table, type(Path()): lambda path: (path_of, (os.fsencode(path),))}
         pickler.dump(value)
         return file.getvalue()
 
 
-def _run(folder: str, path: Sequence[Path]) -> int:
+def _run(folder: str, module_dirs: Sequence[Path]) -> int:
     is_checkout = (OWN.parent / "pyproject.toml").is_file()  # which may not be installed
-    folders = [os.environ.get("PYTHONPATH", ""), *map(str, path)]
+    folders = [os.environ.get("PYTHONPATH", ""), *map(str, module_dirs)]
     if is_checkout:
         folders.insert(0, str(OWN.parent))
-    more = {"PYTHONPATH": os.pathsep.join(filter(None, folders)), "PYTHONUTF8": "1", "PYTHONUNBUFFERED": "1"}
-    environment = {**os.environ, **more}
+    child_variables = {"PYTHONPATH": os.pathsep.join(filter(None, folders)), "PYTHONUTF8": "1", "PYTHONUNBUFFERED": "1"}
+    environment = {**os.environ, **child_variables}
     streams = sys.stdout, sys.stderr
     is_terminal = sys.stdout is sys.__stdout__ and sys.stderr is sys.__stderr__ and os.isatty(1) and os.isatty(2)
     if not is_terminal:
         environment.pop("FORCE_COLOR", None)  # Jupyter sets it, but cannot redraw a live table
     output = None if is_terminal else subprocess.PIPE
-    ended, alive = os.pipe()
-    command = [sys.executable, "-P", "-m", __name__, folder, str(ended)]
+    read_fd, write_fd = os.pipe()
+    command = [sys.executable, "-P", "-m", __name__, folder, str(read_fd)]
     try:
         with subprocess.Popen(
             command,
@@ -80,16 +80,16 @@ def _run(folder: str, path: Sequence[Path]) -> int:
             stdout=output,
             stderr=output,
             env=environment,
-            pass_fds=[ended],
+            pass_fds=[read_fd],
             start_new_session=True,  # or it would receive a Ctrl-C twice, and the second one does not wait for steps
         ) as process:
             try:
                 _follow(process, streams)
             finally:
-                os.close(alive)
+                os.close(write_fd)
             return process.returncode
     finally:
-        os.close(ended)
+        os.close(read_fd)
 
 
 def _follow(process: subprocess.Popen[bytes], streams: tuple[TextIO, TextIO]) -> None:
@@ -125,31 +125,31 @@ def _relay(selector: selectors.BaseSelector, seconds: float) -> bool:
     return bool(ready)
 
 
-def _serve(folder: Path, ended: int) -> None:
-    """The new process."""
+def _serve(folder: Path, parent_fd: int) -> None:
+    """Runs in the child: reads the call from `folder`, and writes its result or error there."""
     signal.signal(signal.SIGINT, signal.default_int_handler)  # a job in the background of a shell ignores it
     repeat_lost_interrupts()
-    os.set_inheritable(ended, False)
+    os.set_inheritable(parent_fd, False)
     with signals_blocked():  # Ray's handler of SIGTERM must not run in this thread
-        threading.Thread(target=_stop_with_caller, args=(ended,), daemon=True).start()
+        threading.Thread(target=_stop_with_caller, args=(parent_fd,), daemon=True).start()
     function, arguments, options = pickle.loads((folder / CALL).read_bytes())
     module, _, name = function.partition(":")
     try:
         with protect_output(), guarded(), custom_errors():
-            found = getattr(importlib.import_module(module), name)(*arguments, **options)
+            result = getattr(importlib.import_module(module), name)(*arguments, **options)
     except (ConfigError, MachineError, OSError) as error:
-        found = error
+        result = error
     except KeyboardInterrupt:
         sys.exit(128 + signal.SIGINT)
     if folder.is_dir():
-        (folder / RESULT).write_bytes(_pickled(found))
+        (folder / RESULT).write_bytes(_pickled(result))
 
 
-def _stop_with_caller(ended: int) -> None:
-    os.read(ended, 1)  # returns when the caller has closed its end
-    nowhere = os.open(os.devnull, os.O_WRONLY)
+def _stop_with_caller(parent_fd: int) -> None:
+    os.read(parent_fd, 1)  # returns when the caller has closed its end
+    devnull = os.open(os.devnull, os.O_WRONLY)
     for output in (1, 2):
-        os.dup2(nowhere, output)
+        os.dup2(devnull, output)
     os.kill(os.getpid(), signal.SIGTERM)
 
 

@@ -30,7 +30,17 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, repr=False)
 class ClaimResults:
-    """The result of `Study.test_claims`: the claims file, and a verdict on each claim."""
+    """The verdicts that `Study.test_claims` returns. `save_json` writes them as JSON.
+
+    Attributes:
+        catalogue: The content of the claims file.
+        verdicts: One verdict per claim. `frame` has them as a table.
+
+    Example:
+        >>> results = study.test_claims()
+        >>> sorted(path.name for path in results.save("claims"))
+        ['claims.csv', 'claims.html', 'claims.json', 'claims.md']
+    """
 
     catalogue: Catalogue
     verdicts: Sequence[ClaimVerdict]
@@ -38,13 +48,37 @@ class ClaimResults:
 
     @property
     def frame(self) -> pd.DataFrame:
-        """One row per claim, with the columns of `Study.verdicts`."""
+        """A table with one row per claim.
+
+        Its columns are:
+
+        - claim (int), statement, sentence, label, shown: the claim, and its result in words.
+        - verdict: supported, contradicted, no relevant difference, does not fully hold, undecided or not tested.
+        - comparison, effect, low, high, unit, n (pairs of runs): the deciding test.
+        - about: "bases" for these base models, or "recipe" for all that are trained the same way.
+        - p_corrected (also named p_holm): the p-value, corrected for all claims of the question.
+        - units_needed, units_needed_at_most: the units needed to find the relevant difference. NA above 10,000.
+        - stated_difference: the relevant difference of the weakest test.
+        - chance_3, chance_5, chance_10: the power of 3, 5 and 10 new seeds at that difference.
+        - half_width_3, half_width_5, half_width_10: half of the 95% interval that they would give for that test.
+        - seeds_advised, next_step: what to run next.
+        """
         from minrl.analysis.publication.verdicts.files import verdict_frame
 
         return verdict_frame(self.verdicts)
 
     def save(self, out: PathLike | None = None) -> list[Path]:
-        """Writes claims.html, .md, .csv and .json, and returns their paths. out: by default as in `minrl claims`."""
+        """Writes claims.html, claims.md, claims.csv and claims.json.
+
+        Args:
+            out: The output folder. Defaults to a folder under claims/ in the runs folder.
+
+        Returns:
+            The paths of the files.
+
+        Raises:
+            ConfigError: If ``out`` is a file.
+        """
         from minrl.analysis.publication.verdicts.files import write
 
         check_folder(folder := optional_path(out))
@@ -64,10 +98,30 @@ def claim_results(
     confirm: Collection[int] | None = None,
     unpaired: bool = False,
 ) -> ClaimResults:
-    """The result of `minrl claims`, with `frame` and `save(out)`. `save_json` writes its JSON.
+    """Tests the claims of a claims file, like ``minrl claims``.
 
-    It takes longer than `verdicts`, because it also tests the claims at other budgets and at each value of an axis.
-    The arguments and the errors are as in `verdicts`.
+    It also tests them at other budgets and at each value of an axis.
+
+    Args:
+        claims: A claims file, or the name of a built-in one. The default is that of ``minrl claims``.
+        accept_differences: Allows runs that differ in more settings than a claim names.
+        budget: As in `Study.compare`. A test that names its own budget keeps it.
+        about: "bases" for verdicts about these base models, or "recipe" for all that are trained the same way. Defaults
+            to "recipe" if there are enough base models.
+        confirm: The ids of the only claims to test, without correction for others. This is valid only if you chose them
+            before training.
+        unpaired: Whether to use Welch's test instead of pairing the runs.
+
+    Returns:
+        A verdict on each claim.
+
+    Raises:
+        ConfigError: If a claim is unknown, or runs differ in more settings than a claim names.
+
+    Example:
+        >>> verdicts = study.test_claims().frame.set_index("claim")
+        >>> print(verdicts.loc[12, "verdict"])
+        contradicted
     """
     return _test(study, claims, accept_differences, budget, about, confirm, unpaired, is_thorough=True)
 
@@ -83,24 +137,10 @@ def verdicts(
     confirm: Collection[int] | None = None,
     unpaired: bool = False,
 ) -> pd.DataFrame:
-    """The verdicts on claims, one row per claim.
+    """Returns the table of `ClaimResults.frame`, without the tests at other budgets and values of axes.
 
-    claims: a claims file, or the name of a built-in one, as in `minrl claims`.
-    accept_differences: allows runs that differ in more settings than a claim names.
-    budget, unpaired: as in `compare`. A test that names its own budget keeps it.
-    about: bases or recipe; by default recipe if there are enough base models.
-    confirm: tests only these claims, without correction for others. Valid only if you chose them before training.
-
-    Columns: claim (int), statement, verdict (supported, contradicted, no relevant difference, does not fully hold,
-    undecided, not tested), sentence (text). The next ones are those of the deciding test: comparison (text),
-    effect, low, high (in unit), unit (text), n (pairs of runs), about (bases: these base models, or recipe: all
-    that are trained the same way). Then p_corrected (corrected for all claims of the question, even if only some
-    are requested), p_holm (its former name), units_needed and units_needed_at_most (to find the relevant
-    difference; NA above 10,000), label, shown, chance_3, chance_5, chance_10 (the power of so many new seeds at
-    stated_difference), seeds_advised, next_step, stated_difference (the relevant difference of the weakest test),
-    and half_width_3, half_width_5 and half_width_10 (of the 95% interval that new seeds would give for that test).
-
-    Raises `ConfigError` for an unknown claim, and for runs that differ in more settings than a claim names.
+    ``ids`` selects claims. Their p-values are still corrected for all claims of the question. The other arguments and
+    the errors are as in `Study.test_claims`.
     """
     from minrl.analysis.publication.verdicts.files import verdict_frame
 
@@ -111,28 +151,46 @@ def verdicts(
 def claims(
     study: StudyRuns, ids: Collection[int] | None = None, claims: str | Path | None = None, budget: str = "step"
 ) -> Html:
-    """The verdicts as a page for notebooks: a summary, then all tests of each claim.
+    """Renders the verdicts for a notebook, with a summary and all tests of each claim.
 
-    `claims` and `budget` are as in `verdicts`. Raises `ConfigError` like `verdicts`. But so that a notebook also
-    runs with other runs, it only warns about `ids` that the claims file lacks, if it has one of them.
+    Args:
+        ids: The claims to show. Defaults to all. Unknown ids only cause a warning, if at least one is known.
+        claims: A claims file, or the name of a built-in one. The default is that of ``minrl claims``.
+        budget: What compared runs must have spent equally, as in `Study.compare`.
+
+    Returns:
+        An object that notebooks display. Its attribute ``html`` has the markup.
+
+    Raises:
+        ConfigError: If all ids are unknown, or runs differ in more settings than a claim names.
     """
     from minrl.analysis.publication.verdicts.page import fragment
 
     all_verdicts = _test(study, claims, budget=budget).verdicts
-    known = {verdict.claim.id for verdict in all_verdicts}
-    if ids is not None and known & set(ids) and (lacking := set(ids) - known):
-        study._notes.warn(f"the claims file has no claim {seed_range(sorted(lacking))}, so the page shows the others")
-        ids = known & set(ids)
+    known_ids = {verdict.claim.id for verdict in all_verdicts}
+    if ids is not None and known_ids & set(ids) and (missing_ids := set(ids) - known_ids):
+        study._notes.warn(
+            f"the claims file has no claim {seed_range(sorted(missing_ids))}, so the page shows the others"
+        )
+        ids = known_ids & set(ids)
     return Html(fragment(_with_ids(all_verdicts, ids)))
 
 
 def answer_question(study: StudyRuns, question: str, claims: str | Path | None = None) -> Html:
-    """The answer of these runs to one of the paper's questions, for notebooks: a sentence and a short table of claims.
+    """Answers one of the paper's questions for a notebook, with a sentence and a short table of claims.
 
-    question: positive_only, filtering or normalization.
-    claims: as in `verdicts`. The answer uses the tests of accuracy in this file, corrected for related claims.
+    The answer uses the claims' tests of accuracy, corrected for related claims. It reports what is unclear or lacks
+    runs.
 
-    It reports what is unclear or lacks runs. Raises `ConfigError` for an unknown question, and like `verdicts`.
+    Args:
+        question: "positive_only", "filtering" or "normalization".
+        claims: A claims file, or the name of a built-in one. The default is that of ``minrl claims``.
+
+    Returns:
+        An object that notebooks display. Its attribute ``html`` has the markup.
+
+    Raises:
+        ConfigError: If the question is unknown, or runs differ in more settings than a claim names.
     """
     from minrl.analysis.publication.verdicts.answers import check_question, render_answer
 
@@ -172,8 +230,8 @@ def _test(
 
 
 def _with_ids(all_verdicts: Sequence[ClaimVerdict], ids: Collection[int] | None) -> list[ClaimVerdict]:
-    """None keeps all. Raises `ConfigError` for an unknown id."""
-    known = [verdict.claim.id for verdict in all_verdicts]
-    if unknown := [number for number in ids or () if number not in known]:
-        raise ConfigError(f"no claim {unknown[0]}: there are {seed_range(known)}")
+    """Selects the verdicts with these claim ids, or all for None. Raises `ConfigError` for an unknown id."""
+    known_ids = [verdict.claim.id for verdict in all_verdicts]
+    if unknown := [claim_id for claim_id in ids or () if claim_id not in known_ids]:
+        raise ConfigError(f"no claim {unknown[0]}: there are {seed_range(known_ids)}")
     return [verdict for verdict in all_verdicts if ids is None or verdict.claim.id in ids]

@@ -92,11 +92,11 @@ class CompareRequest(SelectedRuns):
         return self.png or self.out is not None
 
     def with_baseline(self) -> CompareRequest:
-        """The baseline is by default that of a study file. A baseline file becomes a source, and its stem the name."""
+        """Fills in the study file's baseline. A baseline file becomes a source, named after its stem."""
         against = self.against
         if not against and self.save_baseline is None and (self.of or self.require or self.csv):
-            stated = stated_baseline(self.runs.names)
-            against = [stated] if stated else []
+            study_baseline = stated_baseline(self.runs.names)
+            against = [study_baseline] if study_baseline else []
         files = [name for name in against if is_baseline_file(name)]
         runs = replace(self.runs, names=[*self.runs.names, *files])
         return replace(self, runs=runs, against=[Path(name).stem if name in files else name for name in against])
@@ -115,10 +115,10 @@ class CompareRequest(SelectedRuns):
             raise ConfigError("--view prints one table of all variants: combine it only with --metric and --at")
 
     def _check_output(self) -> None:
-        is_for_people = self.draws or self.csv or self.markdown
-        if self.save_baseline is not None and (self.against or self.require or is_for_people or self.as_json):
+        has_table_or_figure = self.draws or self.csv or self.markdown
+        if self.save_baseline is not None and (self.against or self.require or has_table_or_figure or self.as_json):
             raise ConfigError("--save-baseline only stores runs: compare them in a second command")
-        if self.as_json and is_for_people:
+        if self.as_json and has_table_or_figure:
             raise ConfigError(
                 "--json prints no table and draws no figure: leave out --markdown, --csv, --png and --out"
             )
@@ -146,7 +146,7 @@ class CompareRequest(SelectedRuns):
 
 @dataclass(frozen=True)
 class TableResult:
-    """figure_folder: for the figure of two variants; None unless the table has two variants with more to show."""
+    """A table of differences, with the folder for its figure if it compares two variants with more to show."""
 
     table: DifferenceTable
     figure_folder: Path | None

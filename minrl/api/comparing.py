@@ -46,22 +46,34 @@ def compare(
     budget: str = "step",
     unpaired: bool = False,
 ) -> PairedDifference:
-    """The mean difference `of` minus `against`, with its 95% interval and p, in the endpoint's unit.
+    """Estimates the difference between two variants in one endpoint.
 
-    of, against: a variant, or several for a contrast. A side is then their mean in each seed.
-    A label such as ``"grpo, n=8"`` names a variant at one value of an axis.
-    endpoint: a name from `analysis.measures.endpoints.ENDPOINTS`, such as steady_score (held-out accuracy at the
-    end, of the averaged weights if all runs have them), end_score (of the last policy), accuracy_late, entropy_late
-    or kl_late (nats; tested as a ratio). Any other metric is compared by its mean over the last quarter of steps.
-    at: only runs at these values of axes.
-    accept_differences: allows runs that differ in settings that their sweep does not vary, or in their evaluation.
-    budget: step, generated_tokens, trained_tokens, samples or time. Each pair of runs is compared at the largest
-    amount that both have reached.
+    Runs are paired by seed and base model if possible. To compare all variants, use `Study.table`.
 
-    Runs are paired by seed and base model if possible, unless `unpaired` is set. The result's `runs` lists each.
+    Args:
+        of: A variant, or several for a contrast, which uses their mean in each seed. A label such as ``"grpo, n=8"``
+            names a variant at one value of an axis.
+        against: The baseline, in the same form.
+        endpoint: An endpoint or a logged metric. "steady_score" is the final held-out accuracy, of the averaged weights
+            if all runs have them. "end_score" is that of the last policy. Others include "accuracy_late",
+            "entropy_late" and "kl_late" (in nats, tested as a ratio). A metric is compared by its mean over the last
+            quarter of the steps.
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+        budget: "step", "generated_tokens", "trained_tokens", "samples" or "time". Each pair of runs is compared at the
+            largest amount that both have reached.
+        unpaired: Whether to use Welch's test instead of pairing the runs.
 
-    Raises `ConfigError` for an unknown variant or endpoint, if no runs can be compared, and for runs that differ in
-    other settings.
+    Returns:
+        The mean of ``of`` minus ``against`` in the endpoint's unit, with its 95% interval and p-value.
+
+    Raises:
+        ConfigError: If a variant or endpoint is unknown, no runs can be compared, or runs differ in other settings.
+
+    Example:
+        >>> difference = study.compare("raftpp", "grpo")
+        >>> round(difference.effect, 3), round(difference.p, 3)
+        (0.035, 0.003)
     """
     study = _with_axis_labels(study, of, against)
     sides = find_side(study._sources, of), find_side(study._sources, against)
@@ -83,10 +95,27 @@ def table(
     budget: str = "step",
     unpaired: bool = False,
 ) -> DifferenceTable:
-    """The result of `minrl compare`, with `frame`, `brief`, `record` and `publication()`. `save_json` writes it.
+    """Compares all variants with a baseline, like ``minrl compare``.
 
-    against: by default grpo, or else the first variant of the sweep file. of: only this side; by default all variants.
-    metrics: the main one first. The other arguments and the errors are as in `compare`.
+    Args:
+        against: The baseline. Defaults to grpo, or else the first variant of the sweep file.
+        of: The only variant to compare, or several for a contrast. By default, each variant gets a row.
+        metrics: The metrics to compare, with the main one first.
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+        budget: What compared runs must have spent equally, as in `Study.compare`.
+        unpaired: Whether to use Welch's test instead of pairing the runs.
+
+    Returns:
+        The differences. Print them for a summary, or read `DifferenceTable.frame`.
+
+    Raises:
+        ConfigError: As in `Study.compare`.
+
+    Example:
+        >>> study.table("grpo")
+        reinforce and raftpp are better than grpo by 3.5 to 3.7 points (10 seeds).
+        ...
     """
     study = _with_axis_labels(study, of, against)
     side, baseline = _find_sides(study, of, against)
@@ -105,16 +134,9 @@ def compare_all(
     accept_differences: bool = False,
     unpaired: bool = False,
 ) -> pd.DataFrame:
-    """Compares every variant with a baseline late in training: one row per endpoint and variant, largest first.
+    """Returns ``study.table(...).frame``.
 
-    Columns: endpoint, of, against (text), effect, low, high (the 95% interval, in unit), unit (text), p (corrected
-    for the number of variants, Holm), n (pairs of runs), significant (bool), runs (those that are not complete or
-    not used, such as "2 diverged"), notes (text), method, n_of, n_against, repeat_range, problems_low,
-    problems_high, without_collapsed (as in `PairedDifference`), verdict (better, worse, higher, lower or ""),
-    ratio, ratio_low and ratio_high (for KL). A variant that cannot be compared has n = 0.
-
-    The baseline `against` is by default grpo, or else the first variant of the sweep file. `at`, `unpaired` and
-    `accept_differences` are as in `compare`. Raises `ConfigError` like it, and if no variant can be compared.
+    `Study.table` describes the arguments and errors, and `DifferenceTable.frame` the columns.
     """
     return table(study, against, at=at, accept_differences=accept_differences, unpaired=unpaired).frame
 
@@ -130,9 +152,9 @@ def brief(
     budget: str = "step",
     unpaired: bool = False,
 ) -> Brief:
-    """What `minrl compare` prints, with the fields answer, table, caveats and next_step.
+    """Returns ``study.table(...).brief``.
 
-    The arguments and the errors are as in `table`.
+    `Study.table` describes the arguments and errors.
     """
     return table(
         study,
@@ -157,23 +179,43 @@ def gate(
     unpaired: bool = False,
     expect_runs: int | None = None,
 ) -> Gate:
-    """Tests requirements such as ``"accuracy >= -0.01"`` on `of` minus `against`, like `minrl compare --require`.
+    """Tests requirements on a variant's difference from a baseline, like ``minrl compare --require``.
 
-    of: by default the only other variant. expect_runs: how many runs it must have.
-    against: by default the baseline of the study file, if there is one. Each side must be one variant.
-    The other arguments and the errors are as in `compare`.
+    Args:
+        requirements: One or more bounds on ``of`` minus ``against``, such as ``"accuracy >= -0.01"``.
+        of: The variant to test. Defaults to the only one besides the baseline.
+        against: The baseline. Defaults to that of the study file, if there is one.
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+        budget: What compared runs must have spent equally, as in `Study.compare`.
+        unpaired: Whether to use Welch's test instead of pairing the runs.
+        expect_runs: The number of runs that the tested variant must have.
+
+    Returns:
+        A result that is true only if all requirements are shown.
+
+    Raises:
+        ConfigError: If a requirement is invalid, there is no baseline, or a side has several variants. The errors of
+            `Study.compare` also apply.
+
+    Example:
+        >>> assert study.require("accuracy >= -0.01", of="raftpp", against="grpo")
     """
-    parsed = [parse(each) for each in several(requirements)]
+    parsed = [parse(text) for text in several(requirements)]
     study = _with_axis_labels(study, of, against or _stated_baseline(study))
     side, baseline = _find_sides(study, of, against or _stated_baseline(study))
     if not parsed or baseline is None:
         raise ConfigError("name a requirement and a baseline, as in require('accuracy >= -0.01', against='grpo')")
     check_no_contrast(side, baseline)
-    old = str(baseline)
-    new = str(side or only_other(study._sources, old))
-    settled_study = _settled(study, "a gate", [new, old], [each.metric for each in parsed])
-    estimator, warnings = comparisons(settled_study, [new, old], at, accept_differences, budget, unpaired)
-    return Gate(estimator, old, judge(estimator, new, old, parsed, expect_runs), warnings)
+    baseline_name = str(baseline)
+    variant_name = str(side or only_other(study._sources, baseline_name))
+    settled_study = _settled(
+        study, "a gate", [variant_name, baseline_name], [requirement.metric for requirement in parsed]
+    )
+    estimator, warnings = comparisons(
+        settled_study, [variant_name, baseline_name], at, accept_differences, budget, unpaired
+    )
+    return Gate(estimator, baseline_name, judge(estimator, variant_name, baseline_name, parsed, expect_runs), warnings)
 
 
 def publication(
@@ -189,13 +231,31 @@ def publication(
     require: str | Sequence[str] = (),
     expect_runs: int | None = None,
 ) -> Publication:
-    """A comparison for a paper or a pull request, with `table()`, `methods()`, `summary()` and `save(...)`.
+    """Formats a comparison for a paper or a pull request.
 
-    They are the texts of `minrl compare` with `--table`, `--methods` and `--summary`.
+    The texts are those of ``minrl compare`` with ``--table``, ``--methods`` and ``--summary``.
 
-    of: only this variant. metrics: the columns, the main one first; by default the benchmarks, or the endpoints.
-    require, expect_runs: as in `require`. The result then has a `gate`, and only a summary.
-    The other arguments and the errors are as in `table`.
+    Args:
+        against: The baseline. Defaults to grpo, or else the first variant of the sweep file.
+        of: The only variant to compare. Defaults to all.
+        metrics: The table's columns, with the main one first. Defaults to the benchmarks, or else the endpoints.
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+        budget: What compared runs must have spent equally, as in `Study.compare`.
+        unpaired: Whether to use Welch's test instead of pairing the runs.
+        require: Requirements, as in `Study.require`. The result then has a ``gate``, and only a summary.
+        expect_runs: As in `Study.require`.
+
+    Returns:
+        An object whose methods ``table()``, ``methods()`` and ``summary()`` return the texts. Its method
+        ``save(table=..., methods=..., summary=...)`` writes them.
+
+    Raises:
+        ConfigError: If the study is a draft. The errors of `Study.compare` also apply.
+
+    Example:
+        >>> study.publication("grpo").save(table="results.tex")[0].name
+        'results.tex'
     """
     from minrl.analysis.publication.publication import Publication  # only here, so that commands start faster
 
@@ -222,9 +282,24 @@ def save_baseline(
     accept_differences: bool = False,
     budget: str = "step",
 ) -> list[str]:
-    """Stores the main result and `metrics` of one variant in a small JSON file, which `open_study` reads.
+    """Writes one variant's results to a small JSON file, which `open_study` reads.
 
-    Returns lines on the margins that suit it. Raises `ConfigError` unless `of` has two or more complete runs.
+    Args:
+        path: The file to write.
+        of: The variant. It is optional if the study has only one.
+        metrics: Metrics to store besides the main result.
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+        budget: What compared runs must have spent equally, as in `Study.compare`.
+
+    Returns:
+        Lines of advice on the margins that suit this baseline.
+
+    Raises:
+        ConfigError: If the variant has fewer than two complete runs.
+
+    Example:
+        >>> advice = study.save_baseline("main.json", "grpo")
     """
     side, _ = _find_sides(study, of, None)
     check_no_contrast(side)
@@ -236,9 +311,18 @@ def save_baseline(
 
 
 def view(study: StudyRuns, name: str, metric: str | None = None, at: Mapping[str, Any] | None = None) -> views.View:
-    """The table of `minrl compare --view`: gain, conditions or best. Its `frame` has the numbers.
+    """Builds one of the tables of ``minrl compare --view``.
 
-    metric: by default the main one. Raises `ConfigError` for an unknown name, and if the runs lack what it needs.
+    Args:
+        name: "gain", "conditions" or "best".
+        metric: The metric to show. Defaults to the main one.
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+
+    Returns:
+        A printable table. Its attribute ``frame`` has the numbers.
+
+    Raises:
+        ConfigError: If the name is unknown, or the runs lack what the table needs.
     """
     return views.view(Comparisons(study._sources, at=at, warns=True), name, metric)
 
@@ -246,9 +330,18 @@ def view(study: StudyRuns, name: str, metric: str | None = None, at: Mapping[str
 def benchmarks(
     study: StudyRuns, against: str | None = None, at: Mapping[str, Any] | None = None, accept_differences: bool = False
 ) -> pd.DataFrame:
-    """One row per variant and benchmark or mean, with the columns of final.csv and the difference from `against`.
+    """Compares the variants on each benchmark, and on the mean of the benchmarks.
 
-    The arguments are as in `compare_all`. Raises `ConfigError` like it, and without two benchmarks.
+    Args:
+        against: The baseline. Defaults to grpo, or else the first variant of the sweep file.
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+
+    Returns:
+        One row per variant and benchmark or mean, with the columns of final.csv and the difference from the baseline.
+
+    Raises:
+        ConfigError: If there are fewer than two benchmarks. The errors of `Study.compare` also apply.
     """
     return benchmark_frame(study._sources, against, at, accept_differences)
 
@@ -261,7 +354,7 @@ def comparisons(
     budget: str,
     unpaired: bool = False,
 ) -> tuple[Comparisons, list[str]]:
-    """The estimator for these variants, and all warnings that apply to its results."""
+    """Returns the estimator behind `Study.table` for these variants, and the warnings about its results."""
     estimator = Comparisons(study._sources, variants, at, accept_differences, budget_named(budget), unpaired=unpaired)
     return estimator, [*study.warnings, *_note_scope(study, estimator.runs)]
 
@@ -286,7 +379,7 @@ def _with_axis_labels(study: StudyRuns, *sides: str | Sequence[str] | None) -> S
 def _find_sides(
     study: StudyRuns, of: str | Sequence[str] | None, against: str | Sequence[str] | None
 ) -> tuple[Side | None, Side | None]:
-    """Both sides by the runs' names. Raises `ConfigError` for a baseline file that is not among the sources."""
+    """Resolves both sides to variant names. Raises `ConfigError` for a baseline file that was not opened."""
     side, baseline = (find_side(study._sources, names) if names else None for names in (of, against))
     if not isinstance(baseline, str) or not baseline.lower().endswith(".json"):
         return side, baseline
@@ -304,7 +397,7 @@ def _stated_baseline(study: StudyRuns) -> str | None:
     return next((str(plan["baseline"]) for plan in plans if "study_files" in plan and plan.get("baseline")), None)
 
 
-def _settled(study: StudyRuns, what: str, variants: Sequence[str], metrics: Sequence[str]) -> StudyRuns:
-    """The same runs, which are no draft for these variants. Raises `ConfigError` if a doubt can change `what`."""
-    sources = settled(study._sources, what, variants, metrics)
+def _settled(study: StudyRuns, purpose: str, variants: Sequence[str], metrics: Sequence[str]) -> StudyRuns:
+    """Returns the runs without their draft mark. Raises `ConfigError` if an ambiguity could change the result."""
+    sources = settled(study._sources, purpose, variants, metrics)
     return StudyRuns(sources, study.reading, study.warnings, named=study._named, notes=study._notes)

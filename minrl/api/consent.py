@@ -17,46 +17,50 @@ from minrl.trainer.custom_code.loading import look_beside
 from minrl.trainer.records.directory import TrialRecord
 
 
-def with_consent(allowed: Sequence[str], names: Iterable[str], runs_dir: Path, beside: Path | None = None) -> list[str]:
-    """`allowed`, plus the modules of `names` ("module:Class") in the current folder that may run.
+def with_consent(
+    allowed: Sequence[str], names: Iterable[str], runs_dir: Path, trusted_dir: Path | None = None
+) -> list[str]:
+    """Returns `allowed`, plus the modules of `names` ("module:Class") in the current folder that may run.
 
     Modules in the folder `beside` are left out, because they need no consent. Asks only once about the same code, and
     only on a terminal.
     """
-    found = list(allowed)
+    modules = list(allowed)
     for module in dict.fromkeys(name.partition(":")[0] for name in names if ":" in name):
         file = file_in(Path.cwd(), module)
-        if file is None or module in allowed or (beside is not None and file_in(beside, module) is not None):
+        if file is None or module in allowed or (trusted_dir is not None and file_in(trusted_dir, module) is not None):
             continue
         if not may_run(module, file, runs_dir):
-            if not _agreed(file):
+            if not _ask_user_consent(file):
                 continue
             remember(module, file, runs_dir)
-        found.append(module)
-    return found
+        modules.append(module)
+    return modules
 
 
 def allow_recorded(allowed: Sequence[str], records: Iterable[TrialRecord], runs_dir: Path) -> list[str]:
-    """`with_consent` for the tasks and reward functions of these trials.
+    """Returns `allowed`, plus the modules of these trials' tasks and reward functions that may run.
 
     Code that is not in the current folder is looked for where the trials found it. A record may name any folder, so
     code from there runs only if it is in `allowed`, or the user agrees.
     """
-    named = {name: record for record in records if record.exists for name in code_names(record.config().task)}
-    found = with_consent(allowed, named, runs_dir)
-    for module, record in {name.partition(":")[0]: record for name, record in named.items()}.items():
+    records_by_code_name = {
+        name: record for record in records if record.exists for name in code_names(record.config().task)
+    }
+    modules = with_consent(allowed, records_by_code_name, runs_dir)
+    for module, record in {name.partition(":")[0]: record for name, record in records_by_code_name.items()}.items():
         folder = record.path / str(record.environment().get(FOLDER, "."))
         if is_found_in(Path.cwd(), module) or not is_found_in(folder, module):
             continue
-        if {module, module.removesuffix(".py"), module.partition(".")[0]} & set(allowed) or _agreed(
+        if {module, module.removesuffix(".py"), module.partition(".")[0]} & set(allowed) or _ask_user_consent(
             (file_in(folder, module) or folder / module).resolve()
         ):
             look_beside(folder)
-            found.append(module)
-    return found
+            modules.append(module)
+    return modules
 
 
-def _agreed(file: Path) -> bool:
+def _ask_user_consent(file: Path) -> bool:
     if not (sys.stdin.isatty() and sys.stderr.isatty()):
         return False
     return typer.confirm(f"Run the code in {file}? No trial in this runs folder has run it.", err=True)

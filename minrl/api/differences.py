@@ -24,10 +24,24 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, repr=False)
 class DifferenceTable:
-    """Variants minus the baseline `against`: only `of`, or all if it is None. It prints like `minrl compare`.
+    """The differences between variants and a baseline, as `Study.table` returns them.
 
-    metrics: those that the user has named. warnings: all that apply to the differences.
-    The differences are calculated on first use, which raises `ConfigError` if no variant can be compared.
+    It prints like ``minrl compare``. The differences are computed on first use, which raises `ConfigError` if no
+    variant can be compared.
+
+    Attributes:
+        of (str | tuple[str, ...] | None): The compared variant or contrast. None means all variants.
+        against (str | tuple[str, ...]): The baseline.
+        metrics: The metrics that you have named.
+        warnings: All warnings that apply to the differences.
+        comparisons: The estimator that computes the differences.
+
+    Example:
+        >>> table = study.table("grpo")
+        >>> table.frame[["of", "effect", "low", "high"]].round(3).head(2)
+                  of  effect    low   high
+        0  reinforce   0.037  0.020  0.055
+        1     raftpp   0.035  0.015  0.055
     """
 
     comparisons: Comparisons
@@ -40,31 +54,43 @@ class DifferenceTable:
 
     @cached_property
     def columns(self) -> list[Column]:
-        """The differences in each endpoint."""
+        """The differences, grouped by endpoint."""
         return beside(self.comparisons, self.against, self.metrics, self.of)
 
     @property
     def frame(self) -> pd.DataFrame:
-        """One row per endpoint and variant, with the columns of `Study.compare_all`."""
+        """A table with one row per endpoint and variant, with the largest difference first.
+
+        Its columns are:
+
+        - endpoint, of, against: what is compared.
+        - effect, low, high, unit: the difference and its 95% interval.
+        - p, significant: the test, with Holm's correction for the number of variants.
+        - verdict: better, worse, higher, lower or "".
+        - n, n_of, n_against: the pairs, and the units of each side. n is 0 if the variant cannot be compared.
+        - runs, notes: incomplete or unused runs, such as "2 diverged", and other caveats.
+        - ratio, ratio_low, ratio_high: the ratio and its interval, for KL.
+        - method, repeat_range, problems_low, problems_high, without_collapsed: see `PairedDifference`.
+        """
         return beside_frame(self.columns)
 
     @cached_property
     def brief(self) -> Brief:
-        """The answer, its table, caveats and the next step."""
+        """The printed summary, with the attributes ``answer``, ``table``, ``caveats`` and ``next_step``."""
         return brief(self.comparisons, self.columns, are_named=bool(self.metrics))
 
     @cached_property
     def parts(self) -> Ablation | None:
-        """The effect and the cost of each part; None unless the study changes one part at a time."""
+        """The effect and cost of each ablated part. None unless the study changes one part at a time."""
         return measure_ablation(self.comparisons, self.columns[0])
 
     @cached_property
     def record(self) -> Record:
-        """What `minrl compare --json` prints. docs/reference/gate.md describes its fields."""
+        """The data that ``minrl compare --json`` prints. docs/reference/gate.md describes its fields."""
         return of_table(self.comparisons, self.columns, self.warnings)
 
     def publication(self) -> Publication:
-        """The texts for a paper or a pull request. Raises `ConfigError` for a draft or a contrast."""
+        """Returns `Study.publication` for this table. Raises `ConfigError` for a draft or a contrast."""
         from minrl.analysis.publication.publication import Publication  # only here, so that commands start faster
         from minrl.analysis.publication.results import Results
 

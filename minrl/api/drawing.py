@@ -29,16 +29,27 @@ from minrl.trainer.config import defaults
 
 
 def curves(study: StudyRuns, metric: str, x: str = "step", window: int = 1) -> pd.DataFrame:
-    """The numbers behind a metric's curves: one row for each point and x.
+    """Computes a metric's curves as numbers, for custom plots.
 
-    Columns: point, key (text), x (steps, tokens or seconds), mean, low, high (mean, lowest and highest value over
-    seeds, in the metric's unit), seeds (number of runs in this row).
+    Args:
+        metric: Any logged metric.
+        x: The x axis: "step", "generated_tokens", "trained_tokens" or "wall_time".
+        window: The number of steps in a centred running mean.
 
-    metric: any logged metric.
-    x: step, generated_tokens, trained_tokens or wall_time.
-    window: the number of steps for a centred running mean.
+    Returns:
+        One row per curve and x value, with these columns.
 
-    Raises `ConfigError` for an unknown metric or x.
+        - point, key: the variant with its values of the axes, and the metric.
+        - x: steps, tokens or seconds.
+        - mean, low, high: the mean, minimum and maximum over seeds, in the metric's unit.
+        - seeds: the number of runs in this row.
+
+    Raises:
+        ConfigError: If the metric or the x axis is unknown.
+
+    Example:
+        >>> list(study.curves("rollout/entropy", window=5).columns)
+        ['point', 'key', 'x', 'mean', 'low', 'high', 'seeds']
     """
     return curves_of(study._pooled, logged_metric(study._pooled, metric), x_axis_named(x), window)
 
@@ -51,26 +62,33 @@ def figure(
     at: Mapping[str, Any] | None = None,
     against: str | None = None,
 ) -> go.Figure | Html:
-    """A figure of `minrl figures`, or the curves of any logged metric, with mean and range over seeds.
+    """Draws a figure of ``minrl figures``, or a metric's curves with their mean and range over seeds.
 
-    name: the figure or metric.
-    variants: only these variants; by default all.
-    x: as in `curves`.
-    at: only runs at these values of axes, such as ``{"rollout.n": 4}``.
-    against: the baseline of "result", "differences", "scores" and "difficulty"; by default grpo, or else the first
-    variant.
+    Built-in variants and axes that the runs lack only cause a warning, so a notebook also works with other runs.
 
-    Returns a plotly figure, with axes in the metric's unit. So that a notebook also runs with other runs, it only
-    warns about built-in variants and axes that the runs lack. If they lack what the figure needs, it returns a line
-    with the reason, whose `write_html` and `show` raise `ConfigError`.
+    Args:
+        name: The name of a figure, or any logged metric.
+        variants: The variants to include. Defaults to all.
+        x: The x axis: "step", "generated_tokens", "trained_tokens" or "wall_time".
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        against: The baseline of "result", "differences", "scores" and "difficulty". Defaults to grpo, or else the first
+            variant.
 
-    Raises `ConfigError` for an unknown name, variant, setting, x or baseline, and if `against` is given for another
-    figure.
+    Returns:
+        A Plotly figure, with axes in the metric's unit. If the runs lack what it needs, the result is a placeholder
+        that displays the reason. Its ``show`` and ``write_html`` raise `ConfigError`.
+
+    Raises:
+        ConfigError: If a name, variant, setting or x axis is unknown, or ``against`` is given for another figure.
+
+    Example:
+        >>> figure = study.figure("rollout/entropy", ["raftpp", "grpo"])
+        >>> figure.write_html("entropy.html")
     """
     against = against and find_variant(study._sources, against)
-    known = all_figures(against)
-    if name not in known:
-        name = logged_metric(study._pooled, name, list(known))
+    figures_by_name = all_figures(against)
+    if name not in figures_by_name:
+        name = logged_metric(study._pooled, name, list(figures_by_name))
     if against is not None and name not in WITH_BASELINE:
         raise ConfigError(f"against={against!r} is for {', '.join(WITH_BASELINE)}, not for {name!r}: leave it out")
     axis = x_axis_named(x)
@@ -83,12 +101,12 @@ def figure(
         runs = narrowed(study._pooled, labels, at or {})
     except ConfigError as error:
         return NoFigure(escape(f"No {name}: {error}.", quote=False))
-    if name not in known:
+    if name not in figures_by_name:
         return metric_panels(runs, axis, [name]).figure
-    chosen = known[name]
-    drawing = chosen(runs, axis) if isinstance(chosen, Figure) else chosen(runs)
+    draw_figure = figures_by_name[name]
+    drawing = draw_figure(runs, axis) if isinstance(draw_figure, Figure) else draw_figure(runs)
     if drawing is None:
-        return NoFigure(escape(f"No {name}: {known[name].missing(runs)}.", quote=False))
+        return NoFigure(escape(f"No {name}: {figures_by_name[name].missing(runs)}.", quote=False))
     return drawing.figure
 
 
@@ -102,18 +120,28 @@ def figures(
     metrics: str | Sequence[str] = (),
     accept_differences: bool = False,
 ) -> dict[str, go.Figure]:
-    """All figures that these runs allow, by name. Logs which are left out.
+    """Draws all figures that these runs allow, and logs which ones are left out.
 
-    metrics: adds the figure "metrics" with their curves. "result" shows the first next to the main result.
-    The other arguments are as in `figure` and `compare`.
-    Raises `ConfigError` for an unknown name, and for runs that differ in more than their variants.
+    Args:
+        variants: The variants to include. Defaults to all.
+        against: The baseline. Defaults to grpo, or else the first variant of the sweep file.
+        x: The x axis: "step", "generated_tokens", "trained_tokens" or "wall_time".
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        metrics: Adds the figure "metrics" with their curves. "result" shows the first next to the main result.
+        accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+
+    Returns:
+        The Plotly figures by name.
+
+    Raises:
+        ConfigError: If a name is unknown, or runs differ in more than their variants.
     """
     runs = pool_runs(study._sources, accept_differences)
-    chosen = None if variants is None else several(variants)
-    drawn = draw(runs, chosen, against, x_axis_named(x), at or {}, several(metrics), accept_differences)
-    if drawn.left_out:
-        study._notes.add(f"no {', '.join(drawn.left_out)}: figure(NAME) gives the reason")
-    return {drawing.name: drawing.figure for drawing in drawn.drawings}
+    variant_names = None if variants is None else several(variants)
+    figure_set = draw(runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences)
+    if figure_set.left_out:
+        study._notes.add(f"no {', '.join(figure_set.left_out)}: figure(NAME) gives the reason")
+    return {drawing.name: drawing.figure for drawing in figure_set.drawings}
 
 
 def save_figures(
@@ -130,27 +158,39 @@ def save_figures(
     formats: str | Sequence[str] = (),
     width: int | str | None = None,
 ) -> list[dict[str, Any]]:
-    """Writes the figures as HTML and CSV, with tables and index.html, like `minrl figures`.
+    """Writes the figures as HTML and CSV, with tables and index.html, like ``minrl figures``.
 
-    out: by default figures/ in the sweep's folder. Each sweep gets its own folder, unless `pool` is set.
-    formats: any of png, svg and pdf. They need Chrome or Chromium.
-    width: in pixels; or "column" (3.25 in) or "page" (6.75 in), which writes PDF files for a paper.
-    The other arguments and the errors are as in `figures`.
+    Args:
+        out: The output folder. Defaults to figures/ in the sweep's folder.
+        variants: The variants to include. Defaults to all.
+        against: The baseline. Defaults to grpo, or else the first variant of the sweep file.
+        x: The x axis: "step", "generated_tokens", "trained_tokens" or "wall_time".
+        at: Selects runs by the values of axes, such as ``{"rollout.n": 4}``.
+        metrics: Further metrics to draw, as in `Study.figures`.
+        accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not vary.
+        pool: Whether to draw all sweeps together. Otherwise each gets its own folder.
+        formats: Any of "png", "svg" and "pdf". They need Chrome or Chromium.
+        width: The width in pixels. "column" (3.25 in) and "page" (6.75 in) write PDF files for a paper.
 
-    Returns for each folder: sweep, page, figures, findings, pictures (the formats written), files, notes,
-    left_out.
+    Returns:
+        One dict per folder, with the keys sweep, page, figures, findings, pictures (the formats written), files, notes
+        and left_out.
+
+    Raises:
+        ConfigError: If a format or the width is invalid. The errors of `Study.figures` also apply.
     """
     formats = several(formats)
-    chosen = None if variants is None else several(variants)
+    variant_names = None if variants is None else several(variants)
     check_width(width)
     if isinstance(width, str):
         settled(study._sources, "a figure for a paper")
-    if unknown := [each for each in formats if each not in FORMATS]:
+    if unknown := [name for name in formats if name not in FORMATS]:
         raise ConfigError(f"unknown format {unknown[0]!r}: choose from {', '.join(FORMATS)}")
     sweeps = [pool_runs(study._sources, accept_differences)] if pool else list(map(with_one_seed, study._sources))
     # All are drawn before the first file is written, so that an unknown variant or metric leaves no files.
-    drawn = [
-        draw(it, chosen, against, x_axis_named(x), at or {}, several(metrics), accept_differences) for it in sweeps
+    figure_sets = [
+        draw(runs, variant_names, against, x_axis_named(x), at or {}, several(metrics), accept_differences)
+        for runs in sweeps
     ]
     folders = folders_of(sweeps, study._named.runs_dir, optional_path(out))
-    return [write(each, folder, formats, width) for each, folder in zip(drawn, folders, strict=True)]
+    return [write(figure_set, folder, formats, width) for figure_set, folder in zip(figure_sets, folders, strict=True)]

@@ -32,7 +32,7 @@ def request_of(
     top_p: float | None,
     single_turn: bool = False,
 ) -> EvaluationRequest:
-    """The options of `minrl evaluate`, with the default of `k`, and with the trials' custom tasks that may run."""
+    """Builds a request from the options of `minrl evaluate`. Asks for consent to the trials' custom code."""
     trials = [find_owner(Path(name).expanduser()) for name in (model, against) if name is not None]
     allowed = allow_recorded(allow_code, filter(None, trials), runs_dir)
     if k is None:
@@ -54,20 +54,20 @@ def request_of(
     )
 
 
-def evaluated(asked: EvaluationRequest, console: Console) -> tuple[EvaluationPlan, EvaluationResult]:
+def evaluated(request: EvaluationRequest, console: Console) -> tuple[EvaluationPlan, EvaluationResult]:
     """Samples and grades the responses, and shows the settings and the progress."""
-    planned = plan(asked)
-    for line in describe(planned):
+    evaluation_plan = plan(request)
+    for line in describe(evaluation_plan):
         console.out(line)
-    with shown_standing(console, planned) as listen:
-        return planned, run_evaluation(planned, listen)
+    with shown_standing(console, evaluation_plan) as on_progress:
+        return evaluation_plan, run_evaluation(evaluation_plan, on_progress)
 
 
 def evaluate_into(out: Path, **options: Any) -> None:
     """Evaluates with the options of `request_of`, prints the measures, and writes the results to a new folder."""
     console = open_console()
-    planned, found = evaluated(request_of(**options), console)
-    print_measures(console, planned, found)
-    for line in warnings(planned, found):
+    evaluation_plan, result = evaluated(request_of(**options), console)
+    print_measures(console, evaluation_plan, result)
+    for line in warnings(evaluation_plan, result):
         print(f"warning: {line}", file=sys.stderr)
-    write_results(out, planned, found)
+    write_results(out, evaluation_plan, result)

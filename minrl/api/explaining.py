@@ -31,13 +31,35 @@ def explain(
     allow_code: str | Sequence[str] = (),
     runs_dir: PathLike | None = None,
 ) -> Explanation:
-    """Gives all variants the same responses and compares their updates, like `minrl explain`, whose options these are.
+    """Compares the updates that a sweep's variants make on the same responses, like ``minrl explain``.
 
-    Print the result for a summary; its `table` has all estimates. Raises `ConfigError` for a mistake.
+    Args:
+        sweep: A sweep file, or the name of a sweep.
+        against: The baseline. Defaults to grpo, or else the first variant of the sweep file.
+        model: A trial, a model's folder, or a name on the Hugging Face Hub. Defaults to the baseline's trial with the
+            most steps.
+        seed: Selects the baseline's trial with this seed.
+        responses: The number of responses to sample. Defaults to those of 8 to 16 steps.
+        out: The output folder. Defaults to one in the sweep's folder.
+        allow_code: Python modules or files with custom code that may run.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
+
+    Returns:
+        The estimates. Print them for a summary.
+
+    Raises:
+        ConfigError: If an argument is invalid, or there is no checkpoint.
+        MachineError: If the new process dies, for example because memory runs out.
+
+    Example:
+        >>> trial = minrl.train("algorithm=grpo", "trainer.steps=2", offline=True)
+        >>> explanation = minrl.explain("demo", model=trial)
+        >>> list(explanation.variants)
+        ['reinforce', 'without_all_wrong']
     """
     require_full("minrl.explain")
     explanation: Explanation = call_in_child(
-        f"{__name__}:explained",
+        f"{__name__}:{explained.__name__}",
         os.fspath(sweep),
         runs_folder(runs_dir),
         against,
@@ -54,7 +76,7 @@ def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
     """`explain` in this process, with its progress. options: the other fields of `Request`."""
     from minrl.sweeps.studies.explain import run  # only here, because it brings PyTorch
 
-    begun = printed = time.monotonic()
+    start_time = printed = time.monotonic()
     with progress_bar("comparing updates") as report:
 
         def on_batch(done: int, total: int) -> None:
@@ -62,7 +84,11 @@ def explained(sweep: str, runs_dir: Path, *options: Any) -> Explanation:
             report(done, total)
             if not sys.stderr.isatty() and time.monotonic() - printed > _LINE_EVERY_S:  # a log has no bar
                 printed = time.monotonic()
-                left = f", about {duration((printed - begun) / done * (total - done))} left" if 0 < done < total else ""
-                print(f"{done} of {total} batches{left}", file=sys.stderr)
+                eta = (
+                    f", about {duration((printed - start_time) / done * (total - done))} left"
+                    if 0 < done < total
+                    else ""
+                )
+                print(f"{done} of {total} batches{eta}", file=sys.stderr)
 
         return run.explain(run.Request(sweep, runs_dir, *options), on_batch)

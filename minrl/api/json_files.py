@@ -15,7 +15,7 @@ from minrl.core.files import local_path, write_atomically
 
 
 def json_text(result: DifferenceTable | Gate | ClaimResults) -> str:
-    """It ends with a line break."""
+    """Formats a result as JSON that ends with a line break."""
     if isinstance(result, DifferenceTable | Gate):
         return json.dumps(result.record, indent=1, allow_nan=False) + "\n"
     if not isinstance(result, ClaimResults):
@@ -28,9 +28,21 @@ def json_text(result: DifferenceTable | Gate | ClaimResults) -> str:
 
 
 def save_json(result: DifferenceTable | Gate | ClaimResults, path: PathLike) -> Path:
-    """Writes what `minrl compare --json` or `minrl claims --json` prints, and returns the path. Replaces the file.
+    """Writes a result as the JSON of ``minrl compare --json`` or ``minrl claims --json``.
 
-    result: of `Study.table`, `Study.require` or `Study.test_claims`. Raises `ConfigError` for anything else.
+    Args:
+        result: The result of `Study.table`, `Study.require` or `Study.test_claims`.
+        path: The file to write. An existing file is replaced.
+
+    Returns:
+        The path of the file.
+
+    Raises:
+        ConfigError: If the result has another type.
+
+    Example:
+        >>> minrl.save_json(study.table("grpo"), "compare.json").name
+        'compare.json'
     """
     file = local_path(os.fspath(path), "path")
     write_atomically(file, json_text(result))

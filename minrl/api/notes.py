@@ -1,4 +1,4 @@
-"""`Notes`: where the lines go that a reader should see with a result."""
+"""Reports the notes and warnings that accompany a result."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Notes:
             self.add(line)
 
     def add_draft(self, sources: Sequence[Runs]) -> None:
-        """The open questions, if the files of these runs allow another reading."""
+        """Reports the open questions, if the files of these runs are ambiguous."""
         from minrl.analysis.runs import drafts  # only here, because it needs pandas
 
         self.add_paragraph(drafts.heading(sources))

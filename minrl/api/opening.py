@@ -56,29 +56,50 @@ def open_study(
     metrics: str | Sequence[str] = (),
     accept_draft: bool = False,
 ) -> Study:
-    """Opens runs like `minrl compare`, and logs the same notes and warnings. ``"shipped"`` opens minrl's own runs.
+    """Opens runs for analysis, and logs the same notes and warnings as ``minrl compare``.
 
-    sweeps: one or several data frames, files, folders, study files, addresses, names of sweeps or imported studies,
-    sweep files or archives. A data frame is read like a table in a file; named levels of its index are columns, too.
-    runs_dir: the runs folder; by default MINRL_RUNS_DIR, or the nearest ``runs`` here or above that has the sweep.
-    tracking_uri: the MLflow store; by default MLFLOW_TRACKING_URI, or mlflow.db in the runs folder.
-    `variant`, `seed`, `pattern`, `axis`, `step`, `until`, `newest`, `experiment`, `kind`: how to read runs of other
-    tools, like the options of `minrl import`. metrics: columns that are metrics, whatever their names suggest.
-    accept_draft: the reading is right, although the files allow another one.
+    The keyword-only arguments describe how to read the logs of other tools, like the options of ``minrl import``.
 
-    Raises `ConfigError` if a source is not found or cannot be read, and if the sources cannot be pooled.
+    Args:
+        sweeps: One or more data frames, files, folders, study files, URLs, sweep files, archives, or names of sweeps or
+            imported studies. ``"shipped"`` opens the built-in runs. A data frame is read like a table in a file, and
+            the named levels of its index count as columns.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else the nearest ``runs`` that has the sweep, in
+            the current folder or above.
+        tracking_uri: The MLflow store. Defaults to ``$MLFLOW_TRACKING_URI``, or else mlflow.db in the runs folder.
+        variant: The column, key, parameter or tag that holds the variant.
+        seed: The column, key, parameter or tag that holds the seed.
+        pattern: How runs are named, such as ``"{variant}-s{seed}"``.
+        axis: Settings that vary within every variant.
+        step: The column or key that holds the step.
+        until: The last step to read.
+        newest: Whether to take the newest of several runs with the same variant and seed.
+        experiment: The experiment to read, if an MLflow store has several.
+        kind: The only kind of files to read, such as "wandb", "trainer_state", "tensorboard" or "table".
+        metrics: Columns to read as metrics, whatever their names suggest.
+        accept_draft: Confirms that minrl reads the files correctly, although they are ambiguous.
+
+    Returns:
+        The runs of all sources, pooled.
+
+    Raises:
+        ConfigError: If a source is not found or cannot be read, or the sources cannot be pooled.
+
+    Example:
+        >>> minrl.open_study("word_problems.zip")  # a built-in archive
+        <Study word_problems_tuned: 50 runs of grpo, raftpp, ...>
     """
     options = ReadOptions(
         variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, tuple(several(metrics))
     )
     options = replace(options, accept_draft=accept_draft)
     notes = _CleanedNotes()
-    with _as_arguments(sweeps) as given:
+    with _as_arguments(sweeps) as arguments:
         folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
-        if runs_dir is None and not os.environ.get("MINRL_RUNS_DIR") and (project := _project_above(given)):
+        if runs_dir is None and not os.environ.get("MINRL_RUNS_DIR") and (project := _project_above(arguments)):
             folder = project / "runs"
-            given = [_in_project(name, project) for name in given]
-        sources = RunsRequest(PYTHON, given, folder, uri, options).find(notes)
+            arguments = [_in_project(name, project) for name in arguments]
+        sources = RunsRequest(PYTHON, arguments, folder, uri, options).find(notes)
     sources = replace(sources, lines=_cleaned(sources.lines), warnings=_cleaned(sources.warnings))
     study = read_study(sources, notes, environments=True)
     note_caveats(study._sources, notes)
@@ -120,10 +141,39 @@ def import_runs(
     force: bool = False,
     accept_draft: bool = False,
 ) -> Study:
-    """Keeps runs of other tools in the runs folder, like `minrl import`, and opens them.
+    """Stores the runs of other tools in the runs folder, like ``minrl import``.
 
-    name: under which commands and `open_study` find them; by default the source's. force: replaces such a study.
-    The other arguments are as in `open_study`. Raises `ConfigError` like it, and if the name is taken.
+    Args:
+        sources: One or more data frames, files, folders or URLs, as in `open_study`.
+        name: The name under which commands and `open_study` find the study. Defaults to the source's name.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
+        variant: The column, key, parameter or tag that holds the variant.
+        seed: The column, key, parameter or tag that holds the seed.
+        pattern: How runs are named, such as ``"{variant}-s{seed}"``.
+        axis: Settings that vary within every variant.
+        step: The column or key that holds the step.
+        until: The last step to read.
+        newest: Whether to take the newest of several runs with the same variant and seed.
+        experiment: The experiment to read, if an MLflow store has several.
+        kind: The only kind of files to read, such as "wandb", "trainer_state", "tensorboard" or "table".
+        force: Whether to replace a study with this name.
+        accept_draft: Confirms that minrl reads the files correctly, although they are ambiguous.
+
+    Returns:
+        The stored study.
+
+    Raises:
+        ConfigError: If a source is not found or cannot be read, or the name is taken.
+
+    Example:
+        >>> import pandas as pd
+        >>> scores = pd.DataFrame({
+        ...     "variant": ["old", "old", "new", "new"],
+        ...     "seed": [0, 1, 0, 1],
+        ...     "accuracy": [0.50, 0.52, 0.55, 0.58],
+        ... })
+        >>> minrl.import_runs(scores, "scores")
+        <Study scores: 4 runs of new, old>
     """
     from minrl.analysis.imports.writing import check_name, write  # only here, because they need the readers
 
@@ -131,10 +181,10 @@ def import_runs(
     options = ReadOptions(
         variant, seed, pattern, tuple(several(axis)), step, until, newest, experiment, kind, (), accept_draft
     )
-    with _as_arguments(sources) as given:
-        name = name or study_name(given, options)
+    with _as_arguments(sources) as arguments:
+        name = name or study_name(arguments, options)
         target = check_name(name, folder, force)
-        reading = read_files(given, options, name, "import")
+        reading = read_files(arguments, options, name, "import")
     _CleanedNotes().add_paragraph([*reading.lines, *reading.warnings])
     write(reading.study, target, force)
     return open_study(name, folder)
@@ -145,12 +195,12 @@ def _project_above(names: Sequence[str]) -> Path | None:
 
     Jupyter runs a notebook in the notebook's own folder, and not where the user has started the sweep.
     """
-    here = Path.cwd()
+    cwd = Path.cwd()
     sweeps = [Path(name).stem for name in names if _is_sweep_file(name)]
     sweeps += [name for name in names if not os.path.exists(name)]
-    for folder in (here, *here.parents):
+    for folder in (cwd, *cwd.parents):
         if any(os.path.isdir(folder / "runs" / sweep) for sweep in sweeps if is_folder_name(sweep)):
-            return None if folder == here else folder
+            return None if folder == cwd else folder
     return None
 
 
@@ -167,22 +217,22 @@ def _in_project(name: str, project: Path) -> str:
 @contextmanager
 def _as_arguments(sources: Source | Sequence[Source]) -> Iterator[list[str]]:
     """The sources as a command takes them. Within the block, each data frame is a temporary file."""
-    named = list(sources) if isinstance(sources, Sequence) and not isinstance(sources, str) else [sources]
-    if not named:
+    source_list = list(sources) if isinstance(sources, Sequence) and not isinstance(sources, str) else [sources]
+    if not source_list:
         raise ConfigError("no sweep is named: give the name of one, a file, a folder, a data frame, or 'shipped'")
     with tempfile.TemporaryDirectory(prefix=_TEMPORARY) as folder:
-        given = []
-        for number, each in enumerate(named, start=1):
-            if isinstance(each, pd.DataFrame | pd.Series):
-                given.append(
-                    _written(pd.DataFrame(each), Path(folder, f"{FRAME}_{number}" if len(named) > 1 else FRAME))
+        arguments = []
+        for number, source in enumerate(source_list, start=1):
+            if isinstance(source, pd.DataFrame | pd.Series):
+                arguments.append(
+                    _written(pd.DataFrame(source), Path(folder, f"{FRAME}_{number}" if len(source_list) > 1 else FRAME))
                 )
-            elif isinstance(each, str | os.PathLike):
-                given.append(str(SHIPPED) if each == "shipped" else as_argument(each))
+            elif isinstance(source, str | os.PathLike):
+                arguments.append(str(SHIPPED) if source == "shipped" else as_argument(source))
             else:
-                raise ConfigError(f"a {type(each).__name__} is no source: give a name, a path or a pandas data frame")
+                raise ConfigError(f"a {type(source).__name__} is no source: give a name, a path or a pandas data frame")
         try:
-            yield given
+            yield arguments
         except ConfigError as error:
             error.args = _cleaned([str(error)])
             raise
@@ -196,7 +246,7 @@ class _CleanedNotes(Notes):
 
 
 def _cleaned(lines: Sequence[str]) -> tuple[str, ...]:
-    """Without the temporary files of data frames. Of a command that names one, only the options stay."""
+    """Removes the temporary paths of data frames from messages. A command with one keeps only its options."""
     folder = re.escape(os.path.join(tempfile.gettempdir(), _TEMPORARY)) + r"\w+."
     return tuple(re.sub(folder, "", re.sub(rf"`[^`]*{folder}[^`]*? (--[^`]*)`", r"`\1`", line)) for line in lines)
 
@@ -218,8 +268,8 @@ def _written(frame: pd.DataFrame, file: Path) -> str:
         raise ConfigError(
             f"the data frame has two columns {frame.columns[frame.columns.duplicated()][0]!r}: rename one"
         )
-    texts = [name for name in frame if not _fits_parquet(frame[name])]
-    frame.astype(dict.fromkeys(texts, "str")).to_parquet(file, index=False)
+    text_columns = [name for name in frame if not _fits_parquet(frame[name])]
+    frame.astype(dict.fromkeys(text_columns, "str")).to_parquet(file, index=False)
     return str(file)
 
 

@@ -29,12 +29,27 @@ def init(
     out: PathLike | None = None,
     gpu_hours: float | None = None,
 ) -> Path:
-    """Writes a sweep file from a built-in sweep, like `minrl init`, and returns its path.
+    """Writes a sweep file from a built-in sweep, like ``minrl init``.
 
-    sweep: with "notebooks", "examples" or "docs", it writes these to a new folder instead.
-    settings: for all trials, as in `train`. gpu_hours: chooses the number of seeds for this budget.
+    Args:
+        sweep: The name of a built-in sweep. "notebooks", "examples" and "docs" write these to a new folder instead.
+        *settings: Settings for all trials, as in `train`.
+        scale: A preset of model, data and machine. ``minrl init`` lists them.
+        seeds: Seeds that replace the sweep's, such as ``"0-2"`` or ``range(3)``.
+        variants: The variants to include. Defaults to all.
+        out: The file or folder to write. Defaults to SWEEP.yaml. The sweep is named after its file.
+        gpu_hours: A budget from which minrl chooses the number of seeds.
 
-    Raises `ConfigError` for a mistake, and if the file exists.
+    Returns:
+        The path of the file or folder.
+
+    Raises:
+        ConfigError: If an argument is invalid, or the file exists.
+
+    Example:
+        >>> file = minrl.init("demo", "trainer.steps=20", out="short.yaml")
+        >>> file.name
+        'short.yaml'
     """
     if sweep in FOLDERS:
         return write_starter_folder(sweep, optional_path(out), [*settings, scale, seeds, *several(variants), gpu_hours])
@@ -56,10 +71,28 @@ def prepare_data(
     test_all: bool = False,
     allow_loss: float | None = None,
 ) -> list[Path]:
-    """Prepares all data sets of a sweep file, like `minrl data prepare`, and returns their folders.
+    """Prepares all datasets of a sweep, like ``minrl data prepare``.
 
-    source: a folder with local copies, or the path of each set by its name. Other sets come from the Hub.
-    Raises `ConfigError` for a source that cannot be read, and for a set that is there but does not fit the task.
+    Args:
+        spec: A sweep file, or the name of a built-in sweep.
+        source: A folder with local copies, or the path of each dataset by its name. Others come from the Hub.
+        replace: Whether to prepare a dataset again if its task or source has changed.
+        processes: The number of processes that check the reference answers.
+        test_all: Whether to test every reference answer, however long it takes.
+        allow_loss: The maximum share of rows without a usable answer. Defaults to the task's value, or else 0.1.
+
+    Returns:
+        The folders of the datasets.
+
+    Raises:
+        ConfigError: If a source cannot be read, or an existing dataset does not fit the task.
+
+    Example:
+        The sweep file sets ``task=gsm8k``. The folder has gsm8k_train.jsonl and gsm8k_test.jsonl.
+
+        >>> folders = minrl.prepare_data("math.yaml", source="copies", processes=1)
+        >>> [folder.name for folder in folders]
+        ['gsm8k_test', 'gsm8k_train']
     """
     require_full("minrl.prepare_data")
     from minrl.sweeps.file.spec import find_spec, load_spec
@@ -85,9 +118,29 @@ def rehearse(
     concurrency: int | None = None,
     allow_code: str | Sequence[str] = (),
 ) -> Rehearsal:
-    """Tries what could end a trial late, like `minrl sweep --rehearse`. The arguments are those of `sweep`.
+    """Runs a smoke test of a sweep, and measures its time and memory, like ``minrl sweep --rehearse``.
 
-    Raises `ConfigError` if the sweep could not start. A failed check raises nothing: see `Rehearsal.passed`.
+    Args:
+        spec: A sweep file, the name of a built-in sweep, or a dict, as in `sweep`.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
+        tracking_uri: The MLflow store. Defaults to ``$MLFLOW_TRACKING_URI``, or else mlflow.db in the runs folder.
+        offline: Whether to train without MLflow.
+        concurrency: The maximum number of trials at a time. Defaults to as many as fit.
+        allow_code: Python modules or files with custom code that may run.
+
+    Returns:
+        The results of the checks. A failed check raises no error, so read `Rehearsal.passed`.
+
+    Raises:
+        ConfigError: If the sweep could not start.
+        MachineError: If the new process dies, for example because memory runs out.
+
+    Example:
+        >>> variants = {"grpo": {"algorithm": "grpo"}}
+        >>> spec = {"name": "first", "variants": variants, "seeds": [0]}
+        >>> rehearsal = minrl.rehearse(spec, offline=True)
+        >>> rehearsal.passed, rehearsal.failures
+        (True, [])
     """
     require_full("minrl.rehearse")
     from minrl.api.sweeping import SweepRequest  # as above

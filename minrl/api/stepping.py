@@ -35,53 +35,71 @@ _IN_A_NOTEBOOK = "algorithm.step=minrl.trainer.loop:default_step"  # the caller 
 
 
 class OpenStep(Step):
-    """A `Step` that you call yourself. It records nothing. To free its models, close it or use `with`."""
+    """A `Step` that you call yourself, as `open_step` returns it.
+
+    It records nothing. To free its models, call `close` or use a ``with`` block.
+
+    Example:
+        >>> groups = step.sample(step.batch[:2], n=4)
+        >>> len(step.table(groups))
+        8
+        >>> metrics = step.finish()
+        >>> step.number
+        2
+    """
 
     def __init__(self, parts: Parts) -> None:
         self._progress = TrialProgress()
         self._warned: set[str] = set()
-        self._begin(parts)
+        self._begin_next_step(parts)
 
-    def _begin(self, parts: Parts) -> None:
+    def _begin_next_step(self, parts: Parts) -> None:
         vars(self).pop("rng", None)
-        super().__init__(parts, begin_step(self._progress.step + 1, parts, self._progress, lambda doing: None))
+        super().__init__(parts, begin_step(self._progress.step + 1, parts, self._progress, lambda phase: None))
 
     def _mini_batches(self, *arguments: Any) -> tuple[list[MiniBatch], Scores]:
         batches, scores = super()._mini_batches(*arguments)
-        if not any(each.samples for each in batches):
+        if not any(batch.samples for batch in batches):
             log.warning("warning: no response has an advantage, so none is trained on: did you call step.assign?")
-        self._warn(is_over=False)
+        self._log_new_warnings(is_over=False)
         return batches, scores
 
-    def _warn(self, is_over: bool) -> None:
+    def _log_new_warnings(self, is_over: bool) -> None:
         for line in self._parts.effects.warnings(is_over):
             if line not in self._warned:
                 self._warned.add(line)
                 log.warning("warning: %s", line)
 
     def table(self, groups: Sequence[Sequence[Response]]) -> pd.DataFrame:
-        """One row for each response. Advantages and entropies of tokens are shown as their mean."""
-        rows = [
-            {"group": place, "prompt": it.problem.prompt, "text": it.text, "correct": it.correct, "reward": it.reward}
-            | {"advantage": None if it.advantage is None else torch.as_tensor(it.advantage).double().mean().item()}
-            | {"tokens": len(it.tokens), "logprob": it.logprobs.sum().item(), "entropy": it.entropies.mean().item()}
-            for place, group in enumerate(groups)
-            for it in group
-        ]
+        """Lists responses in a table.
+
+        Args:
+            groups: The groups, as `Step.sample` returns them.
+
+        Returns:
+            One row per response, with the columns group, prompt, text, correct, reward, advantage, tokens, logprob and
+            entropy. Advantage and entropy are means over the tokens, and logprob is their sum.
+        """
+        rows = [_build_table_row(response, index) for index, group in enumerate(groups) for response in group]
         return pd.DataFrame(rows)
 
     def finish(self) -> dict[str, float]:
-        """Returns the metrics that a trial would log. This object then is the next step, with the same `state`."""
+        """Ends the step. This object then is the next step, with the same `Step.state`.
+
+        Returns:
+            The metrics that a trial would log.
+        """
         metrics = end_step(self._tally, self._progress)
-        self._warn(is_over=False)
-        self._begin(self._parts)
+        self._log_new_warnings(is_over=False)
+        self._begin_next_step(self._parts)
         return metrics
 
     def close(self) -> None:
+        """Frees the models, and logs the remaining warnings about your method."""
         close_parts(self._parts)
         if self._audit:
             self._audit.end()
-        self._warn(is_over=True)
+        self._log_new_warnings(is_over=True)
 
     def __enter__(self) -> Self:
         return self
@@ -94,11 +112,41 @@ class OpenStep(Step):
         return f"<Step {self.number}: {rollout.prompts_per_step} problems with {rollout.n} responses each>"
 
 
-def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep:
-    """The first step of the trial with these settings, which are as in `train`. Pass it to your step function.
+def _build_table_row(response: Response, group_index: int) -> dict[str, Any]:
+    advantage = response.advantage
+    return {
+        "group": group_index,
+        "prompt": response.problem.prompt,
+        "text": response.text,
+        "correct": response.correct,
+        "reward": response.reward,
+        "advantage": None if advantage is None else torch.as_tensor(advantage).double().mean().item(),
+        "tokens": len(response.tokens),
+        "logprob": response.logprobs.sum().item(),
+        "entropy": response.entropies.mean().item(),
+    }
 
-    It loads the models in this process. A toy base model is trained first, and kept in the runs folder.
-    Modules that the settings name are reloaded if you have edited them. Raises `ConfigError` for a mistake.
+
+def open_step(*settings: Settings, runs_dir: PathLike | None = None) -> OpenStep:
+    """Opens the first training step of a trial in this process, so you can try a method on one batch.
+
+    A toy base model is trained first, and kept in the runs folder. Modules that the settings name are reloaded if you
+    have edited them.
+
+    Args:
+        *settings: The trial's settings, as in `train`.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
+
+    Returns:
+        The step, which you can pass to your step function.
+
+    Raises:
+        ConfigError: If a setting is invalid, or names another trial.
+
+    Example:
+        >>> with minrl.open_step("algorithm=grpo") as step:
+        ...     groups = step.assign(step.sample())
+        ...     metrics = step.update(groups)
     """
     config = compose([_IN_A_NOTEBOOK, *as_overrides(settings)])
     folder = runs_folder(runs_dir)

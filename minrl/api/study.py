@@ -32,11 +32,21 @@ from minrl.core.values import few, plural
 
 
 class Study(StudyRuns):
-    """Sweeps that were opened together. Several are pooled, and a trial that is in two of them counts once.
+    """The runs of one or more sweeps, with methods to compare, plot and export them.
 
-    `open_study` creates it. Everything is read at this time, except samples.
+    `open_study` creates it, and reads everything except the responses. Several sweeps are pooled. A trial that is in
+    two of them counts once.
 
-    reading: lines on how files of other tools were read. warnings: about these files and imported studies.
+    Attributes:
+        reading (tuple[str, ...]): Lines that describe how the files of other tools were read.
+        warnings (tuple[str, ...]): Warnings about these files and about imported studies.
+
+    Example:
+        >>> study = minrl.open_study("word_problems.zip")
+        >>> len(study.runs)
+        50
+        >>> study.compare("raftpp", "grpo")
+        raftpp - grpo, final held-out accuracy: +0.0347 share correct ...
     """
 
     compare = comparing.compare
@@ -68,66 +78,118 @@ class Study(StudyRuns):
 
     @property
     def runs(self) -> pd.DataFrame:
-        """One row per run, sorted by point and seed.
+        """A table with one row per run, sorted by point and seed.
 
-        Columns: run_id, trial_id, sweep, variant, point, scale, state, finish_reason, git_commit, code_hash, hardware
-        (text), model, task (text: descriptions), heldout (number of held-out problems; NaN if unknown), seed (int),
-        git_dirty (bool), started (time, UTC), and one for each configuration key with its dotted name
-        (``algorithm.clip_ratio_high``), as a number, bool or text. A point is a variant at one value of each axis.
-        Copy the table before you change it.
+        Copy it before you change it. Its columns are:
+
+        - run_id, trial_id, sweep, variant, scale, state, finish_reason, git_commit, code_hash, hardware: strings.
+        - point: the variant with its values of the axes.
+        - model, task: descriptions.
+        - heldout: the number of held-out problems, or NaN if it is unknown.
+        - seed (int), git_dirty (bool), started (UTC).
+        - One column per setting, such as ``algorithm.clip_ratio_high``, with numbers, bools or strings.
         """
         return self._pooled.runs
 
     @property
     def metrics(self) -> pd.DataFrame:
-        """One row per logged value, sorted by point, seed, key and step. No (run_id, key, step) occurs twice.
+        """A table with one row per logged value, sorted by point, seed, key and step.
 
-        Columns: run_id, variant, point, key (categories of text), one for each axis, seed, step (int), value (float, in
-        the unit that `core.keys` gives for its key: shares, nats, tokens, seconds), timestamp (time, UTC).
-        Copy the table before you change it.
+        No (run_id, key, step) occurs twice. Copy the table before you change it. Its columns are:
+
+        - run_id, variant, point, key: categorical.
+        - One column per axis, seed, step (int), timestamp (UTC).
+        - value: a float in the metric's unit, which docs/reference/metrics.md lists.
         """
         return self._pooled.metrics
 
     def samples(
         self, variants: str | Collection[str] | None = None, seeds: Collection[int] | None = None, step: Step = "last"
     ) -> pd.DataFrame:
-        """The responses of models in evaluations, one row per response. They are read from the store in this call.
+        """Reads the responses that evaluations have recorded.
 
-        Columns: sweep, variant (text), one for each axis, base, seed (int), run_id, problem_id (text), step,
-        sample_index (int), prompt, response, answer, verdict (correct, wrong, unparsable, timed_out), finish_reason
-        (text), reward, advantage (floats; NaN if the algorithm rejects the response), kept (bool), token_ids, logprobs,
-        entropies (arrays [tokens]; nats).
+        Args:
+            variants: The variants to include. Defaults to all.
+            seeds: The seeds to include. Defaults to all.
+            step: A recorded step, "last" for the last one of each run, or "all".
 
-        step: a recorded step, "last" for the last one of each run, or "all".
+        Returns:
+            One row per response, with these columns.
 
-        Raises `ConfigError` for an archive without samples, for an unknown variant, and if none were recorded.
+            - sweep, variant, one column per axis, base, seed, run_id: the run.
+            - problem_id, step, sample_index, prompt, response, answer, finish_reason: the response.
+            - verdict: correct, wrong, unparsable or timed_out.
+            - reward, advantage, kept: the advantage is NaN if the algorithm rejects the response.
+            - token_ids, logprobs, entropies: arrays of shape [T] for T tokens. The last two are in nats.
+
+        Raises:
+            ConfigError: If a variant is unknown, or the runs or the archive have no responses.
+
+        Example:
+            >>> samples = study.samples("grpo", seeds=[0], step=10)
+            >>> samples[["response", "verdict"]].head(2)
+                   response  verdict
+            0  10 + 7 = 17.    wrong
+            1   10 - 7 = 3.  correct
         """
         sources = self._sources
         if variants is not None:
-            wanted = find_variants(self._sources, variants) or []
-            self._pooled.select(wanted)
-            sources = tuple(each for source in sources if (each := of_variants(source, wanted)) is not None)
+            variant_names = find_variants(self._sources, variants) or []
+            self._pooled.select(variant_names)
+            sources = tuple(
+                selected for source in sources if (selected := of_variants(source, variant_names)) is not None
+            )
         return read_samples(sources, seeds, step)
 
     def status(self) -> pd.DataFrame:
-        """One row per planned trial, then trials that are not in the plan.
+        """Lists the state of every trial.
 
-        Columns: sweep, variant, point, trial_id, state (such as done, missing, failed or diverged), reason (text), one
-        for each axis, seed, step (the last logged one), steps (planned), last_point (time).
+        Returns:
+            One row per planned trial, followed by trials that are not in the plan, with these columns.
+
+            - sweep, variant, point, trial_id, one column per axis, seed: the trial.
+            - state, reason: a state such as done, missing, failed or diverged, and its cause.
+            - step, steps: the last logged step, and the planned number of steps.
+            - last_point: the time of the last logged value.
+
+        Example:
+            >>> study.status()["state"].value_counts().to_dict()
+            {'done': 50}
         """
         tables = [completeness(runs).rename(columns={"standing": "state"}) for runs in self._sources]
-        named = [table.assign(sweep=runs.sweep) for runs, table in zip(self._sources, tables, strict=True)]
-        trials = pd.concat(named, ignore_index=True)
+        sweep_tables = [table.assign(sweep=runs.sweep) for runs, table in zip(self._sources, tables, strict=True)]
+        trials = pd.concat(sweep_tables, ignore_index=True)
         return trials[["sweep", *trials.columns.drop("sweep")]].astype({"state": str})
 
     def standings(self) -> Html:
-        """How many trials of each sweep are in each state of `status`: one line per sweep."""
+        """Counts the trials in each state for a notebook, with one line per sweep.
+
+        Returns:
+            An object that notebooks display. Its attribute ``html`` has the markup.
+        """
         states = self.status().groupby("sweep", sort=False)["state"]
-        counted = {sweep: [f"{n} {state}" for state, n in each.value_counts().items()] for sweep, each in states}
-        return Html("<br>".join(escape(f"{sweep!s}: {', '.join(parts)}") for sweep, parts in counted.items()))
+        counts = {
+            sweep: [f"{n} {state}" for state, n in sweep_states.value_counts().items()]
+            for sweep, sweep_states in states
+        }
+        return Html("<br>".join(escape(f"{sweep!s}: {', '.join(parts)}") for sweep, parts in counts.items()))
 
     def with_seeds(self, seeds: str | Iterable[int]) -> Study:
-        """The runs of these seeds, such as ``"10-19"`` or ``range(10, 20)``. Raises `ConfigError` if there are none."""
+        """Selects runs by their seed.
+
+        Args:
+            seeds: The seeds to keep, such as ``"10-19"`` or ``range(10, 20)``.
+
+        Returns:
+            A new study with these runs.
+
+        Raises:
+            ConfigError: If no run has one of the seeds.
+
+        Example:
+            >>> len(study.with_seeds(range(3)).runs)
+            15
+        """
         selected = with_seeds(self._sources, text := as_text(seeds), self._notes)
         return Study(selected, self.reading, self.warnings, named=self._named, notes=self._notes, seeds=text)
 
@@ -139,31 +201,52 @@ class Study(StudyRuns):
         against: str | None = None,
         metrics: str | Sequence[str] = (),
     ) -> Path:
-        """Writes the dashboard as one HTML file, like `minrl report`, and returns its path.
+        """Writes the dashboard as one HTML file, like ``minrl report``. A running sweep is read again.
 
-        out: by default in reports/ of the runs folder. A running sweep is read again.
-        against, metrics: the baseline, and the metrics to compare with the main one first.
+        Args:
+            out: The file to write. Defaults to one under reports/ in the runs folder.
+            accept_differences: Allows runs that differ in their evaluation, or in settings that the sweep does not
+                vary.
+            against: The baseline. Defaults to grpo, or else the first variant of the sweep file.
+            metrics: The metrics to compare, with the main one first.
+
+        Returns:
+            The path of the file.
         """
         from minrl.dashboards.documents.session import Session  # only here, because they take a second to import
         from minrl.dashboards.report import report_file, write_page
 
-        named = self._named
+        sources = self._named
         if self._seeds is not None:  # reading the sources again would bring back the other seeds
-            named = Sources((), named.runs_dir, named.tracking_uri, baselines=self._sources)
-        session = Session(named, named.runs_dir, named.tracking_uri, accept_differences, against, several(metrics))
+            sources = Sources((), sources.runs_dir, sources.tracking_uri, baselines=self._sources)
+        session = Session(
+            sources, sources.runs_dir, sources.tracking_uri, accept_differences, against, several(metrics)
+        )
         write_page(session, file := report_file(session, optional_path(out)))
         return file
 
     def export(
         self, path: PathLike, keys: str | Sequence[str] | None = None, samples: bool = False, force: bool = False
     ) -> dict[str, Any]:
-        """Writes the runs to an archive NAME.zip, like `minrl export`, and returns its manifest.
+        """Writes the runs to an archive, like ``minrl export``.
 
-        keys: patterns of the metrics to include, such as ``"rollout/*"``; by default all but ``timing_s/*``.
-        samples: includes the responses. force: replaces an existing file, which otherwise raises `ConfigError`.
+        Args:
+            path: The file to write. It must end in .zip.
+            keys: Patterns of the metrics to include, such as ``"rollout/*"``. Defaults to all but ``timing_s/*``.
+            samples: Whether to include the responses.
+            force: Whether to replace an existing file.
+
+        Returns:
+            The archive's manifest.
+
+        Raises:
+            ConfigError: If the path does not end in .zip, or the file exists and ``force`` is not set.
+
+        Example:
+            >>> manifest = study.export("rollouts.zip", keys="rollout/*")
         """
         check_archive(target := local_path(os.fspath(path), "path"), force)
-        patterns = None if keys is None else [former.metric(each) for each in several(keys)]
+        patterns = None if keys is None else [former.metric(key) for key in several(keys)]
         return write_archive(target, self._sources, patterns, samples, force)
 
 

@@ -29,9 +29,15 @@ class StudyRuns:
         notes: Notes | None = None,
         seeds: str | None = None,
     ) -> None:
-        """sources: one for each sweep. named: where they come from. notes: receives lines that a reader should see.
+        """Keeps runs that were already read.
 
-        seeds: those that the user has selected, if `named` has more.
+        Args:
+            sources: The runs of each sweep.
+            reading: Lines that describe how files were read.
+            warnings: Warnings about these files.
+            named: The sources as the user has named them.
+            notes: Receives the notes and warnings about results.
+            seeds: The seeds that the user has selected, if the sources have more.
         """
         self._sources = tuple(sources)
         self.reading = tuple(reading)

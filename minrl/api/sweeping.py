@@ -48,7 +48,7 @@ class SweepRequest:
     def submission(self) -> Submission:
         """Reads the sweep file. Raises `ConfigError` for a mistake in it or in the options."""
         runs_dir = self.runs_dir.resolve()
-        spec = self._spec(runs_dir)
+        spec = self._load_sweep_spec(runs_dir)
         if self.changes != NO_CHANGES:
             spec, notes = changed(spec, self.changes)
             for note in notes:
@@ -79,7 +79,7 @@ class SweepRequest:
         if spec.program is not None:
             check_consent(spec, self.runs_dir.resolve(), self.allow_command)
 
-    def _spec(self, runs_dir: Path) -> SweepSpec:
+    def _load_sweep_spec(self, runs_dir: Path) -> SweepSpec:
         if self.confirm is not None and (self.file.endswith(".zip") or ".zip:" in self.file):
             from minrl.sweeps.studies.claims.confirming import spec_in_archive  # as above
 
@@ -103,9 +103,9 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
     if request.until_decided is not None:
         from minrl.sweeps.studies.claims.deciding import submit_until_decided  # only here, because it needs pandas
 
-        ids = parse_seeds(request.until_decided)
-        code = submit_until_decided(submission, ids, request.max_seeds, request.claims, open_console())
-        return submission.spec.name, code
+        claim_ids = parse_seeds(request.until_decided)
+        exit_code = submit_until_decided(submission, claim_ids, request.max_seeds, request.claims, open_console())
+        return submission.spec.name, exit_code
     if request.max_seeds is not None or (request.claims is not None and request.confirm is None):
         option = "--claims" if request.max_seeds is None else "--max-seeds"
         raise ConfigError(f"{option} needs --until-decided: name the claims that are to be decided")
@@ -151,9 +151,9 @@ def run_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | Non
     from minrl.sweeps.studies.tuning.file import place  # as above
     from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tune, tuning_sweep
 
-    submission, chosen = request.submission(), parse_seeds(seeds)
+    submission, tuning_seeds = request.submission(), parse_seeds(seeds)
     grid = first_grid(submission, over or LEARNING_RATE)
-    search = tuning_sweep(submission.spec, grid, chosen)
+    search = tuning_sweep(submission.spec, grid, tuning_seeds)
     file = place(submission.spec)
     request.check_consent(search)
-    return search.name, file, tune(submission, grid, chosen, file, open_console())
+    return search.name, file, tune(submission, grid, tuning_seeds, file, open_console())

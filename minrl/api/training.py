@@ -10,9 +10,8 @@ import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, is_dataclass
-from functools import reduce
 from pathlib import Path
-from typing import Any, cast
+from typing import Any
 
 import pandas as pd
 import yaml
@@ -41,10 +40,18 @@ FROM_PYTHON = "_from_python.yaml"  # ends the name of the sweep file that is wri
 
 @dataclass(frozen=True)
 class Trial:
-    """A trial of `train` that has ended. It can be given to `evaluate`, and used as a path.
+    """A finished trial, as `train` returns it. You can pass it to `evaluate`, or use it as a path.
 
-    path: its folder. state: done, stopped (by a stop rule) or diverged, with a `reason` unless it is done.
-    metrics: one row per step, and one column per metric.
+    Attributes:
+        path: The trial's folder.
+        state: "done", "stopped" (by a stop rule) or "diverged".
+        reason: Why it has stopped or diverged. None if it is done.
+        metrics: A table with one row per step and one column per metric.
+
+    Example:
+        >>> trial = minrl.train("algorithm=grpo", "trainer.steps=2", offline=True)
+        >>> (trial.policy / "config.json").is_file()
+        True
     """
 
     path: Path
@@ -63,10 +70,12 @@ class Trial:
 
 @dataclass(frozen=True)
 class Tuning:
-    """The result of `tune`.
+    """The best settings for each variant, as `tune` returns them.
 
-    file: the sweep file with the best settings, for `sweep`. variants: the settings of each variant in this file.
-    study: the runs of the search.
+    Attributes:
+        file: The sweep file with the best settings. Pass it to `sweep`.
+        variants: The settings of each variant in this file.
+        study: The runs of the search.
     """
 
     file: Path
@@ -76,7 +85,12 @@ class Tuning:
 
 @dataclass(frozen=True, repr=False)
 class Evaluation:
-    """The result of `evaluate`. summary: what `minrl evaluate --json` prints. responses: one row for each."""
+    """A model's accuracy and responses, as `evaluate` returns them.
+
+    Attributes:
+        summary: The data that ``minrl evaluate --json`` prints.
+        responses: A table with one row per response.
+    """
 
     summary: dict[str, Any]
     responses: pd.DataFrame
@@ -112,14 +126,40 @@ def sweep(
     allow_command: bool = False,
     reuse: PathLike | Sequence[PathLike] = (),
 ) -> Study:
-    """Trains every variant with every seed, like `minrl sweep`, and opens the runs. Call it again to resume.
+    """Trains every variant with every seed, like ``minrl sweep``. Call it again to resume.
 
-    spec: a sweep file, the name of a built-in sweep, or a dict with the keys of a sweep file. A dict is written to
-    NAME_from_python.yaml in the current folder, so that commands can use it, too. Its command may run without consent.
-    The other arguments are the options of `minrl sweep`, and have the same defaults.
+    Args:
+        spec: A sweep file, the name of a built-in sweep, or a dict with the keys of a sweep file. A dict is written to
+            NAME_from_python.yaml in the current folder, so commands can use it, too.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
+        tracking_uri: The MLflow store. Defaults to ``$MLFLOW_TRACKING_URI``, or else mlflow.db in the runs folder.
+        offline: Whether to train without MLflow.
+        add_seeds: Seeds to add to those of the file, such as ``"5-9"`` or ``range(5, 10)``.
+        confirm: Ids of claims. The added seeds form a separate sweep that tests only these claims.
+        until_decided: Ids of claims. minrl adds two seeds at a time until they are decided.
+        max_seeds: The maximum number of seeds. ``until_decided`` requires it.
+        claims: The claims file for ``confirm`` and ``until_decided``.
+        concurrency: The maximum number of trials at a time. Defaults to as many as fit.
+        address: The address of a Ray cluster that includes this machine.
+        storage: Object storage to use instead of a shared runs folder, such as ``"s3://bucket/runs"``. Defaults to
+            ``$MINRL_STORAGE``.
+        rerun_changed: Whether to train trials again if an earlier version of minrl computed other results.
+        notify: A webhook or shell command for the first failure and the end. Defaults to ``$MINRL_NOTIFY``.
+        allow_code: Python modules or files with custom code that may run.
+        allow_command: Whether the command in a sweep file may run without confirmation. A dict's command always may.
+        reuse: Archives whose finished trials are used instead of training them again.
 
-    Raises `ConfigError` for a mistake, `TrialError` if a trial fails or the sweep is stopped from outside, and
-    `KeyboardInterrupt` after Ctrl-C, when the running trials have saved a checkpoint.
+    Returns:
+        The sweep's runs.
+
+    Raises:
+        ConfigError: If the sweep or an argument is invalid.
+        TrialError: If a trial fails, or training is stopped from outside.
+        MachineError: If the new process dies, for example because memory runs out.
+        KeyboardInterrupt: After Ctrl-C, once the running trials have saved a checkpoint.
+
+    Example:
+        >>> study = minrl.sweep("demo", concurrency=2)  # doctest: +SKIP
     """
     require_full("minrl.sweep")
     from minrl.api.sweeping import SweepRequest  # only here, because it takes a second
@@ -145,8 +185,8 @@ def sweep(
             allow_command=allow_command or isinstance(spec, Mapping),
             reuse=_texts(reuse),
         )
-        name, code = call_in_child("minrl.api.sweeping:run_sweep", request, path=path)
-    _check_end(code, name)
+        name, exit_code = call_in_child("minrl.api.sweeping:run_sweep", request, path=path)
+    _check_end(exit_code, name)
     return open_study(folder / name, folder, uri)
 
 
@@ -164,18 +204,43 @@ def tune(
     allow_command: bool = False,
     reuse: PathLike | Sequence[PathLike] = (),
 ) -> Tuning:
-    """Finds the best settings for each variant, like `minrl tune`. Call it again to resume.
+    """Searches for each variant's best hyperparameters, like ``minrl tune``. Call it again to resume.
 
-    over: values of settings, such as ``{"optim.lr": [1e-4, 3e-4]}``; by default three learning rates.
-    seeds: for the search; the sweep must not have them. The other arguments and the errors are as in `sweep`.
+    Args:
+        spec: A sweep file, the name of a built-in sweep, or a dict, as in `sweep`.
+        over: The values to try for each setting. Defaults to three learning rates.
+        seeds: The seeds of the search. The sweep itself must not use them.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
+        tracking_uri: The MLflow store. Defaults to ``$MLFLOW_TRACKING_URI``, or else mlflow.db in the runs folder.
+        offline: Whether to train without MLflow.
+        concurrency: The maximum number of trials at a time. Defaults to as many as fit.
+        address: The address of a Ray cluster that includes this machine.
+        allow_code: Python modules or files with custom code that may run.
+        allow_command: Whether the command in a sweep file may run without confirmation. A dict's command always may.
+        reuse: Archives whose finished trials are used instead of training them again.
+
+    Returns:
+        The tuned sweep file, and the runs of the search.
+
+    Raises:
+        ConfigError: If the sweep or an argument is invalid.
+        TrialError: If a trial fails, or training is stopped from outside.
+        MachineError: If the new process dies, for example because memory runs out.
+        KeyboardInterrupt: After Ctrl-C, once the running trials have saved a checkpoint.
+
+    Example:
+        >>> tuning = minrl.tune("demo", {"optim.lr": [1e-4, 3e-4]})  # doctest: +SKIP
+        >>> study = minrl.sweep(tuning.file)  # doctest: +SKIP
     """
     require_full("minrl.tune")
     from minrl.api.sweeping import SweepRequest  # only here, because they take a second
     from minrl.sweeps.studies.tuning.grid import read_over
 
     folder, uri = runs_folder(runs_dir), tracking_address(tracking_uri)
-    listed = {key: each if isinstance(each, list) else [each] for key, each in _plain(over or {}, "over").items()}
-    values = read_over([f"{key}={','.join(map(str, each))}" for key, each in listed.items()]) if over else None
+    grid = {
+        key: choices if isinstance(choices, list) else [choices] for key, choices in _plain(over or {}, "over").items()
+    }
+    values = read_over([f"{key}={','.join(map(str, choices))}" for key, choices in grid.items()]) if over else None
     with as_file(spec) as (file, path):
         request = SweepRequest(
             file=file,
@@ -188,12 +253,14 @@ def tune(
             allow_command=allow_command or isinstance(spec, Mapping),
             reuse=_texts(reuse),
         )
-        name, tuned, code = call_in_child("minrl.api.sweeping:run_tuning", request, values, as_text(seeds), path=path)
-    _check_end(code, name)
+        name, tuned_file, exit_code = call_in_child(
+            "minrl.api.sweeping:run_tuning", request, values, as_text(seeds), path=path
+        )
+    _check_end(exit_code, name)
     study = open_study(folder / name, folder, uri)
-    if not tuned.is_file() or study.status()["state"].isin(("missing", "running", "interrupted")).any():
+    if not tuned_file.is_file() or study.status()["state"].isin(("missing", "running", "interrupted")).any():
         raise TrialError(f"{name} has unfinished trials: call again to resume")
-    return Tuning(tuned.absolute(), read_yaml(tuned)["variants"], study)
+    return Tuning(tuned_file.absolute(), read_yaml(tuned_file)["variants"], study)
 
 
 def train(
@@ -203,18 +270,38 @@ def train(
     tracking_uri: str | None = None,
     offline: bool = False,
 ) -> Trial:
-    """Trains one model, like `minrl train`. Call it again to resume.
+    """Trains one model, like ``minrl train``. Call it again to resume.
 
-    settings: each is a text such as ``"algorithm=grpo"``, a list of such texts, or a dict like ``{"seed": 1}``.
-    name: of the trial; by default the algorithm. The other arguments and the errors are as in `sweep`.
+    Args:
+        *settings: Strings such as ``"algorithm=grpo"``, lists of such strings, or dicts such as ``{"seed": 1}``.
+        name: The trial's name. Defaults to the algorithm's name.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
+        tracking_uri: The MLflow store. Defaults to ``$MLFLOW_TRACKING_URI``, or else mlflow.db in the runs folder.
+        offline: Whether to train without MLflow.
+
+    Returns:
+        The finished trial, with its metrics and its model.
+
+    Raises:
+        ConfigError: If a setting or an argument is invalid.
+        TrialError: If a trial fails, or training is stopped from outside.
+        MachineError: If the new process dies, for example because memory runs out.
+        KeyboardInterrupt: After Ctrl-C, once the trial has saved a checkpoint.
+
+    Example:
+        >>> trial = minrl.train("algorithm=grpo", "trainer.steps=2", offline=True)
+        >>> trial.state, trial.metrics.index.tolist()
+        ('done', [0, 1, 2])
     """
     require_full("minrl.train")
     overrides = as_overrides(settings)
     options = name, runs_folder(runs_dir), tracking_address(tracking_uri), offline
-    path, code = call_in_child("minrl.trainer.trial.single:train_single", overrides, *options, path=_folders(overrides))
+    path, exit_code = call_in_child(
+        "minrl.trainer.trial.single:train_single", overrides, *options, path=_folders(overrides)
+    )
     record = TrialRecord(path.absolute())
     status = record.status()
-    if code or status is None or not status.state.final or status.state is State.failed:
+    if exit_code or status is None or not status.state.final or status.state is State.failed:
         raise TrialError(f"the trial in {path} has not finished: see the output above. Call again to resume")
     steps: dict[int, dict[str, float]] = {}
     for line in all_lines(record):
@@ -239,10 +326,36 @@ def evaluate(
     allow_code: str | Sequence[str] = (),
     runs_dir: PathLike | None = None,
 ) -> Evaluation:
-    """Measures the accuracy of a trial, a model's folder, or a model on the Hugging Face Hub, like `minrl evaluate`.
+    """Measures a model's accuracy, like ``minrl evaluate``.
 
-    settings: as in `train`. out: a new folder for responses.parquet and summary.json; by default none is kept.
-    The other arguments are the options of `minrl evaluate`. Raises `ConfigError` for a mistake.
+    Args:
+        model: A trial, a model's folder, or a name on the Hugging Face Hub.
+        *settings: Settings, as in `train`.
+        data: Data files or prepared datasets to evaluate on.
+        k: The number of responses per problem. Defaults to 4, or to 1 at temperature 0.
+        temperature: The sampling temperature, where 0 is greedy. Defaults to the trial's, or else 1.
+        top_p: The probability mass for nucleus sampling. Defaults to the trial's, or else 1.
+        problems: The size of a fixed random sample of the problems. Defaults to all.
+        seed: The random seed.
+        max_response_length: The maximum number of tokens per response. Defaults to the trial's, or else up to 4,096.
+        against: A second model to compare on the same problems.
+        single_turn: Whether to evaluate without the trial's tools, replies and stop strings.
+        out: A new folder for responses.parquet and summary.json. By default, no files are kept.
+        allow_code: Python modules or files with custom code that may run.
+        runs_dir: The runs folder. Defaults to ``$MINRL_RUNS_DIR``, or else ``runs``.
+
+    Returns:
+        The accuracy, the other measures, and the responses.
+
+    Raises:
+        ConfigError: If a setting or an argument is invalid.
+        MachineError: If the new process dies, for example because memory runs out.
+
+    Example:
+        >>> trial = minrl.train("algorithm=grpo", "trainer.steps=2", offline=True)
+        >>> evaluation = minrl.evaluate(trial, k=2, problems=5)
+        >>> evaluation
+        <Evaluation: accuracy ..., 5 problems, 2 responses each>
     """
     require_full("minrl.evaluate")
     overrides = as_overrides(settings)
@@ -285,28 +398,32 @@ def as_file(spec: PathLike | Mapping[str, Any]) -> Iterator[tuple[str, list[Path
     file = local_path(f"{name[:80] if LABEL.fullmatch(name) else 'sweep'}{FROM_PYTHON}", "name")
     text = yaml.safe_dump(_with_lists(content), sort_keys=False, allow_unicode=True, width=10_000)
     path = _folders(text.splitlines())
-    before = file.read_bytes() if file.is_file() else None
+    previous_content = file.read_bytes() if file.is_file() else None
     write_atomically(file, text)
     try:
         yield str(file), path
     except ConfigError as error:
-        file.unlink() if before is None else write_atomically(file, before)
+        if previous_content is None:
+            file.unlink()
+        else:
+            write_atomically(file, previous_content)
         error.args = (str(error).removeprefix(f"{file}: "),)
         raise
 
 
 def _with_lists(content: dict[str, Any]) -> dict[str, Any]:
-    """For minrl's trainer, settings may be dicts, as in `train`. A sweep file has lists."""
+    """Converts settings given as dicts or strings to the lists of a sweep file. A custom trainer's stay."""
     if "command" in content:
         return content
-    found = dict(content)
-    if isinstance(given := content.get("overrides"), dict | str):
-        found["overrides"] = as_overrides([given])
+    converted = dict(content)
+    if isinstance(overrides := content.get("overrides"), dict | str):
+        converted["overrides"] = as_overrides([overrides])
     if isinstance(variants := content.get("variants"), dict):
-        found["variants"] = {
-            label: as_overrides([own]) if isinstance(own, dict | str) else own for label, own in variants.items()
+        converted["variants"] = {
+            label: as_overrides([settings]) if isinstance(settings, dict | str) else settings
+            for label, settings in variants.items()
         }
-    return found
+    return converted
 
 
 _SETTING = re.compile(
@@ -316,34 +433,37 @@ _SETTING = re.compile(
 
 def as_overrides(settings: Iterable[Settings]) -> list[str]:
     """All settings as ``key=value``."""
-    found: list[str] = []
-    for each in settings:
-        plain = _plain(each, "settings")
+    overrides: list[str] = []
+    for setting in settings:
+        plain = _plain(setting, "settings")
         if isinstance(plain, dict):
-            found += (line for key, value in plain.items() for line in _lines(key, value))
+            overrides += (line for key, value in plain.items() for line in _lines(key, value))
         elif isinstance(plain, list):
-            found += map(str, plain)
+            overrides += map(str, plain)
         else:
             words = str(plain).split()  # as on a command line, if each word is a setting
-            found += words if words and all(map(_SETTING.fullmatch, words)) else [str(plain)]
-    return found
+            overrides += words if words and all(map(_SETTING.fullmatch, words)) else [str(plain)]
+    return overrides
 
 
 def _lines(key: str, value: Any) -> list[str]:
-    """A section such as ``{"optim": {"lr": 1e-5}}`` has one line for each of its settings."""
+    """Returns one ``key=value`` for each setting, also in a section such as ``{"optim": {"lr": 1e-5}}``."""
     if not (isinstance(value, dict) and _is_section(key)):
         return [f"{key}={_value(value)}"]
-    return [line for name, each in value.items() for line in _lines(f"{key}.{name}", each)]
+    return [line for name, item in value.items() for line in _lines(f"{key}.{name}", item)]
 
 
 def _is_section(key: str) -> bool:
-    return is_dataclass(reduce(lambda it, name: getattr(it, name, None), str(key).split("."), cast(Any, TrialConfig())))
+    section: object = TrialConfig()
+    for name in str(key).split("."):
+        section = getattr(section, name, None)
+    return is_dataclass(section)
 
 
 def _value(value: Any) -> str:
     """A value as an override takes it. Text stays text, and needs no quotes if it is a name or a path."""
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{key}: {_value(each)}" for key, each in value.items()) + "}"
+        return "{" + ", ".join(f"{key}: {_value(item)}" for key, item in value.items()) + "}"
     if isinstance(value, list):
         return f"[{', '.join(map(_value, value))}]"
     if isinstance(value, str) and re.fullmatch(r"[A-Za-z_/][\w./:-]*", value) and scalar(value) == value:
@@ -351,26 +471,26 @@ def _value(value: Any) -> str:
     return as_override("", value).removeprefix("=")
 
 
-def _plain(value: Any, where: str) -> Any:
-    """What YAML can hold: lists for ranges and arrays, text for paths, and Python's numbers for NumPy's."""
+def _plain(value: Any, label: str) -> Any:
+    """Converts ranges and arrays to lists, paths to strings, and NumPy's numbers to Python's."""
     if isinstance(value, Mapping):
-        return {_plain(key, where): _plain(each, f"{where}: {key}") for key, each in value.items()}
+        return {_plain(key, label): _plain(item, f"{label}: {key}") for key, item in value.items()}
     if isinstance(value, str | os.PathLike):
         return str(os.fspath(value))
     value = value.tolist() if hasattr(value, "tolist") and not isinstance(value, type) else value
     if value is None or isinstance(value, bool | int | float):
         return value
     if isinstance(value, Iterable) and not isinstance(value, bytes | set | frozenset):
-        return [_plain(each, where) for each in value]
+        return [_plain(item, label) for item in value]
     if callable(value):
-        raise ConfigError(f"{where} is a function or class: trials run in other processes, so write 'module:name'")
-    raise ConfigError(f"{where} is a {type(value).__name__}: write a text, a number, a list or a dict")
+        raise ConfigError(f"{label} is a function or class: trials run in other processes, so write 'module:name'")
+    raise ConfigError(f"{label} is a {type(value).__name__}: write a text, a number, a list or a dict")
 
 
 def _folders(lines: Iterable[str]) -> list[Path]:
     """The folders of custom code that these settings name and the caller can import, such as that of its script."""
     keys = "|".join(map(re.escape, NAME_CODE))
-    found = []
+    folders = []
     values = re.findall(rf"(?:{keys})\b((?:\W+[\w./~-]+:\w+)+)", "\n".join(lines))
     for module in re.findall(r"([\w./~-]+):\w", " ".join(values)):
         if module == "__main__":
@@ -378,28 +498,32 @@ def _folders(lines: Iterable[str]) -> list[Path]:
         if is_file_name(module):
             script = Path(sys.path[0] or ".")
             if module_file(module, Path()) is None and module_file(module, script):
-                found.append(script)
+                folders.append(script)
         elif is_module_name(module) and own_module(module) is None and module_file(module, Path()) is None:
             spec = package_spec(module.partition(".")[0])
-            place = spec and next(iter(spec.submodule_search_locations or ()), spec.origin)
-            if place and not Path(place).is_relative_to(sys.prefix) and not Path(place).is_relative_to(sys.base_prefix):
-                found.append(Path(place).parent)
-    return found
+            module_path = spec and next(iter(spec.submodule_search_locations or ()), spec.origin)
+            if (
+                module_path
+                and not Path(module_path).is_relative_to(sys.prefix)
+                and not Path(module_path).is_relative_to(sys.base_prefix)
+            ):
+                folders.append(Path(module_path).parent)
+    return folders
 
 
-def _texts(given: PathLike | Sequence[PathLike]) -> list[str]:
-    return [os.fspath(each) for each in ([given] if isinstance(given, str | os.PathLike) else given)]
+def _texts(paths: PathLike | Sequence[PathLike]) -> list[str]:
+    return [os.fspath(path) for path in ([paths] if isinstance(paths, str | os.PathLike) else paths)]
 
 
-def _at_least(least: int, number: int | None, name: str) -> int | None:
-    if number is not None and number < least:
-        raise ConfigError(f"{name}={number} must be at least {least}")
+def _at_least(minimum: int, number: int | None, name: str) -> int | None:
+    if number is not None and number < minimum:
+        raise ConfigError(f"{name}={number} must be at least {minimum}")
     return number
 
 
-def _check_end(code: int, name: str) -> None:
-    if code:
-        what = "has failed trials" if code == 1 else "was stopped"
+def _check_end(exit_code: int, name: str) -> None:
+    if exit_code:
+        outcome = "has failed trials" if exit_code == 1 else "was stopped"
         raise TrialError(
-            f"{name} {what}: see the output above. Call again to resume; open_study({name!r}) has the rest"
+            f"{name} {outcome}: see the output above. Call again to resume; open_study({name!r}) has the rest"
         )

@@ -1,4 +1,4 @@
-"""Which data sets of reasoning-gym can be used, as the audit has found."""
+"""Which datasets of reasoning-gym can be used, as the audit has found."""
 
 from __future__ import annotations
 

@@ -5,7 +5,7 @@ All commands of a page run in order, in a copy of examples/. A comment before a 
 - ``varies``: the output depends on the machine or takes minutes. Only `make guides` runs it.
 - ``first N``, ``last N``: shows only these lines of each output. Dots stand for the rest, unless ``no dots``.
 - ``exit N``: the commands end with this code.
-- ``needs copies``: the commands read data sets from the folder that MINRL_GUIDE_COPIES names. Without it, they are
+- ``needs copies``: the commands read datasets from the folder that MINRL_GUIDE_COPIES names. Without it, they are
   left out.
 """
 
