@@ -51,7 +51,7 @@ install: $(STAMP) ## Create VENV with what a user needs on a CPU
 
 # An environment of its own, because vLLM needs other versions than constraints.txt.
 install-gpu flash-attn test-gpu: BIN := $(GPU_VENV)/bin
-install-gpu: ## Create GPU_VENV with vLLM for CUDA, data sets and notebooks, from constraints-gpu.txt
+install-gpu: ## Create GPU_VENV with vLLM for CUDA, datasets and notebooks, from constraints-gpu.txt
 	@$(call INSTALL_CHECK,$(GPU_VENV)) $(if $(filter no,$(CHECK_MACHINE)),,--gpu)
 	test -x $(BIN)/python || $(PYTHON) -m venv $(GPU_VENV)
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt uv
@@ -191,8 +191,8 @@ notebooks: $(DEVELOP) ## Rewrite the references, the result tables and the noteb
 	$(BIN)/python -m tools.documented
 	$(BIN)/python -m tools.refresh_notebooks
 
-# Its own Python, if VENV is not there: the script needs little, and a card's machine may have nothing to install from.
-gpu-report: ## What the trainer does on a card: docs/studies/gpu_benchmarks.md (10 minutes)
+# Its own Python, if VENV is not there: the script needs little, and a GPU machine may have nothing to install from.
+gpu-report: ## What the trainer does on a GPU: docs/studies/gpu_benchmarks.md (10 minutes)
 	$(or $(wildcard $(BIN)/python),$(PYTHON)) -m benchmarks.gpu.report $(if $(WHEELS),--wheels $(WHEELS))
 
 # A target, not an extra, and without the constraints, some of which it contradicts: the CPU build has a distribution name

@@ -134,7 +134,7 @@ def effects_table(metrics: pd.DataFrame, accuracy_key: str = ACCURACY) -> str:
         for average, label in AVERAGES.items()
         if f"keep_{average}" in accuracy
     ]
-    return table(["Loss average", "Accuracy, points", "pass@8, points", "Response length", "KL to the base"], rows)
+    return table(["Loss aggregation", "Accuracy, points", "pass@8, points", "Response length", "KL to the base"], rows)
 
 
 def variants_table(metrics: pd.DataFrame) -> str:

@@ -1,14 +1,14 @@
-"""Tests every data set of reasoning-gym with minrl's adapter, and records which ones are reliable.
+"""Tests every dataset of reasoning-gym with minrl's adapter, and records which ones are reliable.
 
-    python benchmarks/gym_audit.py tried FILE     tests all data sets, writes results to FILE (an hour on one core)
+    python benchmarks/gym_audit.py tried FILE     tests all datasets, writes results to FILE (an hour on one core)
     python benchmarks/gym_audit.py judged FILE    writes trainer/tasks/environments/gym_audit.json and a table
 
-Each data set is tested with its default settings. Does every reference answer score 1? Does nonsense score 1? Are the
+Each dataset is tested with its default settings. Does every reference answer score 1? Does nonsense score 1? Are the
 items the same in another process, on another day and in another time zone? How long does one item take? Other wrong
 answers that score 1, by chance or for a good reason (another item's answer, or a changed one), are only counted and
 shown.
 
-`EXCEPTIONS` lists data sets that these numbers cannot decide about.
+`EXCEPTIONS` lists datasets that these numbers cannot decide about.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ EXCEPTIONS = {"composite": "is a mix of others: write task.params.mix"}
 
 @dataclass
 class Tried:
-    """The results for one data set. For wrong answers: how many of how many score 1, and the highest other score."""
+    """The results for one dataset. For wrong answers: how many of how many score 1, and the highest other score."""
 
     name: str
     items: int = 0
@@ -78,7 +78,7 @@ class Tried:
 
 
 def try_all(names: Sequence[str], told: Path) -> None:
-    """Tests all data sets. Results that are already in the file are kept, because some data sets take minutes."""
+    """Tests all datasets. Results that are already in the file are kept, because some datasets take minutes."""
     tried = [Tried(**each) for each in json.loads(told.read_text())] if told.is_file() else []
     with ProcessPool(SCORER, 1, time_limit_s=20.0, memory_limit_gib=2.0) as pool:
         for name in sorted(set(names) - {each.name for each in tried}):
@@ -120,7 +120,7 @@ def try_one(name: str, pool: ProcessPool) -> Tried:
 
 
 def _differ(some: Sequence[Tried]) -> list[bool]:
-    """For each data set, whether it creates other items in the current environment."""
+    """For each dataset, whether it creates other items in the current environment."""
     try:
         items = make([Part(each.name, {}, 1, len(each.questions)) for each in some], "audit", 5 * LIMIT_S)
     except ConfigError:
@@ -174,7 +174,7 @@ def _shifted() -> str:
 
 
 def reason(tried: Tried) -> str | None:
-    """Why a data set is not usable; None if it is."""
+    """Why a dataset is not usable; None if it is."""
     if tried.name in EXCEPTIONS:
         return EXCEPTIONS[tried.name]
     if not tried.items:
@@ -193,9 +193,9 @@ def reason(tried: Tried) -> str | None:
 
 
 def table(found: Sequence[Tried], unusable: Mapping[str, str]) -> str:
-    """Two tables in Markdown: data sets that are not usable, and remarks on the others."""
+    """Two tables in Markdown: datasets that are not usable, and remarks on the others."""
     reasons: list[list[Cell]] = [[Styled(name, "code"), why] for name, why in unusable.items()]
-    head = ["Data set", "An item, ms", "Nonsense", "Another item's answer", "A changed answer", ""]
+    head = ["Dataset", "An item, ms", "Nonsense", "Another item's answer", "A changed answer", ""]
     rows: list[list[Cell]] = []
     for each in found:
         if each.name not in unusable and (remark := _remark(each)) is not None:
@@ -203,11 +203,11 @@ def table(found: Sequence[Tried], unusable: Mapping[str, str]) -> str:
             slow = f"{1000 * each.seconds:.0f}" if each.seconds >= TOLD_S else ""
             nonsense = f"{each.nonsense:.2f}" if each.nonsense else ""
             rows.append([Styled(each.name, "code"), slow, nonsense, others, changed, remark])
-    return f"{TextTable(['Data set', 'Not usable, for'], reasons).markdown()}\n\n{TextTable(head, rows).markdown()}"
+    return f"{TextTable(['Dataset', 'Not usable, for'], reasons).markdown()}\n\n{TextTable(head, rows).markdown()}"
 
 
 def _remark(tried: Tried) -> str | None:
-    """What users should know about a data set; None if there is nothing."""
+    """What users should know about a dataset; None if there is nothing."""
     example = " for ".join(f"`{text}`" for text in reversed(tried.paid[0])) if tried.paid else ""
     short = example if "\n" not in example and len(example) < 70 else ""
     hashed = "other items under another hash seed, which is fixed" if tried.by_hash else ""

@@ -113,7 +113,7 @@ def test_without_a_card_the_report_says_how_to_try_it(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     if torch.cuda.is_available():
-        pytest.skip("there is a card")
+        pytest.skip("there is a GPU")
     monkeypatch.setattr(sys, "argv", ["report"])
     with pytest.raises(SystemExit):
         report.main()
