@@ -25,7 +25,7 @@ CHOSEN := $(if $(THOROUGH),, and not thorough)
 # For `make check`: the formulas, the layers and the public names. Each of these files takes seconds.
 CORE_TESTS := tests/trainer/algorithm tests/analysis/statistics tests/compatibility/test_names.py tests/test_architecture.py
 TEST_TOOLS := pytest pytest-timeout pytest-xdist hypothesis jsonschema pillow nbformat nbclient playwright axe-playwright-python
-RESULT_TESTS := tests/analysis tests/dashboards tests/core tests/api/test_results.py tests/trainer/tracking
+RESULT_TESTS := tests/analysis tests/dashboards tests/core tests/api/test_results.py tests/trainer/records/tracking
 SWEEP_TESTS := tests/sweeps/test_sweep.py tests/sweeps/test_interrupt.py tests/sweeps/ray_tune/test_tuner.py tests/dashboards/test_ui.py
 PYTEST := OMP_NUM_THREADS=1 $(BIN)/python -m pytest
 # A file of tests at a time, in the order that tests/conftest.py gives. On two cores: the long tests wait for other programs
@@ -51,7 +51,7 @@ install: $(STAMP) ## Create VENV with what a user needs on a CPU
 
 # An environment of its own, because vLLM needs other versions than constraints.txt.
 install-gpu flash-attn test-gpu: BIN := $(GPU_VENV)/bin
-install-gpu: ## Create GPU_VENV with vLLM for CUDA, data sets and notebooks, from constraints-gpu.txt
+install-gpu: ## Create GPU_VENV with vLLM for CUDA, datasets and notebooks, from constraints-gpu.txt
 	@$(call INSTALL_CHECK,$(GPU_VENV)) $(if $(filter no,$(CHECK_MACHINE)),,--gpu)
 	test -x $(BIN)/python || $(PYTHON) -m venv $(GPU_VENV)
 	$(BIN)/python -m pip install --quiet --constraint constraints.txt uv
@@ -191,8 +191,8 @@ notebooks: $(DEVELOP) ## Rewrite the references, the result tables and the noteb
 	$(BIN)/python -m tools.documented
 	$(BIN)/python -m tools.refresh_notebooks
 
-# Its own Python, if VENV is not there: the script needs little, and a card's machine may have nothing to install from.
-gpu-report: ## What the trainer does on a card: docs/studies/gpu_benchmarks.md (10 minutes)
+# Its own Python, if VENV is not there: the script needs little, and a GPU machine may have nothing to install from.
+gpu-report: ## What the trainer does on a GPU: docs/studies/gpu_benchmarks.md (10 minutes)
 	$(or $(wildcard $(BIN)/python),$(PYTHON)) -m benchmarks.gpu.report $(if $(WHEELS),--wheels $(WHEELS))
 
 # A target, not an extra, and without the constraints, some of which it contradicts: the CPU build has a distribution name

@@ -23,13 +23,13 @@ from transformers import StoppingCriteriaList
 
 from benchmarks.peer.tool_work import SearchTask, draw_words, write_scripted_model
 from minrl.trainer.config.compose import compose
-from minrl.trainer.generators import Generator
-from minrl.trainer.generators.build import build_generator
-from minrl.trainer.generators.decoding.network import Network
-from minrl.trainer.generators.episodes import Episodes
+from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.rollout import Episode, Problem, Rollout
-from minrl.trainer.tasks.open_episodes import close_episodes
-from minrl.trainer.turns.rules import Rules
+from minrl.trainer.sampling import Generator
+from minrl.trainer.sampling.build import build_generator
+from minrl.trainer.sampling.decoding.network import Network
+from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling.multi_turn.rules import Rules
 
 CPU = torch.device("cpu")
 SMOLLM2 = "HuggingFaceTB/SmolLM2-135M-Instruct"

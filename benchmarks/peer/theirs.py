@@ -26,7 +26,7 @@ from benchmarks.peer.meter import Meter, forget_peak
 from benchmarks.peer.tool_work import RESPONSE_TEMPLATE, SEARCHED_PAGES
 from benchmarks.peer.turns import Answer, pipe_ends
 from benchmarks.peer.work import Work, read_work
-from minrl.trainer.policy.prompts import prompt_texts
+from minrl.trainer.models.prompts import prompt_texts
 from minrl.trainer.rollout import Graded, Verdict
 
 

@@ -11,7 +11,7 @@ import torch
 from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedModel
 
 from benchmarks.peer.work import Coin
-from minrl.trainer.policy.model import character_tokenizer
+from minrl.trainer.models.build import character_tokenizer
 from minrl.trainer.rollout import Problem
 
 LONGEST_TURN, CHOICES = 64, 4

@@ -12,7 +12,7 @@ import typer
 from minrl.cli.options import AllowCode, Overrides, RunsDir
 from minrl.core.errors import ConfigError
 from minrl.core.files import output_path
-from minrl.trainer.evaluation.place import check_out
+from minrl.trainer.evaluation.output_folder import check_out
 
 if TYPE_CHECKING:
     from minrl.trainer.evaluation.run import EvaluationRequest
@@ -93,7 +93,7 @@ def evaluate_command(
     try:
         from minrl.api.evaluating import request_of
 
-        asked = request_of(
+        request = request_of(
             model,
             overrides or [],
             data or [],
@@ -108,7 +108,7 @@ def evaluate_command(
             top_p,
             single_turn,
         )
-        _evaluate(asked, show, out, as_json)
+        _evaluate(request, show, out, as_json)
     except KeyboardInterrupt:
         print("stopped: nothing was written", file=sys.stderr)
         raise typer.Exit(130) from None
@@ -124,26 +124,26 @@ def _check(show: int, out: Path | None, as_json: bool) -> None:
         check_out(out)
 
 
-def _evaluate(asked: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
+def _evaluate(request: EvaluationRequest, show: int, out: Path | None, as_json: bool) -> None:
     from minrl.api.evaluating import evaluated
     from minrl.cli.responses import show_responses
     from minrl.core.terminal import open_console
-    from minrl.trainer.display.evaluation import print_measures, warnings
+    from minrl.trainer.evaluation.display import print_measures, warnings
     from minrl.trainer.evaluation.results import summary, write_results
 
     console = open_console(stderr=as_json)
-    planned, found = evaluated(asked, console)
+    plan, result = evaluated(request, console)
     if as_json:
-        print(json.dumps(summary(planned, found), indent=1))
+        print(json.dumps(summary(plan, result), indent=1))
     else:
-        print_measures(console, planned, found)
+        print_measures(console, plan, result)
     if show:
-        show_responses(console, planned, found, show)
-    for line in warnings(planned, found):
+        show_responses(console, plan, result, show)
+    for line in warnings(plan, result):
         print(f"warning: {line}", file=sys.stderr)
     if out is not None:
         try:
-            write_results(out, planned, found)
+            write_results(out, plan, result)
         except OSError as error:  # the disk may be full by now, or gone
             print(f"error: --out {out} could not be written: {error.strerror or error}", file=sys.stderr)
             raise typer.Exit(1) from error

@@ -37,7 +37,7 @@ def fetch_command(
     run without a network. The model is stored in the cache of the Hub (HF_HOME),
     with a link in <runs>/models/<name>.
     """
-    from minrl.trainer.bases.given import fetch
+    from minrl.trainer.models.pretrained import fetch
 
     if wheel is not None:
         print("note: --wheel has no effect: the model comes from the Hugging Face Hub", file=sys.stderr)
@@ -59,24 +59,24 @@ def merge_command(
     """
     from minrl.core.errors import ConfigError
     from minrl.trainer.config.machine import ADAPTER
-    from minrl.trainer.record.adapter_base import base_of
-    from minrl.trainer.record.directory import AVERAGED_POLICY, POLICIES, TrialRecord
-    from minrl.trainer.record.sums import SUMS, write_sums
+    from minrl.trainer.records.adapter_base import base_of
+    from minrl.trainer.records.checksums import SUMS, write_sums
+    from minrl.trainer.records.directory import AVERAGED_POLICY, POLICIES, TrialRecord
 
     policy = folder if (folder / ADAPTER).is_dir() else folder / "policy"
     if not (policy / ADAPTER / "adapter_config.json").is_file():
         raise ConfigError(f"{folder} holds no LoRA adapter: give the folder of a trial with model.lora_rank")
-    policies = [each for each in (policy, folder / AVERAGED_POLICY) if (each / ADAPTER).is_dir()]
-    left = [each for each in policies if not (each / "config.json").is_file()]
-    if not left:
+    policies = [policy_dir for policy_dir in (policy, folder / AVERAGED_POLICY) if (policy_dir / ADAPTER).is_dir()]
+    unmerged = [policy_dir for policy_dir in policies if not (policy_dir / "config.json").is_file()]
+    if not unmerged:
         print(f"{policy} holds the merged model already")
         return
     trial = TrialRecord(policy.parent.parent if policy.parent.name == POLICIES else policy.parent)
     base = base or base_of(policy, trial)
-    from minrl.trainer.policy.lora_files import merge_saved
+    from minrl.trainer.models.lora_files import merge_saved
 
-    for each in left:
-        merge_saved(each, base)
+    for policy_dir in unmerged:
+        merge_saved(policy_dir, base)
     if (trial.path / SUMS).is_file():
         write_sums(trial.path, trial.kept_files())
-    print(*left, sep="\n")
+    print(*unmerged, sep="\n")

@@ -11,7 +11,7 @@ from typing import Any, Protocol
 
 from torch import Tensor
 
-from minrl.trainer.algorithm.batch import MiniBatch
+from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
@@ -27,7 +27,9 @@ class Engine(Protocol):
         The scores of a model that is not among `models` are empty.
         """
 
-    def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
+    def update(
+        self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float
+    ) -> Mapping[str, float]:
         """Takes one optimizer step on a mini-batch with at least one sample. Returns the actor/* and critic/* metrics.
 
         Sample.index points into `scores`. Raises `DivergedError` if anything is not finite. If it is the loss or a
@@ -40,14 +42,14 @@ class Engine(Protocol):
     def weights(self) -> Iterator[tuple[str, Tensor]]:
         """The policy's parameters in layer order. Tied ones appear under each of their names.
 
-        In bfloat16, LoRA's adapters are separate entries. `trainer.policy.adapter_weights.merge_adapters` adds them.
+        In bfloat16, LoRA's adapters are separate entries. `trainer.models.adapter_weights.merge_adapters` adds them.
         """
 
     def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:
         """Replaces the trained parameters: all, or only the adapters. The optimizer's moments do not change."""
 
     def add_to_average(self, kept: float) -> None:
-        """Moves the average of the trained parameters towards them, and keeps this share of it. Gathers no weights."""
+        """Sets average = kept * average + (1 - kept) * weight for each trained parameter. Gathers no weights."""
 
     def average(self) -> dict[str, Tensor]:
         """A complete copy of the average, in float32 in the host's memory."""
@@ -73,4 +75,4 @@ class Engine(Protocol):
         """Writes the policy in Hugging Face format. With adapters, writes these, and the `merged` model on request."""
 
     def close(self) -> None:
-        """Releases what the engine holds besides memory. Called once at the end, before the generator's `close`."""
+        """Releases what the engine holds besides memory. Called once at the end, before the sampler's `close`."""

@@ -13,9 +13,9 @@ from minrl.sweeps.planning.estimate.pace import measured
 from minrl.sweeps.planning.trials import Trial
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.base_evaluation import base_evaluation_settings
-from minrl.trainer.display.tables import count
-from minrl.trainer.forecast.estimate import TrialEstimate, estimate
-from minrl.trainer.forecast.shapes import fetch_config
+from minrl.trainer.trial.display.tables import count
+from minrl.trainer.trial.forecast.estimate import TrialEstimate, estimate
+from minrl.trainer.trial.forecast.shapes import fetch_config
 from minrl.trainer.trial.machine_needs import drop_unused_accelerator, peak_disk
 
 FORECAST_NOTE = (
@@ -42,7 +42,7 @@ class Totals:
     trial_seconds: tuple[float, ...] = ()
 
     def describe_gpu_hours(self, price: Price | None = None) -> str:
-        """``60 to 110 GPU-hours (84 expected), 24.00 EUR to 44.00 EUR``."""
+        """Describes the cost, as in ``60 to 110 GPU-hours (84 expected), 24.00 EUR to 44.00 EUR``."""
         low, high = self.gpu_hours_range
         if _format_hours(low) == _format_hours(high):
             return _describe_hours(self.gpu_hours, price)

@@ -17,11 +17,11 @@ from minrl.core.terminal import followed, open_console
 from minrl.sweeps.running.repair.doctor import Fault
 from minrl.sweeps.running.repair.leftovers import locked
 from minrl.sweeps.running.repair.syncing import all_names, records_of, sync
-from minrl.trainer.record.directory import TrialRecord
-from minrl.trainer.record.repair import ASIDE
-from minrl.trainer.tracking.contents import read_mark
-from minrl.trainer.tracking.parent import Missing, missing, prepare_store, send
-from minrl.trainer.tracking.store import DamagedStoreError, Tracking, answering
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.records.repair import ASIDE
+from minrl.trainer.records.tracking.contents import read_mark
+from minrl.trainer.records.tracking.parent import Missing, missing, prepare_store, send
+from minrl.trainer.records.tracking.store import DamagedStoreError, Tracking, answering
 
 
 def examine_store(runs_dir: Path, tracking_uri: str | None) -> Iterator[Fault]:
@@ -78,26 +78,26 @@ def _records(sweep_dir: Path) -> list[TrialRecord]:
 def _sweep(sweep_dir: Path, uri: str) -> Iterator[Fault]:
     tracking = Tracking(uri, None)
     records = followed(_records(sweep_dir), f"comparing {sweep_dir.name} with MLflow")
-    for lack in missing(tracking, sweep_dir.name, records):
-        if lack and not lack.only_newer:
-            yield Fault(lack.record.path, _told(lack), "it is sent again", partial(_send, tracking, lack))
+    for gap in missing(tracking, sweep_dir.name, records):
+        if gap and not gap.only_newer:
+            yield Fault(gap.record.path, _told(gap), "it is sent again", partial(_send, tracking, gap))
 
 
-def _told(lack: Missing) -> str:
+def _told(gap: Missing) -> str:
     parts = (
-        (lack.points, f"{lack.points} points"),
-        (lack.files, f"{len(lack.files)} files"),
-        (lack.settings, f"{len(lack.settings)} settings"),
+        (gap.points, f"{gap.points} points"),
+        (gap.files, f"{len(gap.files)} files"),
+        (gap.settings, f"{len(gap.settings)} settings"),
     )
-    lacks = [text for amount, text in parts if amount]
-    wrong = [f"MLflow lacks {' and '.join(lacks)} of it"] if lacks else []
-    if lack.twins:
-        wrong.append(f"stands in MLflow {lack.twins + 1} times")
-    if lack.other:
-        wrong.append("MLflow has other metric values for it")
-    return "; ".join(wrong)
+    missing_parts = [text for amount, text in parts if amount]
+    problems = [f"MLflow lacks {' and '.join(missing_parts)} of it"] if missing_parts else []
+    if gap.twins:
+        problems.append(f"stands in MLflow {gap.twins + 1} times")
+    if gap.other:
+        problems.append("MLflow has other metric values for it")
+    return "; ".join(problems)
 
 
-def _send(tracking: Tracking, lack: Missing) -> None:
-    with locked(lack.record.path.parent), answering(tracking.uri):
-        send(tracking, lack)
+def _send(tracking: Tracking, gap: Missing) -> None:
+    with locked(gap.record.path.parent), answering(tracking.uri):
+        send(tracking, gap)

@@ -1,4 +1,4 @@
-"""The task of reasoning-gym with the real package: three data sets whose answers are worked out by hand."""
+"""The task of reasoning-gym with the real package: three datasets whose answers are worked out by hand."""
 
 from __future__ import annotations
 
@@ -14,15 +14,16 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError, MissingError
-from minrl.trainer.answers import Take
-from minrl.trainer.answers.take import given
 from minrl.trainer.config.compose import compose
-from minrl.trainer.record.directory import TrialRecord
+from minrl.trainer.custom_code.task_loading import load_task
+from minrl.trainer.custom_code.task_protocols import DemonstratedTask, GradingTask
+from minrl.trainer.data.overlap import overlap
+from minrl.trainer.records.directory import TrialRecord
+from minrl.trainer.rewards.answers import Take
+from minrl.trainer.rewards.answers.extraction import given
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.tasks import DemonstratedTask, GradingTask, load_task
 from minrl.trainer.tasks.environments import gym_audit
 from minrl.trainer.tasks.environments.reasoning_gym import INSTRUCTIONS, ReasoningGymTask, apportioned
-from minrl.trainer.tasks.overlap import overlap
 
 pytest.importorskip("reasoning_gym", reason="needs reasoning-gym, from the environments extra")
 pytestmark = pytest.mark.long
@@ -109,7 +110,7 @@ def test_a_form_that_cannot_hold_the_answers_is_refused() -> None:
 
 @pytest.mark.thorough
 def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) -> None:
-    """Two data sets that iterate over sets of texts."""
+    """Two datasets that iterate over sets of texts."""
     said = []
     for seed in ("1", "2"):
         told = {"PYTHONHASHSEED": seed, "XDG_CACHE_HOME": str(tmp_path / seed), "PYTHONPATH": str(ROOT)}
@@ -129,7 +130,7 @@ def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) 
     [
         ({}, "neither dataset nor mix given: write dataset=chain_sum, or mix="),
         ({"dataset": "gcd", "mix": MIX}, "both dataset and mix given"),
-        ({"dataset": "chainsum"}, "dataset: reasoning-gym has no data set 'chainsum' (did you mean 'chain_sum'?)"),
+        ({"dataset": "chainsum"}, "dataset: reasoning-gym has no dataset 'chainsum' (did you mean 'chain_sum'?)"),
         ({"dataset": "boxnet"}, "dataset: boxnet of reasoning-gym is not usable: "),
         ({"mix": {"boxnet": {"weight": 1}}}, "mix: boxnet of reasoning-gym is not usable: "),
         (
@@ -143,7 +144,7 @@ def test_problems_are_the_same_whatever_the_hashes_of_a_process(tmp_path: Path) 
         ),
         ({"dataset": "chain_sum", "config": {"max_terms": "x"}}, "refuses these settings: "),
         ({"dataset": "chain_sum", "config": [1]}, "config=[1] are no settings"),
-        ({"mix": MIX, "config": {"max_terms": 2}}, "config is of one data set: of a mix each has its own"),
+        ({"mix": MIX, "config": {"max_terms": 2}}, "config is of one dataset: of a mix each has its own"),
         ({"mix": {"gcd": {"weight": 0}}}, "mix.gcd.weight=0 is not a valid weight: write a number above 0"),
         ({"mix": {"gcd": {"weight": True}}}, "mix.gcd.weight=True is not a valid weight"),
         ({"mix": {"gcd": {}}}, "mix.gcd={}: write {weight: 1}"),

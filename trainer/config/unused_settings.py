@@ -1,0 +1,109 @@
+"""Reports settings that have no effect for a command or a configuration.
+
+Users expect every setting that they write to have an effect. So the command names the setting and what to write
+instead, and then continues without it, as the first releases did. In a sweep, an axis without effect is rejected.
+Settings from presets are not reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from minrl.core.errors import ConfigError
+from minrl.core.former import hint
+from minrl.trainer.config.choices import GeneratorBackend, Schedule
+from minrl.trainer.config.compose import key_of
+from minrl.trainer.config.schema import REWARD_SETTINGS, TrialConfig, is_given
+
+_NOT_TRAINED = "no policy is trained, so leave it out"
+_NOT_SCHEDULED = "it is for the scheduler of `minrl sweep`, so leave it out"
+_NOT_ESTIMATED = "it serves the estimates of `minrl sweep FILE --dry-run`, so leave it out"
+LORA = ("model.lora_rank", "model.lora_alpha", "model.lora_merge")
+_RESOURCES = {"resources.cpus": _NOT_SCHEDULED, "resources.accelerator": _NOT_ESTIMATED}
+
+# A key or the start of several keys, and what to write instead. The first match is reported. None for a key that has an
+# effect.
+Unread = Mapping[str, str | None]
+UNREAD_BY_TRAIN: Unread = {
+    "resources.cpus": "it reserves cores for the trials of a sweep: engine.threads is what a trial computes with",
+    "resources.accelerator": _NOT_ESTIMATED,
+}
+UNREAD_BY_EVALUATE: Unread = {
+    "seed": "write --seed",
+    "evaluation.k": "write --k",
+    "evaluation.problems": "write --problems",
+    **dict.fromkeys(("evaluation.temperature", "evaluation.top_p", "evaluation.max_response_length")),
+    "evaluation.max_turns": None,
+    "evaluation": "--k, --problems, --show and --out say what is evaluated, shown and written",
+    "rollout.n": "write --k",
+    "rollout.refresh_every": _NOT_TRAINED,
+    "rollout.score_problems": _NOT_TRAINED,
+    "rollout.resample_ahead": _NOT_TRAINED,
+    "rollout.prompts_per_step": "write --problems",
+    "rollout.max_prompt_length": "there is room for every prompt that the model has positions for, so leave it out",
+    "model.chat_template_kwargs": None,
+    "model": "the model is the one that is named first, MODEL",
+    "engine.dtype": None,
+    "engine.threads": None,
+    **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "program", "tracking"), _NOT_TRAINED),
+    **_RESOURCES,
+}
+UNREAD_BY_BASE: Unread = {
+    **dict.fromkeys(LORA, "a base is trained in full, so leave it out"),
+    "model.others": _NOT_TRAINED,
+    "seed": "write model.base_seed",
+    "engine.threads": "write model.base.threads, or model.sft.threads for a given model",
+    "optim.lr": "write model.base.lr, or model.sft.lr for a given model",
+    **dict.fromkeys((f"rollout.max_{name}" for name in ("response_length", "prompt_length", "tokens_in_flight")), None),
+    "rollout": "a base's report is sampled 4 times a problem by the built-in sampler, so leave it out",
+    **dict.fromkeys(("algorithm", "optim", "trainer", "engine", "evaluation", "program", "tracking"), _NOT_TRAINED),
+    **_RESOURCES,
+}
+
+
+def unread_in(config: TrialConfig) -> Unread:
+    """The settings that have no effect in this configuration."""
+    unused: dict[str, str | None] = {}
+    if is_given(config.model):
+        effective = ["model.path", "model.fetched", "model.sft", "model.chat_template_kwargs", "model.others", *LORA]
+        if config.model.sft.steps:
+            effective.append("model.base_seed")
+        unused |= dict.fromkeys(effective, None) | {"model.": "a pretrained model has its own shape and weights"}
+    if config.optim.schedule is Schedule.constant:
+        unused["optim.min_lr_ratio"] = "the learning rate does not fall: set optim.schedule=cosine or linear, too"
+    if config.optim.optimizer == "sgd":
+        unused |= dict.fromkeys(("optim.beta1", "optim.beta2"), "for sgd, write optim.optimizer_params.momentum")
+    if config.trainer.updates_per_step == 1 and config.algorithm.step is None:
+        unused["trainer.shuffle_responses"] = "a step has only one update: raise trainer.updates_per_step, too"
+    if config.task.reward is None:
+        unused |= {f"task.{name}": "it is for a reward function: set task.reward, too" for name in REWARD_SETTINGS[1:]}
+    if not config.model.lora_rank:
+        unused |= dict.fromkeys(LORA[1:], "it is for LoRA: set model.lora_rank, too")
+    if config.rollout.backend is not GeneratorBackend.vllm or config.resources.gpus <= 0:
+        unused["rollout.gpu_memory_utilization"] = "it is the share of a GPU that vLLM takes, so leave it out"
+    return unused
+
+
+def refuse_unread(overrides: Sequence[str], unused: Unread) -> None:
+    """Raises `ConfigError` for the first override or key that is in `unused`."""
+    error = next(_without_effect(overrides, unused), None)
+    if error is not None:
+        raise ConfigError(error)
+
+
+def note_unread(overrides: Sequence[str], unused: Unread) -> None:
+    """Prints a line on stderr for each override that is in `unused`."""
+    for line in _without_effect(overrides, unused):
+        hint(line)
+
+
+def _without_effect(overrides: Sequence[str], unused: Unread) -> Iterator[str]:
+    for override in overrides:
+        key = key_of(override)
+        advice = next((text for name, text in unused.items() if _within(key, name)), None)
+        if advice is not None:
+            yield f"{override} has no effect here: {advice}"
+
+
+def _within(key: str, name: str) -> bool:
+    return key == name or key.startswith(name if name.endswith(".") else f"{name}.")

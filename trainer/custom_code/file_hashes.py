@@ -1,0 +1,145 @@
+"""SHA-256 hashes of files. Those of large files are cached, so that gigabytes of weights are read only once.
+
+A cached hash is valid while the file's size, times and inode stay the same. Because file systems round times, a second
+change shortly after the first can leave them the same. So the hash of a file that has just changed is not cached. If
+two processes write the cache at the same time, one entry may be lost, and that file is read again.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import logging
+import os
+import time
+from collections.abc import Iterable, Iterator, Mapping
+from fnmatch import fnmatchcase
+from pathlib import Path
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import cache_folder, write_json
+
+LARGE = 1 << 20  # bytes; hashes of smaller files are not cached, because reading them takes a millisecond
+YOUNG_NS = 2_000_000_000  # file systems round times, FAT to two seconds
+WORTH_TELLING = 1 << 30  # bytes; reading this much takes a while, so it is logged
+MOST_KEPT = 2000
+
+log = logging.getLogger(__name__)
+
+Kept = dict[str, list[object]]  # a file's path: its `_mark`, then its hash
+
+
+def file_hash(file: Path) -> str:
+    """The SHA-256 of a file's contents in hex. Raises `ConfigError` if it cannot be read."""
+    return hashes({file.name: file})[file.name]
+
+
+def hashes(files: Mapping[str, Path]) -> dict[str, str]:
+    """The SHA-256 of each file in hex, by its name in `files`. Raises `ConfigError` if one cannot be read."""
+    digests: dict[str, str] = {}
+    uncached: dict[str, Path] = {}
+    cache = _read_kept()
+    for name, file in files.items():
+        entry = cache.get(os.path.realpath(file), [])
+        signature = _mark(file)
+        if signature[0] >= LARGE and entry[:-1] == signature:
+            digests[name] = str(entry[-1])
+        else:
+            uncached[name] = file
+    size = sum(_mark(file)[0] for file in uncached.values())
+    if size >= WORTH_TELLING:
+        folder = os.path.commonpath([file.parent for file in uncached.values()])
+        log.warning(
+            "reading %.1f GB in %s, for their checksums; this happens once, until they change", size / 1e9, folder
+        )
+    for name, file in uncached.items():
+        digests[name] = _read(file)
+    return digests
+
+
+def files_in(folder: Path, without: Iterable[str] = (".*",)) -> dict[str, Path]:
+    """Every file below `folder` by its relative path, sorted. Names that match a pattern in `without` are left out.
+
+    Symbolic links are followed, and broken ones are left out. Raises `ConfigError` for a folder that cannot be read.
+    """
+    return {file.relative_to(folder).as_posix(): file for file in sorted(_walk(folder, tuple(without), frozenset()))}
+
+
+def _walk(folder: Path, without: tuple[str, ...], ancestors: frozenset[tuple[int, int]]) -> Iterator[Path]:
+    """Yields the files below `folder`. A link to one of its `ancestors` is skipped, because it would loop forever."""
+    try:
+        stat = folder.stat()
+        entries = [
+            entry for entry in folder.iterdir() if not any(fnmatchcase(entry.name, pattern) for pattern in without)
+        ]
+        folders = {entry for entry in entries if entry.is_dir()}
+        files = [entry for entry in entries if entry.is_file()]
+    except OSError as error:
+        raise _unreadable(folder, error) from error
+    if (stat.st_dev, stat.st_ino) in ancestors:
+        return
+    yield from files
+    for entry in folders:
+        yield from _walk(entry, without, ancestors | {(stat.st_dev, stat.st_ino)})
+
+
+def _read(file: Path) -> str:
+    started_ns, before = time.time_ns(), _mark(file)
+    try:
+        with open(file, "rb") as content:
+            digest = hashlib.file_digest(content, "sha256").hexdigest()
+    except OSError as error:
+        raise _unreadable(file, error) from error
+    size, changed_ns = before[0], max(before[1], before[2])
+    if size >= LARGE and changed_ns < started_ns - YOUNG_NS and _mark(file) == before:
+        _keep(os.path.realpath(file), [*before, digest])
+    return digest
+
+
+def _mark(file: Path) -> list[int]:
+    """What shows whether a file has changed: size in bytes, times of the last change in ns, inode and device."""
+    try:
+        stat = file.stat()
+    except OSError as error:
+        raise _unreadable(file, error) from error
+    return [stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns, stat.st_ino, stat.st_dev]
+
+
+def _unreadable(path: Path, error: OSError) -> ConfigError:
+    return ConfigError(f"{path} cannot be read ({error.strerror}): a trial's id depends on it, so fix it")
+
+
+# --- the cache --------------------------------------------------------------------------------------------------------
+
+
+def _kept_in() -> Path | None:
+    """The file with the cached hashes; None for a user without a home folder."""
+    folder = cache_folder()
+    return None if folder is None else folder / "hashes.json"
+
+
+def _read_kept() -> Kept:
+    """The cached hashes. Empty if the file is missing or damaged, and then all files are read again."""
+    cache_file = _kept_in()
+    try:
+        content = json.loads(cache_file.read_bytes()) if cache_file is not None else {}
+    except (OSError, ValueError):
+        return {}
+    if not isinstance(content, dict):
+        return {}
+    return {path: entry for path, entry in content.items() if isinstance(entry, list) and _is_hash(entry[-1:])}
+
+
+def _is_hash(values: list[object]) -> bool:
+    return all(isinstance(value, str) and len(value) == 64 for value in values) and bool(values)
+
+
+def _keep(path: str, entry: list[object]) -> None:
+    cache_file = _kept_in()
+    if cache_file is None:
+        return
+    cache = {**{key: value for key, value in _read_kept().items() if key != path}, path: entry}
+    try:
+        write_json(cache_file, dict(list(cache.items())[-MOST_KEPT:]))
+    except OSError:  # a full or read-only home folder only makes the next command slower
+        return

@@ -1,0 +1,4 @@
+"""Turns datasets into problems with reference answers.
+
+`minrl data prepare` calls it.
+"""

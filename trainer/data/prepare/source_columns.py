@@ -1,0 +1,91 @@
+"""Applies the settings for columns to a source, and reports which of its columns are used."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import islice
+
+from minrl.core.errors import ConfigError
+from minrl.core.former import hint
+from minrl.trainer.data.column_detection import resolve, system_column
+from minrl.trainer.data.column_report import ColumnReport, report_columns, summarize_columns
+from minrl.trainer.data.columns import RowReader, complete_settings, describe_missing_header
+from minrl.trainer.data.prepare.published_datasets import OwnColumns
+from minrl.trainer.data.prepare.rows import Reading
+from minrl.trainer.data.prepare.sources import TOP, Row, Source
+from minrl.trainer.data.templates import format_variable
+
+
+@dataclass(frozen=True)
+class SourceColumns:
+    """How a source is read. With a `reader`, the question and the answer of `reading` can be templates."""
+
+    source: Source
+    reading: Reading
+    reader: RowReader | None = None
+
+    def read_rows(self) -> Iterator[tuple[str, Row]]:
+        """Each row with its place, and with a cell for each column of `reading`."""
+        if self.reader is None:
+            yield from self.source.placed_rows(self.reading.columns)
+            return
+        has_fault = False
+        for row_label, row in self.source.placed_rows(self.source.columns):
+            content = self.reader.read(row_label, row)
+            if content.fault and not has_fault:
+                has_fault = True
+                hint(f"{content.fault}. Such rows count as rows without an answer")
+            yield (
+                row_label,
+                {**row, self.reading.question[0]: content.question, str(self.reading.answer): content.answer},
+            )
+
+    def report(self, custom: OwnColumns | None) -> ColumnReport:
+        """Builds the column report. `custom` is None for a published dataset, which gets no warnings."""
+        source, mapping = self.source, self.reading
+        labels = [mapping.id, mapping.source, mapping.difficulty, mapping.tolerance]
+        roles: dict[str, Sequence[str]] = {
+            "system message": [mapping.system] if mapping.system else [],
+            "also kept": list(dict.fromkeys(filter(None, labels))),
+        }
+        if custom is None:
+            roles = {"question": mapping.question, "answer": [str(mapping.answer or mapping.solution)], **roles}
+            return ColumnReport(source.name, summarize_columns(source.columns, roles))
+        reader = self.reader or _open_reader(source, replace(custom, question=mapping.question, answer=mapping.answer))
+        return report_columns(reader, roles)
+
+
+def apply_settings(source: Source, custom: OwnColumns) -> SourceColumns:
+    """Maps a source's columns by the user's settings. Raises `ConfigError` if these do not fit."""
+    reader = _open_reader(source, custom)
+    question, answer = str(reader.settings.question), str(reader.settings.answer)
+    if question == answer:
+        raise ConfigError(f"{question!r} is both the question and the answer: name another column for one of them")
+    mapping = Reading(
+        question=[question],
+        answer=answer,
+        solution=None,
+        system=system_column([name for name in source.columns if name not in (question, answer)]),
+        **{name: resolve(name, source.columns) for name in ("id", "source", "difficulty", "tolerance")},
+    )
+    return SourceColumns(source, mapping, reader)
+
+
+def reject_missing_header(source: Source, custom: OwnColumns) -> None:
+    """Raises `ConfigError` if the source seems to have no header."""
+    first_rows = list(islice(source.rows(source.columns), TOP))
+    if message := describe_missing_header(custom.settings, source.name, source.columns, first_rows):
+        raise ConfigError(message)
+
+
+def _open_reader(source: Source, custom: OwnColumns) -> RowReader:
+    settings = custom.settings
+    if custom.question:
+        joined = " ".join("{{" + format_variable(name) + "}}" for name in custom.question)
+        settings = replace(settings, question=joined if len(custom.question) > 1 else custom.question[0])
+    if custom.answer:
+        settings = replace(settings, answer=custom.answer)
+    first_rows = [row for _, row in islice(source.placed_rows(source.columns), TOP)]
+    settings = complete_settings(settings, source.name, source.columns, first_rows)
+    return RowReader(source.name, source.columns, lambda: source.placed_rows(source.columns), settings)

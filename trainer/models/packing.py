@@ -1,0 +1,86 @@
+"""Chooses which sequences go through the network together, within a budget of tokens."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+
+def pack(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list[list[int]]:
+    """Groups sequences so that the tokens of each group stay within the budget. Returns their positions, longest first.
+
+    Padded sequences count as rows * longest row, and sorting by length keeps padding small. Unpadded ones count as
+    their own length, and go into the first group where they fit. A sequence that exceeds the budget gets its own group.
+    """
+    longest_first = sorted(range(len(lengths)), key=lambda i: (-lengths[i], i))
+    if not padded:
+        return _first_fit(longest_first, lengths, token_budget)
+    batches: list[list[int]] = []
+    for position in longest_first:
+        if batches and (len(batches[-1]) + 1) * lengths[batches[-1][0]] <= token_budget:
+            batches[-1].append(position)
+        else:
+            batches.append([position])
+    return batches
+
+
+def _first_fit(order: Sequence[int], lengths: Sequence[int], token_budget: int) -> list[list[int]]:
+    batches: list[list[int]] = []
+    free_tokens: list[int] = []
+    for position in order:
+        batch_index = next((index for index, free in enumerate(free_tokens) if lengths[position] <= free), None)
+        if batch_index is None:
+            batches.append([position])
+            free_tokens.append(token_budget - lengths[position])
+        else:
+            batches[batch_index].append(position)
+            free_tokens[batch_index] -= lengths[position]
+    return batches
+
+
+def pack_pairs(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list[list[int]]:
+    """`pack` for DPO: positions 2i and 2i + 1 stay together, in this order."""
+    pairs = list(zip(lengths[::2], lengths[1::2], strict=True))
+    sizes = [2 * max(pair) if padded else sum(pair) for pair in pairs]
+    return [
+        [row for pair in packed for row in (2 * pair, 2 * pair + 1)] for packed in pack(sizes, token_budget, padded)
+    ]
+
+
+@dataclass(frozen=True, slots=True)
+class MicroBatch:
+    """Positions of the sequences of one pass.
+
+    If `counts` is false, a rank repeats a row only so that all ranks take equally many passes.
+    """
+
+    rows: tuple[int, ...]
+    counts: bool = True
+
+
+def deal(lengths: Sequence[int], token_budget: int, ranks: int, padded: bool = True) -> list[list[MicroBatch]]:
+    """The micro-batches of each rank.
+
+    Every sequence counts on exactly one rank, and all ranks take equally many passes. Ranks that shard a model's
+    weights gather them layer by layer, all in the same pass, so a rank with fewer passes would leave the others
+    waiting. Sequences are dealt from longest to shortest, forwards and backwards in turn, which gives the ranks similar
+    numbers of tokens. With one rank this is `pack`. Example: lengths (3, 2, 1) on two ranks, all within the budget,
+    give rows (0,) and (1, 2).
+    """
+    rows_by_rank: list[list[int]] = [[] for _ in range(ranks)]
+    for turn, row in enumerate(sorted(range(len(lengths)), key=lambda i: (-lengths[i], i))):
+        lap, offset = divmod(turn, ranks)
+        rows_by_rank[offset if lap % 2 == 0 else ranks - 1 - offset].append(row)
+    packed = [
+        [
+            MicroBatch(tuple(rank_rows[i] for i in rows))
+            for rows in pack([lengths[row] for row in rank_rows], token_budget, padded)
+        ]
+        for rank_rows in rows_by_rank
+    ]
+    shortest = min(range(len(lengths)), key=lengths.__getitem__, default=None)
+    if shortest is not None:
+        num_passes = max(map(len, packed))
+        for batches in packed:
+            batches += [MicroBatch((shortest,), counts=False)] * (num_passes - len(batches))
+    return packed

@@ -1,0 +1,33 @@
+"""The text of a response, token by token."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from transformers import PreTrainedTokenizerBase
+
+UNFINISHED = "\N{REPLACEMENT CHARACTER}"  # what a tokenizer returns for a part of a character
+
+
+def pieces(tokenizer: PreTrainedTokenizerBase, ids: Sequence[int]) -> tuple[str, ...]:
+    """The text that each of `ids` adds, including special tokens. Joined, the pieces are the whole text.
+
+    If several tokens form one character, the last one gets it, and the others are empty. Each token is decoded after
+    the one before it, because some tokenizers need that to place spaces. So the cost per token does not depend on the
+    length.
+    """
+    texts: list[str] = []
+    start = end = 0  # the tokens already decoded; only the last one is decoded again
+    for length in range(1, len(ids) + 1):
+        before, current = (
+            str(tokenizer.decode(ids[start:stop], skip_special_tokens=False, clean_up_tokenization_spaces=False))
+            for stop in (end, length)
+        )
+        if current.endswith(UNFINISHED) and length < len(ids):
+            texts.append("")
+            continue
+        texts.append(current[len(before) :])
+        start, end = end, length
+    return tuple(texts)

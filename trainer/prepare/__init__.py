@@ -1,4 +1,0 @@
-"""Turns data sets into problems with reference answers.
-
-`minrl data prepare` calls it.
-"""

@@ -1,0 +1,50 @@
+"""Checksums of the permanent files in a folder, in the format of ``sha256sum --check SHA256SUMS``."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import zlib
+from collections.abc import Iterable
+from pathlib import Path
+
+from minrl.core.errors import damaged
+from minrl.core.files import read_bytes, write_atomically
+
+SUMS = "SHA256SUMS"
+_LINE = re.compile(r"([0-9a-f]{64})  (.+)")
+_SEAL = "# crc32 "  # checksum of the lines before it; sha256sum ignores this line
+
+
+def write_sums(folder: Path, files: Iterable[Path]) -> None:
+    """Writes the checksums of `files`, which are below `folder`."""
+    lines = "".join(f"{_hash(file)}  {file.relative_to(folder).as_posix()}\n" for file in sorted(files))
+    write_atomically(folder / SUMS, f"{lines}{_SEAL}{zlib.crc32(lines.encode())}\n")
+
+
+def changed(folder: Path, below: str = "") -> list[Path]:
+    """The files that are missing or have changed since the checksums were written. `below` is a prefix of their paths.
+
+    Empty if the folder has no checksums. Raises `DamagedError` if they cannot be read.
+    """
+    try:
+        lines, _, crc = read_bytes(folder / SUMS).decode(errors="replace").rpartition(_SEAL)
+    except FileNotFoundError:
+        return []
+    if crc.strip() != str(zlib.crc32(lines.encode())):
+        raise damaged(folder / SUMS, "its own checksum does not match")
+    matches = [_LINE.fullmatch(line) for line in lines.splitlines()]
+    expected = {folder / match[2]: match[1] for match in matches if match and match[2].startswith(below)}
+    return [file for file, checksum in expected.items() if _hash(file) != checksum]
+
+
+def _hash(file: Path) -> str | None:
+    """The hash of a file; None if it cannot be read.
+
+    Not cached, because a disk can corrupt a file without changing its times.
+    """
+    try:
+        with open(file, "rb") as content:
+            return hashlib.file_digest(content, "sha256").hexdigest()
+    except OSError:
+        return None

@@ -1,0 +1,107 @@
+"""Hashes a trial's data and custom code when its sweep starts, and compares them when the trial starts.
+
+Hours may lie between the two. If a file changed in between, the trial's id would no longer match its data.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from minrl.core.errors import ConfigError
+from minrl.core.files import local_path
+from minrl.trainer.config import ModelConfig, TaskConfig, TrialConfig
+from minrl.trainer.config.external_trainer import scripts
+from minrl.trainer.config.model import at_step
+from minrl.trainer.config.trunks import trunks_of
+from minrl.trainer.custom_code import trial_hashes
+from minrl.trainer.custom_code.approved_hashes import CODE, code_of
+from minrl.trainer.custom_code.dependencies import FILE, texts_in
+from minrl.trainer.custom_code.file_hashes import hashes
+from minrl.trainer.custom_code.task_loading import data_parameters
+from minrl.trainer.records import trial_ids
+from minrl.trainer.records.directory import TrialRecord
+
+# In environment.json: the trial's first plain id and inputs, and the files in parameters that it has written.
+INPUTS, WRITTEN = "inputs", "written_files"
+
+
+def inputs(config: TrialConfig) -> dict[str, str]:
+    """The hash of each input of a trial, as its id includes it. Data that are not on this machine are left out."""
+    if config.program.command is not None:
+        return hashes(scripts(config.program))
+    paths = {label: path for key in data_parameters(config.task.name) for label, path in _paths(config, key)}
+    data = {label: trial_ids.contents_hash(path) for label, path in paths.items() if path.exists()}
+    code = {
+        f"module {module}": digest
+        for module, digest in (code_of(config.task) | trial_hashes.algorithm_code(config)).items()
+    }
+    others = {f"model.others.{name}": path for name, path in config.model.others.items() if at_step(path) is None}
+    models = {label: str(trial_ids.given_hash(ModelConfig(path))) for label, path in others.items()}
+    trunk_inputs = {
+        label: digest for trunk in trunks_of(config).values() for label, digest in inputs(trunk.config).items()
+    }
+    return trunk_inputs | data | code | models | trial_ids.further_inputs(config)
+
+
+def noted_inputs(config: TrialConfig) -> dict[str, Any]:
+    """The entry for the environment.json of a new trial, if it has any inputs."""
+    input_hashes = inputs(config)
+    return {INPUTS: {"id": trial_ids.ids_of(config).plain, "hashes": input_hashes}} if input_hashes else {}
+
+
+def changed_inputs(environment: Mapping[str, Any], config: TrialConfig) -> list[str]:
+    """The inputs that differ from those with which a trial began. Files that its own code has written do not count."""
+    legacy_hashes = {f"module {module}": digest for module, digest in environment.get(CODE, {}).items()}
+    recorded = environment.get(INPUTS, {}).get("hashes", legacy_hashes)
+    current = inputs(config)
+    return [
+        key
+        for key, digest in recorded.items()
+        if current.get(key, digest) != digest and key not in environment.get(WRITTEN, ())
+    ]
+
+
+def changed_grading(record: TrialRecord, task: TaskConfig) -> list[str]:
+    """`changed_inputs` for an evaluation of the trial with `task`: its code, its files and its held-out data.
+
+    Training data count only without held-out sets, because the held-out problems are then a part of them.
+    """
+    changed = changed_inputs(record.environment(), TrialConfig(task=task))
+    return [label for label in changed if not (label.startswith("task.params.train") and task.params.get("eval"))]
+
+
+def is_data(label: str, task: TaskConfig) -> bool:
+    """Whether this key of `inputs` is a file or folder with problems."""
+    return re.split(r"[.=\[]", label.removeprefix("task.params."))[0] in data_parameters(task.name)
+
+
+def forget_hashes() -> None:
+    """Makes this process read data and code again for their hashes."""
+    for cached_function in (trial_ids.contents_hash, trial_hashes.task_source_hash, trial_hashes.foreign_source_hash):
+        cached_function.cache_clear()
+
+
+def refuse_changed(config: TrialConfig, recorded: Mapping[str, str]) -> None:
+    """Raises `ConfigError` if an input in `recorded` (from `inputs`) has changed since."""
+    forget_hashes()
+    current = inputs(config)
+    # A file in a parameter may be an output of earlier trials.
+    changed = [
+        label
+        for label, digest in recorded.items()
+        if current.get(label, digest) != digest and not label.startswith(FILE)
+    ]
+    if changed:
+        raise ConfigError(
+            f"{' and '.join(changed)} changed after the sweep started: run the same command again to train on the new "
+            "content, or restore the old one first"
+        )
+
+
+def _paths(config: TrialConfig, key: str) -> Iterator[tuple[str, Path]]:
+    """Each path in a parameter, with the setting that names it."""
+    for setting, value in texts_in(config.task.params.get(key), f"task.params.{key}"):
+        yield f"{setting}={value}", local_path(value, setting).resolve()

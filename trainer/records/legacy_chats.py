@@ -1,0 +1,34 @@
+"""Finds the trials whose prompts earlier releases changed, by leaving out messages. These trials have new ids."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from minrl.core.files import local_path
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.custom_code.task_loading import load_task, module_of
+
+
+def once_dropped(config: TrialConfig) -> bool:
+    """Whether the trial's prompts have a system message or earlier turns that an earlier release left out.
+
+    The task `math` left out those of its data files. Fine-tuning on an environment left out the system message, and
+    used the chat template even for plain text.
+    """
+    params = config.task.params
+    has_sft = config.model.sft.steps > 0
+    match module_of(config.task.name):
+        case "trainer.tasks.math":
+            from minrl.trainer.data.files import has_chats  # here, because it brings pyarrow
+
+            heldout = params.get("eval") or ()
+            paths = [params.get("train"), *(heldout.values() if isinstance(heldout, Mapping) else heldout)]
+            files = [local_path(path, "task.params") for path in paths if path and isinstance(path, str)]
+            return any(has_chats(file.resolve()) for file in files if file.exists())
+        case "trainer.tasks.environments.reasoning_gym":
+            return has_sft and (params.get("system") is not None or params.get("chat") is False)
+        case "trainer.tasks.environments.verifiers_env":
+            return has_sft and any(
+                len(problem.messages) > 1 or not problem.chat for problem in load_task(config.task).train()
+            )
+    return False

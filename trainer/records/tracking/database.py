@@ -1,0 +1,175 @@
+"""Creates and updates the SQLite database of an MLflow store, and corrects its paths after it was moved.
+
+MLflow runs some sixty migrations to create its tables. If they are interrupted, they can neither resume nor start
+again. So the tables are created or updated in a temporary file, which replaces the database when it is complete.
+
+MLflow and SQLAlchemy are imported in functions, because they take seconds.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import math
+import os
+import sqlite3
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import unquote, urlparse
+
+from minrl.core import keys
+from minrl.core.addresses import sqlite_uri
+from minrl.core.locks import locked
+
+ARTIFACTS = "mlartifacts"  # next to the database
+OURS = ("minrl.artifacts", "beside the database")  # tag of the experiment if minrl chose where artifacts go
+BUSY_S = 30.0  # seconds; a trial that writes locks the file for far less
+_LEFT_BESIDE = ("-journal", "-wal", "-shm")
+
+
+def prepare_database(file: Path) -> None:
+    """Creates the file and its folder, or updates an existing file. Only one process at a time does this.
+
+    Raises the errors of SQLite and MLflow. For a damaged file, `core.addresses.remedy` returns what to do.
+    """
+    file = file.resolve()
+    with locked(file.with_name(f".{file.name}.lock")):
+        if not is_current(file):
+            _make_current(file)
+        _follow(file)
+
+
+def is_current(file: Path) -> bool:
+    """Whether the file has all tables of the installed MLflow; False if it does not exist."""
+    if not file.is_file():
+        return False
+    from mlflow.store.db.utils import _get_latest_schema_revision
+
+    return bool(_revision(file) == _get_latest_schema_revision())
+
+
+def points_in(database: sqlite3.Connection, run_id: str) -> dict[tuple[str, int, int], float]:
+    """All values of a run by metric, step and timestamp. MLflow's client would need one request per metric."""
+    rows = database.execute("SELECT key, step, timestamp, value, is_nan FROM metrics WHERE run_uuid = ?", (run_id,))
+    return {(key, step, time): math.nan if is_nan else value for key, step, time, value, is_nan in rows}
+
+
+def artifacts_beside(file: Path) -> str:
+    """The address of the folder of artifacts that belongs to a database."""
+    return (file.resolve().parent / ARTIFACTS).as_uri()
+
+
+# --- creation and updates ---------------------------------------------------------------------------------------------
+
+
+def _revision(file: Path) -> str | None:
+    """The newest completed migration; None for a database without any."""
+    with opened(file) as database:
+        table = database.execute("SELECT name FROM sqlite_master WHERE name = 'alembic_version'").fetchone()
+        row = database.execute("SELECT version_num FROM alembic_version").fetchone() if table else None
+    return str(row[0]) if row else None
+
+
+def _make_current(file: Path) -> None:
+    import sqlalchemy
+    from mlflow.store.db.utils import _initialize_tables
+
+    new = file.with_name(f".{file.name}.new")
+    for path in (new, *_beside(new)):
+        path.unlink(missing_ok=True)
+    if file.is_file():
+        with opened(file) as old, contextlib.closing(sqlite3.connect(new)) as copy:
+            old.backup(copy)
+    else:
+        _set_aside_what_was_left(file)
+    engine = sqlalchemy.create_engine(sqlite_uri(new))
+    try:
+        _initialize_tables(engine)
+    finally:
+        engine.dispose()
+    os.replace(new, file)
+
+
+def _set_aside_what_was_left(file: Path) -> None:
+    """Renames journals of an earlier database that was moved away: SQLite would apply them to the new one."""
+    for path in _beside(file):
+        with contextlib.suppress(FileNotFoundError):
+            path.rename(f"{path}.old")
+
+
+def _beside(file: Path) -> list[Path]:
+    return [file.with_name(file.name + ending) for ending in _LEFT_BESIDE]
+
+
+@contextlib.contextmanager
+def opened(file: Path) -> Iterator[sqlite3.Connection]:
+    """Commits the changes of the block together, or none of them if it raises."""
+    with contextlib.closing(sqlite3.connect(file, timeout=BUSY_S)) as database, database:
+        yield database
+
+
+# --- moved folders ----------------------------------------------------------------------------------------------------
+
+
+_PLACES = {"runs": "artifact_uri", "logged_models": "artifact_location"}
+
+
+def _follow(file: Path) -> None:
+    """Corrects the locations of artifacts after a runs folder was moved or copied: MLflow stores absolute paths.
+
+    Locations that a user chose stay: only the project's experiment is corrected, and only if its artifacts were next to
+    the database before.
+    """
+    new_dir = file.parent / ARTIFACTS
+    with opened(file) as database:
+        execute = database.execute
+        rows = execute("SELECT experiment_id, artifact_location FROM experiments WHERE name = ?", (keys.EXPERIMENT,))
+        for experiment, stored_uri in rows.fetchall():
+            old_dir = _local(stored_uri or "")
+            if old_dir is None or old_dir == new_dir or old_dir.name != ARTIFACTS:
+                continue
+            if not _came_along(database, experiment, new_dir) and (
+                old_dir.is_dir() or not _is_ours(database, experiment)
+            ):
+                continue
+            new_uri = artifacts_beside(file)
+            execute("UPDATE experiments SET artifact_location = ? WHERE experiment_id = ?", (new_uri, experiment))
+            for table, column in _PLACES.items():
+                execute(
+                    f"UPDATE {table} SET {column} = ? || substr({column}, ?) "
+                    f"WHERE experiment_id = ? AND substr({column}, 1, ?) = ?",
+                    (new_uri, len(stored_uri) + 1, experiment, len(stored_uri) + 1, f"{stored_uri}/"),
+                )
+
+
+def artifacts_of(file: Path, stored_uri: str) -> Path | None:
+    """The local folder of a run's artifacts, from the location that MLflow stored; None if there is none.
+
+    They may have moved with the database. The next command that writes to the store corrects the locations, see
+    `_follow`.
+    """
+    old_dir = _local(stored_uri)
+    if old_dir is None or old_dir.is_dir():
+        return old_dir
+    if ARTIFACTS not in old_dir.parts:
+        return None
+    new_dir = (file.parent / ARTIFACTS).joinpath(*old_dir.parts[old_dir.parts.index(ARTIFACTS) + 1 :])
+    return new_dir if new_dir.is_dir() else None
+
+
+def _came_along(database: sqlite3.Connection, experiment: int, new_dir: Path) -> bool:
+    """Whether `new_dir` holds artifacts of the experiment's runs."""
+    runs = database.execute("SELECT run_uuid FROM runs WHERE experiment_id = ?", (experiment,))
+    return new_dir.is_dir() and not {run_id for (run_id,) in runs}.isdisjoint(os.listdir(new_dir))
+
+
+def _is_ours(database: sqlite3.Connection, experiment: int) -> bool:
+    """Whether minrl chose the location, next to the database. Needed when no run has an artifact yet."""
+    query = "SELECT 1 FROM experiment_tags WHERE experiment_id = ? AND key = ? AND value = ?"
+    return database.execute(query, (experiment, *OURS)).fetchone() is not None
+
+
+def _local(uri: str) -> Path | None:
+    """The local folder of an artifact location; None for one in a bucket or on a server."""
+    if uri.startswith("file:"):
+        return Path(unquote(urlparse(uri).path))
+    return Path(uri) if uri.startswith("/") else None

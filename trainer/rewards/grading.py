@@ -1,0 +1,170 @@
+"""Checks sampled responses, and groups them with their verdicts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from minrl.core.errors import ConfigError
+from minrl.trainer.config import TaskConfig
+from minrl.trainer.custom_code.concurrent_calls import SERVICE_HINT, FailedCallError, is_async, results, status_of
+from minrl.trainer.custom_code.loading import failure, place_of
+from minrl.trainer.custom_code.open_episodes import closing_episodes
+from minrl.trainer.custom_code.return_values import as_number, is_finite, shortened
+from minrl.trainer.custom_code.task_loading import is_verify_concurrent
+from minrl.trainer.custom_code.task_protocols import EPISODE, BatchVerifier, GradingTask, Task, takes
+from minrl.trainer.custom_code.thread_checks import watch_alarms
+from minrl.trainer.rewards.reward_functions import TrainerState, grade, is_decided_by_task
+from minrl.trainer.rollout import Graded, Group, Problem, Rollout, Verdict
+
+__all__ = ["TrainerState", "verify"]
+
+UNSCORED = Graded(Verdict.unparsable, 0.0)
+
+
+def verify(
+    task: Task,
+    sampled: Sequence[Sequence[Rollout]],
+    config: TaskConfig | None = None,
+    state: TrainerState | None = None,
+) -> list[Group]:
+    """Checks all responses, with the reward function in `config` or else by the task. Returns one `Group` per problem.
+
+    `verify_all` gets all responses in one call. `verify` gets one response per call. If it waits for a service, many
+    calls run at the same time, with the limits in `config`. Afterwards, their episodes are closed.
+
+    An error in the task ends the trial, because an error is not a wrong answer. Raises `ConfigError` if the task
+    raises, exits, or returns anything but a `Verdict` (if it grades: a `Graded` that matches its threshold). Raises
+    `ServiceError` if a service does not answer.
+    """
+    config = config or TaskConfig()
+    all_rollouts = [rollout for rollouts in sampled for rollout in rollouts]
+    with closing_episodes([rollout.episode for rollout in all_rollouts]), watch_alarms():
+        all_grades = (
+            _by_task(task, all_rollouts, config)
+            if config.reward is None
+            else grade(task, all_rollouts, config, state or TrainerState())
+        )
+        task_grades = (
+            _by_task(task, all_rollouts, config) if config.reward is not None and is_decided_by_task(config) else None
+        )
+    grade_iterator = iter(all_grades)
+    has_scores = config.reward is not None or isinstance(task, GradingTask)
+    groups = [_group(rollouts, [next(grade_iterator) for _ in rollouts], has_scores) for rollouts in sampled]
+    if task_grades is not None:
+        verdicts = (task_grade.verdict for task_grade in task_grades)
+        return [replace(group, verdicts=tuple(next(verdicts) for _ in group.verdicts)) for group in groups]
+    return groups if config.reward is None else list(map(_with_undecided, groups))
+
+
+def _with_undecided(group: Group) -> Group:
+    """Marks unparsable responses as undecided. With reward functions, they come only from abstentions."""
+    return replace(
+        group, undecided=frozenset(i for i, verdict in enumerate(group.verdicts) if verdict is Verdict.unparsable)
+    )
+
+
+def _by_task(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[Graded]:
+    if isinstance(task, BatchVerifier):
+        returned = _verify_all(task, rollouts, config)
+    else:
+        returned = _verify_each(task, rollouts, config)
+    has_scores = isinstance(task, GradingTask)
+    return [
+        _checked(task, rollout.problem, result, has_scores) for rollout, result in zip(rollouts, returned, strict=True)
+    ]
+
+
+def _group(rollouts: Sequence[Rollout], optional_grades: Sequence[Graded | None], with_scores: bool) -> Group:
+    graded = [result or UNSCORED for result in optional_grades]
+    scores = tuple(result.score for result in graded) if with_scores else None
+    parts = tuple(result.parts for result in graded) if any(result.parts for result in graded) else ()
+    verdicts = tuple(result.verdict for result in graded)
+    unscored = frozenset(i for i, result in enumerate(optional_grades) if result is None)
+    return Group(rollouts[0].problem, tuple(rollouts), verdicts, scores, parts=parts, unscored=unscored)
+
+
+def _verify_each(task: Task, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
+    pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
+    takes_episode = takes(task.verify, EPISODE)
+    kwargs = [{EPISODE: rollout.as_episode()} if takes_episode else {} for rollout in rollouts]
+    try:
+        return results(task.verify, list(zip(pairs, kwargs, strict=True)), config, is_verify_concurrent(task))
+    except FailedCallError as failed:
+        context, hint = "", "return a Verdict whatever the response is"
+        if failed.place is not None:
+            problem, response = pairs[failed.place]
+            context = f"problem {problem.id!r}"
+            hint = f"{hint}; it was {shortened(response)!r}"
+        hint = hint if status_of(failed.error) is None else SERVICE_HINT
+        raise failure(f"{_name(task)}.verify", failed.error, hint, context) from failed.error
+
+
+def _verify_all(task: BatchVerifier, rollouts: Sequence[Rollout], config: TaskConfig) -> Sequence[object]:
+    pairs = [(rollout.problem, rollout.response) for rollout in rollouts]
+    kwargs = {"episodes": [rollout.as_episode() for rollout in rollouts]} if takes(task.verify_all, "episodes") else {}
+    method_name = f"{_name(task)}.verify_all"
+    if is_async(task.verify_all):
+        raise ConfigError(
+            f"{method_name} must not be async: write `async def verify` instead, which minrl calls for many responses "
+            "at the same time"
+        )
+    try:
+        [returned] = results(task.verify_all, [([pairs], kwargs)], config, batch_size=len(pairs))
+    except FailedCallError as failed:
+        error = failed.error
+        if isinstance(error, TypeError) and "NoneType" in str(error):  # TRL's functions may return None
+            raise ConfigError(
+                f"{method_name} met a reward of None ({place_of(error)}: {error}): return a number for every "
+                "response, e.g. 0.0"
+            ) from error
+        raise failure(method_name, error, "return a result for every response") from error
+    if not hasattr(returned, "__len__"):
+        raise ConfigError(
+            f"{method_name} returned {shortened(repr(returned))}: return a list with one result for each response"
+        )
+    if len(returned) != len(pairs):
+        raise ConfigError(f"{method_name} returned {len(returned)} verdicts for {len(pairs)} responses")
+    return list(returned)
+
+
+def _checked(task: Task, problem: Problem, result: object, has_scores: bool) -> Graded:
+    """Checks the type of a result.
+
+    A plain True would differ from every verdict and count as wrong, and so might a NaN score.
+    """
+    if not has_scores:
+        if isinstance(result, Verdict):
+            return Graded(result, 0.0)
+        hint = "give the task a threshold" if isinstance(result, Graded) else "e.g. Verdict.correct or Verdict.wrong"
+        raise ConfigError(f"{_judged(task, problem, result)}: return a minrl.Verdict, {hint}")
+    if isinstance(result, Graded) and not is_finite(result.score):
+        raise ConfigError(
+            f"{_name(task)} gave problem {problem.id!r} the score {result.score}: return a finite number for every "
+            "response, e.g. 0.0"
+        )
+    if not isinstance(result, Graded) or not isinstance(result.verdict, Verdict):
+        raise ConfigError(
+            f"{_judged(task, problem, result)}: a task with a threshold must return a minrl.Graded, "
+            "e.g. Graded(Verdict.wrong, 0.5)"
+        )
+    for name, value in result.parts.items():
+        if not isinstance(name, str) or not is_finite(value):
+            raise ConfigError(f"{_judged(task, problem, result)}: part {name!r} of the score must be a finite number")
+    threshold = getattr(task, "threshold", None)  # with None, `verify` decides
+    if threshold is not None and (result.verdict is Verdict.correct) != bool(result.score >= threshold):
+        raise ConfigError(
+            f"{_judged(task, problem, result)}, but its threshold is {threshold:g}: return Verdict.correct for scores "
+            "from there on, and only for these"
+        )
+    return Graded(
+        result.verdict, as_number(result.score), {name: as_number(value) for name, value in result.parts.items()}
+    )
+
+
+def _judged(task: Task, problem: Problem, result: object) -> str:
+    return f"{_name(task)} graded problem {problem.id!r} as {result!r}"
+
+
+def _name(task: Task) -> str:
+    return f"task {type(task).__qualname__}"

@@ -1,0 +1,141 @@
+"""Isolates vLLM inside the trial's process: undoes its changes to the process whenever other code runs.
+
+vLLM assumes that the process is its own:
+
+- It opens torch.distributed's default group, which an engine with several ranks needs, and closes any group when it
+  ends.
+- Its CPU worker replaces torch.set_num_threads by a function that does nothing. Its GPU worker sets one thread.
+- It sets environment variables that child processes and other engines would take for the user's.
+- At its end, the garbage collector checks all modules again, although trials have frozen them.
+"""
+
+from __future__ import annotations
+
+import gc
+import itertools
+import os
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import cache
+from gc import freeze  # imported by name, because gc.freeze does nothing while vLLM runs
+from typing import Any, TypeVar
+
+import torch
+import torch.distributed.distributed_c10d as c10d
+
+ENVIRONMENT = {
+    "VLLM_ENABLE_V1_MULTIPROCESSING": "0",  # in this process: weights by reference, and the same schedule every time
+    "VLLM_CPU_OMP_THREADS_BIND": "nobind",  # several trials share a machine: pinned, all would use the same cores
+    # FlashInfer's sampler compiles with nvcc when vLLM starts, and requests with seeds never use it.
+    "VLLM_USE_FLASHINFER_SAMPLER": "0",
+    "VLLM_NO_USAGE_STATS": "1",
+    "VLLM_HOST_IP": "127.0.0.1",  # otherwise vLLM may open a socket to a public DNS server to find its own address
+    "VLLM_LOGGING_LEVEL": "ERROR",
+}
+RESTORED = ("LD_PRELOAD", "LOCAL_WORLD_SIZE", "VLLM_BATCH_INVARIANT")
+# The default group is an attribute of _world. The others are torch's registry of groups.
+GROUPS = ("_pg_map", "_pg_names", "_pg_group_ranks", "_pg_backend_config", "_tags_to_pg", "_pg_to_tag")
+NAMES = itertools.count(1_000_000, 1_000)  # torch names groups by a counter, and a process can use each name only once
+
+T = TypeVar("T")
+
+
+class OwnProcess:
+    """Confines vLLM's changes to the process. Every use of vLLM must be inside ``with isolation():``.
+
+    That includes its start and its end.
+    """
+
+    def __init__(self, on_cpu: bool, same_bits: bool = False) -> None:
+        """`same_bits` makes vLLM use kernels whose results do not depend on the other requests in a batch.
+
+        GPUs only.
+        """
+        self._on_cpu = on_cpu
+        self._variables = {**ENVIRONMENT, "VLLM_BATCH_INVARIANT": "1"} if same_bits and not on_cpu else ENVIRONMENT
+        self._groups: dict[str, Any] = {name: {} for name in GROUPS}
+        self._groups |= {"_world": c10d._World(), "_group_count": next(NAMES)}
+        self._threads: int | None = None  # as vLLM has left them
+
+    @contextmanager
+    def __call__(self) -> Iterator[None]:
+        with ExitStack() as undo:
+            undo.enter_context(self._swapped_process_groups())
+            undo.enter_context(self._use_vllm_thread_count())
+            undo.enter_context(_restored())
+            for name, value in self._variables.items():
+                os.environ.setdefault(name, value)
+            if self._on_cpu:  # compiling takes a minute and a C++ compiler, but these models answer in seconds
+                undo.enter_context(torch.compiler.set_stance("force_eager"))
+            yield
+
+    def outside(self, items: Iterable[T]) -> Iterator[T]:
+        """The `items`, each created with the process's own groups: an engine may gather weights from its ranks."""
+        iterator = iter(items)
+        while True:
+            with self._swapped_process_groups():
+                try:
+                    item = next(iterator)
+                except StopIteration:
+                    return
+            yield item
+
+    @contextmanager
+    def _use_vllm_thread_count(self) -> Iterator[None]:
+        """Keeps vLLM's number of threads to its blocks. With another number, its compiled code would compile again."""
+        threads = torch.get_num_threads()
+        torch.set_num_threads(self._threads or threads)
+        try:
+            yield
+        finally:
+            self._threads = torch.get_num_threads()
+            torch.set_num_threads(threads)
+
+    @contextmanager
+    def _swapped_process_groups(self) -> Iterator[None]:
+        """Swaps the process's groups and vLLM's during the block. Inside vLLM's block, this swaps them back."""
+        self._swap_process_groups()
+        try:
+            yield
+        finally:
+            self._swap_process_groups()
+
+    def _swap_process_groups(self) -> None:
+        current = {name: getattr(c10d, name) for name in self._groups}
+        for name, value in self._groups.items():
+            setattr(c10d, name, value)
+        self._groups = current
+
+
+@cache
+def load_vllm() -> Any:
+    """The class `vllm.LLM`. Call it inside the `OwnProcess` block. The first call takes seconds.
+
+    A vLLM engine collects garbage eight times between its start and end. The modules are frozen here, which saves three
+    seconds per trial.
+    """
+    gc.disable()
+    try:
+        from vllm import LLM  # here, because it may only be imported inside the `OwnProcess` block
+    finally:
+        freeze()
+        gc.enable()
+    return LLM
+
+
+@contextmanager
+def _restored() -> Iterator[None]:
+    variables = dict(os.environ)
+    set_num_threads = torch.set_num_threads
+    freezing = (gc.freeze, gc.unfreeze)
+    gc.freeze = gc.unfreeze = lambda: None
+    try:
+        yield
+    finally:
+        gc.freeze, gc.unfreeze = freezing
+        torch.set_num_threads = set_num_threads
+        for name in RESTORED:
+            if name in variables:
+                os.environ[name] = variables[name]
+            else:
+                os.environ.pop(name, None)

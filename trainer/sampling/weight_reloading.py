@@ -1,0 +1,45 @@
+"""Gives the weights to a sampler that discards them while it sleeps.
+
+vLLM could keep them in the host's memory instead. But it pins them in blocks that are rounded up to powers of two,
+which takes 27 GiB on each rank of a model with 7 B parameters.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+
+from torch import Tensor
+
+from minrl.trainer.config.sampling import Sampling
+from minrl.trainer.rollout import Problem, Rollout
+from minrl.trainer.sampling import Generator, set_awake
+
+Weights = Iterable[tuple[str, Tensor]]
+
+
+class Reloading:
+    """Copies the policy's current `weights` just before each call of `sample`, or once for all turns of episodes."""
+
+    def __init__(self, sampler: Generator, weights: Callable[[], Weights]) -> None:
+        self._sampler = sampler
+        self._get_weights = weights
+        self._is_kept_awake = False
+
+    def sample(
+        self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
+    ) -> list[list[Rollout]]:
+        if not self._is_kept_awake:
+            self._sampler.load_weights(self._get_weights())
+        return self._sampler.sample(problems, n, seed, sampling)
+
+    def keep_awake(self, is_kept: bool) -> None:
+        if is_kept:
+            self._sampler.load_weights(self._get_weights())
+        self._is_kept_awake = is_kept
+        set_awake(self._sampler, is_kept)
+
+    def load_weights(self, weights: Weights) -> None:
+        """Does nothing, so that the sampler takes no memory until it samples again."""
+
+    def close(self) -> None:
+        self._sampler.close()

@@ -1,0 +1,176 @@
+"""A response that records which line of a step function has set each field, and whether the function reads it."""
+
+from __future__ import annotations
+
+import copy
+import sys
+from collections.abc import Iterable
+from dataclasses import fields
+from typing import Any, ClassVar, Self
+
+from torch import Tensor
+
+from minrl.trainer.rollout import Verdict
+from minrl.trainer.step.effect_tracking import Action, Effects, calling_line, is_copying, is_own
+from minrl.trainer.step.response import Response
+
+_SET_REWARD = "Advantages come from response.reward: change that before step.assign"
+ADVICE = {
+    "reward": "Set it before step.assign, and train on these advantages. DPO reads only response.correct",
+    "verdict": "Only filters and DPO read it, in step.assign. To change advantages, set response.reward before that",
+    "score": _SET_REWARD,
+    "parts": _SET_REWARD,
+    "is_graded": "Set it before step.assign",
+    "advantage": "Set it after step.assign, which overwrites it, and before step.update",
+    "logprobs": "Set it after step.score and before step.update, with an algorithm that has a ratio",
+    "ref_logprobs": "Set it after step.score and before step.update, with algorithm.kl_loss_coef above 0",
+    "entropies": "The entropy bonus uses the policy's own entropies. To weight tokens, change response.advantage",
+}
+REFERENCE = Action("", "reference")  # the model that `Step.reset_reference` moves
+_SLOTS = {field.name: vars(Response)[field.name] for field in fields(Response)}
+
+
+class WatchedResponse(Response):
+    """A response that records the reads and writes of its fields. A checkpoint stores it as a plain `Response`.
+
+    Attributes:
+        writes: The action that has set each field last. Copies keep it.
+    """
+
+    __slots__ = ("_effects", "writes")
+    _effects: Effects
+    writes: dict[str, Action]
+    _original: ClassVar[WatchedResponse | None] = None  # `dataclasses.replace` reads it, and then calls the constructor
+
+    def __init__(self, *values: Any, **keywords: Any) -> None:
+        original, WatchedResponse._original = WatchedResponse._original, None
+        plain = Response(*values, **keywords)
+        if original is None:
+            self._copy_fields_from(plain, Effects())
+            return
+        self._copy_fields_from(original, original._effects)
+        caller = sys._getframe(1)
+        while caller.f_back is not None and is_copying(caller):
+            caller = caller.f_back
+        for name, value in _values(plain).items():
+            if value is not getattr(original, name):
+                self._set_field(name, value, is_own(caller))
+
+    @classmethod
+    def of(cls, response: Response, effects: Effects) -> Self:
+        tracked = cls.__new__(cls)
+        tracked._copy_fields_from(response, effects)
+        return tracked
+
+    def _copy_fields_from(self, response: Response, effects: Effects) -> None:
+        effects.catch_up()
+        self._effects, self.writes = effects, dict(writes_of(response))
+        for name, value in _values(response).items():
+            _SLOTS[name].__set__(self, value)
+
+    def __copy__(self) -> Self:
+        return self.of(self, self._effects)
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        copied = memo[id(self)] = copy.copy(self)
+        for name, value in _values(self).items():
+            _SLOTS[name].__set__(copied, copy.deepcopy(value, memo))
+        return copied
+
+    def __reduce_ex__(self, protocol: object) -> tuple[Any, ...]:
+        if not is_own(sys._getframe(1)):  # the copy cannot be followed
+            self._effects.use(self.writes.values())
+        return Response, (None,) * len(_SLOTS), (None, _values(self))
+
+    @property
+    def correct(self) -> bool:
+        if not is_own(sys._getframe(1)):
+            self._record_read("verdict")
+        return self.verdict is Verdict.correct
+
+    @correct.setter
+    def correct(self, value: bool) -> None:
+        self._set_field("verdict", Verdict.correct if value else Verdict.wrong, by_minrl=False)
+
+    def _set_field(self, name: str, value: Any, by_minrl: bool) -> None:
+        self._effects.catch_up()
+        if name == "verdict" and isinstance(value, str):
+            value = Verdict.__members__.get(value, value)
+        if by_minrl:
+            self.writes.pop(name, None)
+        elif name in ADVICE:
+            self._record_write(name, calling_line(), _differs(getattr(self, name), value))
+        _SLOTS[name].__set__(self, value)
+
+    def _record_write(self, name: str, location: str, is_change: bool) -> None:
+        action = self.writes[name] = Action(location, name)
+        self._effects.feed(self._effects.seen, action)
+        if is_change:
+            public_name = "correct" if name == "verdict" else name
+            self._effects.expect(
+                action, f"{location} sets response.{public_name}, but no update has used it. {ADVICE[name]}"
+            )
+
+    def _record_read(self, name: str) -> None:
+        self._effects.catch_up()
+        self._effects.seen.update(written(self, [name]))
+        if name == "ref_logprobs":
+            self._effects.use([REFERENCE])
+        value = getattr(self, name)
+        if (before := _version(value)) is None:
+            return
+        location = calling_line()
+
+        def note_change_in_place() -> None:
+            if _version(value) != before:
+                self._record_write(name, location, is_change=True)
+
+        self._effects.defer(note_change_in_place)
+
+
+def _watched_field(name: str) -> property:
+    def read(response: WatchedResponse) -> Any:
+        caller = sys._getframe(1)
+        if is_copying(caller):
+            WatchedResponse._original = response
+        elif not is_own(caller):
+            response._record_read(name)
+        return _SLOTS[name].__get__(response)
+
+    def write(response: WatchedResponse, value: Any) -> None:
+        response._set_field(name, value, is_own(sys._getframe(1)))
+
+    return property(read, write)
+
+
+for _name in ADVICE:
+    setattr(WatchedResponse, _name, _watched_field(_name))
+
+
+def writes_of(response: Response) -> dict[str, Action]:
+    return response.writes if isinstance(response, WatchedResponse) else {}
+
+
+def written(response: Response, names: Iterable[str]) -> list[Action]:
+    """The actions that have set these fields."""
+    writes = writes_of(response)
+    return [writes[name] for name in names if name in writes]
+
+
+def _values(response: Response) -> dict[str, Any]:
+    return {name: slot.__get__(response) for name, slot in _SLOTS.items()}
+
+
+def _differs(old: Any, new: Any) -> bool:
+    if isinstance(old, int | float | str) and isinstance(new, int | float | str):
+        return bool(old != new)
+    return old is not new
+
+
+def _version(value: Any) -> object:
+    """A stamp that changes if `value` is modified in place; None if it cannot be modified."""
+    if isinstance(value, Tensor) and not value.is_inference():
+        return value._version
+    if isinstance(value, dict):
+        return {key: id(item) for key, item in value.items()}
+    return None

@@ -1,0 +1,131 @@
+"""Finds settings that make a trial fit its GPU."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from minrl.core.values import written
+from minrl.trainer.config import ConfigError, TrialConfig
+from minrl.trainer.config.choices import EngineBackend, GeneratorBackend, Offload
+from minrl.trainer.config.validate import validate
+
+Settings = Mapping[str, Any]
+Lever = Sequence[Settings]  # settings of one kind; each saves more memory than the one before
+SMALLEST = {"engine.micro_batch_tokens": 2048, "engine.logit_chunk_tokens": 512, "rollout.max_tokens_in_flight": 4096}
+
+
+def fitting_settings(
+    config: TrialConfig, fits: Callable[[TrialConfig], bool], peak: Callable[[TrialConfig], float], gpus: int | None
+) -> list[tuple[str, float]]:
+    """Overrides that make the trial fit, with its peak memory: for full training, and for LoRA if that is not in use.
+
+    If the number of `gpus` in the machine is known, a trial may use several of them. Settings that cost little time are
+    tried first, and settings that are not needed are dropped. Empty if nothing helps.
+    """
+    starts: list[dict[str, int]] = [{}]
+    if not config.model.lora_rank:
+        starts.append({"model.lora_rank": 32})
+    remedies = []
+    for start in starts:
+        start_config = with_settings(config, start)
+        settings = _search(start_config, _levers(start_config, gpus), fits, peak)
+        if settings is not None:
+            changed = {key: value for key, value in settings.items() if _value(config, key) != value}
+            text = " ".join(f"{key}={written(value)}" for key, value in {**start, **changed}.items())
+            remedies.append((text, peak(with_settings(start_config, settings))))
+    return remedies
+
+
+def with_settings(config: TrialConfig, settings: Settings) -> TrialConfig:
+    """`config` with these values for its dotted keys."""
+    for key, value in settings.items():
+        section, name = key.split(".")
+        config = replace(config, **{section: replace(getattr(config, section), **{name: value})})
+    return config
+
+
+def _value(config: TrialConfig, key: str) -> Any:
+    section, name = key.split(".")
+    return getattr(getattr(config, section), name)
+
+
+def _search(
+    config: TrialConfig,
+    options: Sequence[Lever],
+    fits: Callable[[TrialConfig], bool],
+    peak: Callable[[TrialConfig], float],
+) -> Settings | None:
+    """The settings with which the trial fits, or None.
+
+    Applies one option after another until the trial fits. Then relaxes each as far as possible, the most costly first.
+    """
+    chosen: list[Settings] = [{} for _ in options]
+
+    def merge_with(index: int, settings: Settings) -> Settings:
+        return {
+            key: value for choice in (*chosen[:index], settings, *chosen[index + 1 :]) for key, value in choice.items()
+        }
+
+    for index, option in enumerate(options):
+        for settings in option:
+            current, candidate = (
+                with_settings(config, merge_with(index, choice)) for choice in (chosen[index], settings)
+            )
+            if fits(current):
+                break
+            if _is_valid(candidate) and peak(candidate) < peak(current):
+                chosen[index] = settings
+    if not fits(with_settings(config, merge_with(0, chosen[0]))):
+        return None
+    for index, option in reversed(list(enumerate(options))):
+        for settings in ({}, *option):
+            relaxed = with_settings(config, merge_with(index, settings))
+            if settings == chosen[index] or (_is_valid(relaxed) and fits(relaxed)):
+                chosen[index] = settings
+                break
+    return merge_with(0, chosen[0])
+
+
+def _levers(config: TrialConfig, gpus: int | None) -> list[Lever]:
+    """The options that save memory, ordered by the time that they cost."""
+    engine, rollout = config.engine, config.rollout
+    options: list[Lever] = [_halved(config, "engine.micro_batch_tokens"), _halved(config, "engine.logit_chunk_tokens")]
+    if rollout.backend is GeneratorBackend.vllm:
+        share = int(rollout.gpu_memory_utilization * 20)
+        options.insert(0, [{"rollout.sleep": True}])
+        options.append([{"rollout.gpu_memory_utilization": step / 20} for step in range(share, 0, -1)])
+    else:
+        options.append(_halved(config, "rollout.max_tokens_in_flight"))
+    options.append([{"engine.gradient_checkpointing": True, "engine.stored_layers": 0}])
+    if config.resources.gpus >= 1:
+        has_spare_gpus = gpus is not None and gpus > engine.ranks and config.resources.gpus == 1
+        options.append(list(_spread(gpus if has_spare_gpus and gpus else engine.ranks, max(1, engine.zero_stage))))
+    return options
+
+
+def _spread(ranks: int, stage: int) -> Iterator[Settings]:
+    """DeepSpeed's settings that split a trial over GPUs, and then those that also use the host's memory."""
+    common = {"engine.backend": EngineBackend.deepspeed, "engine.ranks": ranks}
+    if ranks > 1:
+        yield from ({**common, "engine.zero_stage": zero_stage} for zero_stage in range(max(2, stage), 4))
+    stage = 3 if ranks > 1 else stage
+    yield {**common, "engine.zero_stage": stage, "engine.offload": Offload.optimizer}
+    yield {**common, "engine.zero_stage": 3, "engine.offload": Offload.all}
+
+
+def _halved(config: TrialConfig, key: str) -> Lever:
+    size, sizes = _value(config, key), []
+    while size > SMALLEST[key]:
+        size = max(SMALLEST[key], size // 2)
+        sizes.append({key: size})
+    return sizes
+
+
+def _is_valid(config: TrialConfig) -> bool:
+    try:
+        validate(config)
+    except ConfigError:
+        return False
+    return True

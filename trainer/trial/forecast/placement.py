@@ -1,0 +1,42 @@
+"""Calculates how many trials run at the same time on a machine with GPUs.
+
+Ray starts trials on the same GPU as long as their reserved shares add up to at most 1. Each trial reserves at least the
+share of the memory that it needs (`Estimate.gpu_share`), so that all of them fit.
+"""
+
+from __future__ import annotations
+
+from minrl.trainer.config import TrialConfig
+from minrl.trainer.config.accelerators import Machine
+
+ROUNDING = 1e-6  # 1 / 0.1 is a little less than 10 in floating point
+
+
+def share_reserved(config: TrialConfig) -> float:
+    """The share of a GPU that `resources.gpus` reserves for each rank; 1 if a rank uses whole GPUs."""
+    return config.resources.gpus if 0 < config.resources.gpus < 1 else 1.0
+
+
+def trials_on_one_gpu(share: float) -> int:
+    """How many ranks fit on one GPU if each reserves this `share` of it; at least 1."""
+    return max(1, int(1 / share + ROUNDING))
+
+
+def to_reserve(config: TrialConfig, needed: float | None) -> float:
+    """The GPUs to reserve for each rank: `resources.gpus`, or more if trials that share a GPU need more memory."""
+    if not 0 < config.resources.gpus < 1 or needed is None:
+        return config.resources.gpus
+    return min(1.0, max(config.resources.gpus, needed))
+
+
+def places(num_gpus: int, gpus_per_rank: float) -> int:
+    """How many ranks fit on the `num_gpus` GPUs of a computer if each reserves `gpus_per_rank`."""
+    return num_gpus * trials_on_one_gpu(gpus_per_rank) if gpus_per_rank < 1 else num_gpus // int(gpus_per_rank)
+
+
+def at_a_time(config: TrialConfig, machine: Machine, needed: float | None) -> int:
+    """How many trials like this one run at the same time; 0 if the machine has too few GPUs for one.
+
+    Counts only GPUs, not processor cores.
+    """
+    return machine.nodes * places(machine.gpus, to_reserve(config, needed)) // config.engine.ranks
