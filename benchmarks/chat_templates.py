@@ -57,7 +57,7 @@ class Template:
             render_chat(self.tokenizer, [*PROBLEM.messages, *messages]), add_special_tokens=False
         )
         for end in self.ends:
-            tokens = [end, *self.dialogue.between(PROBLEM, turn, end)]
+            tokens = [end, *self.dialogue.encode_between_turns(PROBLEM, turn, end)]
             if whole[-len(tokens) :] == tokens:
                 return "equal"
         return "differs"
@@ -67,11 +67,11 @@ def row(file: Path) -> tuple[str, str, str]:
     """The results after a reply and after a call, and whether the template rewrites earlier turns."""
     plain, with_tool = Template(file, []), Template(file, [add])
     after_reply = plain.compare(PlayedTurn("", reply="Are you sure?"), WITH_REPLY)
-    rewrites = "yes" if any("rewrites" in note for note in plain.dialogue.notes(PROBLEM)) else "no"
+    rewrites = "yes" if any("rewrites" in note for note in plain.dialogue.check_template(PROBLEM)) else "no"
     if not template_takes_tools(with_tool.tokenizer):
         return after_reply, "has no tools", rewrites
     try:
-        list(with_tool.dialogue.notes(PROBLEM))
+        list(with_tool.dialogue.check_template(PROBLEM))
     except ConfigError:
         return after_reply, "needs a response template", rewrites
     return after_reply, with_tool.compare(PlayedTurn("", (ToolCall("add", result="3"),)), WITH_RESULT), rewrites

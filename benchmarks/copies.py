@@ -80,7 +80,7 @@ def _write_trial(record: TrialRecord, trial: Trial, steps: int) -> None:
     )
     now = time.time()
     record.write_status(Status(State.done, steps, steps, now - 60, now, 2**22 + 1, "elsewhere", metrics=last))
-    write_sums(record.path, record.kept_files())
+    write_sums(record.path, record.permanent_files())
 
 
 def _lines(steps: int, noise: random.Random) -> Iterator[MetricLine]:

@@ -21,11 +21,11 @@ def simulate_p_values(seeds: int, spread: float, gain: float, null: float) -> tu
     level = rng.uniform(10, 11, (STUDIES, 1))
     new, old = (rng.normal(level + shift, spread, (STUDIES, seeds)).round() / PROBLEMS for shift in (gain, 0))
     estimated = estimate(new - old)
-    by_sign = estimated.above(null / PROBLEMS)
+    by_sign = estimated.p_value_above(null / PROBLEMS)
     by_rule = by_sign.copy()
     for study in np.flatnonzero(estimated.se == 0):
         resolution = resolution_of_ties(new[study], old[study])
-        by_rule[study] = estimate(new[study] - old[study]).with_resolution(resolution).above(null / PROBLEMS)
+        by_rule[study] = estimate(new[study] - old[study]).with_resolution(resolution).p_value_above(null / PROBLEMS)
     return by_sign, by_rule
 
 

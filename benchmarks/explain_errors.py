@@ -30,7 +30,7 @@ def main() -> None:
     baseline = baseline_of(spec, None)
     source = find_source(spec, baseline, None, None, options.runs_dir)
     lab = Laboratory(source, options.runs_dir, EVERY_WEIGHT)
-    pool = [lab.measure(lab.batch(number)) for number in range(POOL)]
+    pool = [lab.measure_gradients(lab.make_batch(number)) for number in range(POOL)]
     rng = random.Random(0)
     lines = [["variant", f"different from itself in {TRIES} tries"]]
     for name in pool[0].variants:
@@ -42,7 +42,7 @@ def main() -> None:
     small = replace(lab, weights=FEW_WEIGHTS)
     exact = explanation_of(spec.name, baseline, lab, pool[:BATCHES]).table
     sampled = explanation_of(
-        spec.name, baseline, small, [small.measure(small.batch(it)) for it in range(BATCHES)]
+        spec.name, baseline, small, [small.measure_gradients(small.make_batch(it)) for it in range(BATCHES)]
     ).table
     errors = ((sampled["value"] - exact["value"]).abs() / exact["half_width"])[exact["half_width"] > 1e-6]
     print(f"With {FEW_WEIGHTS:,} of {lab.sketch.size:,} weights, estimates move by these shares of their half widths:")

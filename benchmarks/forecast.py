@@ -145,8 +145,8 @@ def with_accuracy(lab: Laboratory, batch: Batch) -> BatchGradients:
     gradient = torch.zeros(lab.sketch.size)
     if used:
         row = torch.cat([slopes[place] for place in used], dim=1)
-        gradient = lab.sketch.gradients([rollouts[place] for place in used], row[None])[0, : lab.sketch.size]
-    found = lab.measure(batch)
+        gradient = lab.sketch.compute_gradients([rollouts[place] for place in used], row[None])[0, : lab.sketch.size]
+    found = lab.measure_gradients(batch)
     return replace(found, probes={**found.probes, "accuracy": gradient}, levels={**found.levels, "accuracy": 1.0})
 
 
@@ -164,7 +164,7 @@ def forecasts(differences: list[Archived], runs_dir: Path) -> Iterator[dict[str,
     start = time.process_time()
     source = Source("grpo", config, variants, trial.path / "checkpoints" / f"step_{step}", trial, step)
     lab = Laboratory(source, runs_dir, weights_for(count, len(variants)))
-    batches = [with_accuracy(lab, lab.batch(number)) for number in range(count)]
+    batches = [with_accuracy(lab, lab.make_batch(number)) for number in range(count)]
     lab.close()
     probes = estimates.probes_of(batches, lab.sketch.scale)
     theirs = estimates.Updates(batches, "grpo", config.optim.lr)

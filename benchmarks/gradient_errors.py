@@ -43,7 +43,7 @@ def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[P
             parts.engine.save_policy(Path(policy), merged=False)
             for number in range(batches):
                 sampled = [*groups[2 * number], *groups[2 * number + 1]]
-                batch = build_probe_batch(sampled, parts.generator.rules.ends[0], config, config.seed + number)
+                batch = build_probe_batch(sampled, parts.generator.rules.eos_ids[0], config, config.seed + number)
                 probe = probe_engine(cast("ProbedEngine", parts.engine), config, batch)
                 yield compare_with_plain(probe, Path(policy), base, config)
     finally:
@@ -51,7 +51,7 @@ def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[P
 
 
 def format_row(number: int, comparison: PlainComparison) -> list[str]:
-    whole = map(comparison.whole_gradient, ("direction", "size"))
+    whole = map(comparison.overall_deviation, ("direction", "size"))
     return [
         str(number),
         f"{comparison.logprob_difference:.3f} ({comparison.logprob_limit:.3f})",

@@ -133,7 +133,7 @@ def _differ(some: Sequence[Tried]) -> list[bool]:
 
 def _score(tried: Tried, items: Sequence[Item], pool: ProcessPool) -> None:
     def scores(pairs: Sequence[tuple[Item, str]]) -> list[float]:
-        replies = pool.ask([json.dumps([item.name, {}, item.literal, answer]) for item, answer in pairs])
+        replies = pool.run_requests([json.dumps([item.name, {}, item.literal, answer]) for item, answer in pairs])
         tried.lost += replies.count(None)
         return [float(reply or 0) for reply in replies]
 

@@ -48,7 +48,7 @@ def application(session: Session) -> Starlette:
     Documents are JSON. Errors have status 422 and a `problem`. ``/sweeps/<sweep>`` serves the same for another sweep of
     the runs folder.
     """
-    open_other_sweep = lru_cache(OPENED)(session.beside)
+    open_other_sweep = lru_cache(OPENED)(session.open_other_sweep)
     limiter = CapacityLimiter(DOCUMENTS)
 
     async def serve_document(request: Request) -> Response:

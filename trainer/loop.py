@@ -73,7 +73,7 @@ def begin_step(step_number: int, components: Parts, progress: TrialProgress, on_
         for upcoming_step in range(step_number, max(step_number, last_step) + 1):
             upcoming = Tally(components, Collector(upcoming_step, components, progress, clock))
             components.ahead[upcoming_step] = upcoming
-            upcoming.ahead = upcoming.collector.batch(config.rollout.n)
+            upcoming.ahead = upcoming.collector.sample_batch(config.rollout.n)
     tracker: Tally = components.ahead.pop(step_number)
     tracker.collector.clock = clock
     return tracker
@@ -85,9 +85,9 @@ def end_step(tracker: Tally, progress: TrialProgress) -> dict[str, float]:
     clock = collector.clock
     if tracker.audit:
         tracker.audit.end()
-    collector.refresh()
+    collector.sync_sampler_weights()
     with clock("update"):
-        metrics = tracker.metrics()
+        metrics = tracker.compute_metrics()
     progress.step = collector.number
     progress.generated_tokens += collector.tokens
     progress.trained_tokens += tracker.trained_tokens

@@ -47,7 +47,7 @@ class Advice:
         self._file = catalogue.file
         self._budget = catalogue.budget
 
-    def runs_for(self, claim: Claim, pairs: Sequence[Values]) -> str:
+    def describe_needed_runs(self, claim: Claim, pairs: Sequence[Values]) -> str:
         """What to run for tests without runs: ``minrl sweep table1``, or the user's sweep with the missing variants.
 
         pairs: the differences of each of the claim's tests.
@@ -91,13 +91,13 @@ class Advice:
             text += f" (as in the built-in {noun} {' and '.join(claim.sweeps)})"
         return text
 
-    def more_seeds(self, verdict: ClaimVerdict) -> Commands | None:
+    def build_add_seeds_commands(self, verdict: ClaimVerdict) -> Commands | None:
         """The command that adds seeds to the sweep itself, if its old and new seeds may be tested together.
 
         They may if the sweep has planned looks or trials left, or too few runs for a test. None otherwise, and without
-        a `source`.
+        a `find_extendable_sweep`.
         """
-        source = self.source(verdict)
+        source = self.find_extendable_sweep(verdict)
         if source is None:
             return None
         if min(finding.n for finding in verdict.findings) < max(source.looks, default=0):
@@ -124,12 +124,12 @@ class Advice:
             [Command(f"minrl sweep {_file(source)} --add-seeds {seeds}", self.cost(source).training * FIRST_SEEDS)]
         )
 
-    def confirmation(self, verdicts: Sequence[ClaimVerdict], num_seeds: int) -> Commands:
+    def build_confirm_commands(self, verdicts: Sequence[ClaimVerdict], num_seeds: int) -> Commands:
         """The commands that train new seeds, evaluate them like the old ones, and test these claims on them.
 
-        Without a `source`, only the command that tests them.
+        Without a `find_extendable_sweep`, only the command that tests them.
         """
-        source = self.source(verdicts[0])
+        source = self.find_extendable_sweep(verdicts[0])
         ids = [verdict.claim.id for verdict in verdicts]
         if source is None:
             options = self._format_claims_options([])
@@ -153,9 +153,9 @@ class Advice:
             sorted(trained & {label for verdict in verdicts for label in self._list_claim_variants(verdict.claim)})
         )
 
-    def seconds(self, verdicts: Sequence[ClaimVerdict], whole: bool = False) -> float:
+    def seconds_per_seed(self, verdicts: Sequence[ClaimVerdict], whole: bool = False) -> float:
         """The time for one more seed of these claims' variants, or with `whole` of all variants; 0 if unknown."""
-        source = self.source(verdicts[0])
+        source = self.find_extendable_sweep(verdicts[0])
         if source is None:
             return 0.0
         cost = self.cost(source, None if whole else self.variants(verdicts))
@@ -164,7 +164,7 @@ class Advice:
 
     def is_unfinished(self, verdict: ClaimVerdict) -> bool:
         """Whether the claim's sweep has planned trials of its variants that are still to be trained."""
-        source = self.source(verdict)
+        source = self.find_extendable_sweep(verdict)
         if source is None or source.looks or "trials" not in (source.plan or {}):
             return False
         trials = source.cached((Advice, completeness), lambda: completeness(source))  # it reads all metrics
@@ -172,7 +172,7 @@ class Advice:
             set(trials.loc[trials["standing"].isin(_UNFINISHED), "variant"]) & self._list_claim_variants(verdict.claim)
         )
 
-    def source(self, verdict: ClaimVerdict) -> Runs | None:
+    def find_extendable_sweep(self, verdict: ClaimVerdict) -> Runs | None:
         """The sweep that can add units to a claim.
 
         None if no single command adds them: they come from several sweeps, or new base models are needed.

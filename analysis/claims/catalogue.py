@@ -61,7 +61,7 @@ class Catalogue:
     file: Path | None = None
     budget: XAxis = XAxis.step
 
-    def allowing(self, varied: tuple[str, ...], tuned: tuple[str, ...] = ()) -> Catalogue:
+    def with_allowed_differences(self, varied: tuple[str, ...], tuned: tuple[str, ...] = ()) -> Catalogue:
         """Lets variants differ in `varied`, the settings that the sweeps vary, if a claim does not list its own.
 
         They may always differ in the `tuned` settings.

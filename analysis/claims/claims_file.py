@@ -89,7 +89,7 @@ def load_claims(path: Path = CLAIMS_FILE) -> Catalogue:
     entries = _list(content["claims"], f"{path}: claims")
     if not entries:
         raise ConfigError(f"{path}: claims is empty: write at least one, with a statement and tests")
-    claims = tuple(reader.claim(entry, number) for number, entry in enumerate(entries, start=1))
+    claims = tuple(reader.parse_claim(entry, number) for number, entry in enumerate(entries, start=1))
     ids = [claim.id for claim in claims]
     duplicates = sorted({number for number in ids if ids.count(number) > 1})
     if duplicates:
@@ -123,7 +123,7 @@ class _Reader:
             for name, entry in _mapping(content["relevant"], f"{path}: relevant").items()
         }
 
-    def claim(self, entry: Any, number: int) -> Claim:
+    def parse_claim(self, entry: Any, number: int) -> Claim:
         """The claim at this position of the file, which is also its id if it has none."""
         location = f"{self._path}: claim {entry.get('id', number) if isinstance(entry, dict) else number}"
         entry = _mapping(entry, location, ("statement", "tests"), CLAIM_KEYS)

@@ -78,16 +78,16 @@ def evidence(test: Request, estimate: Estimate) -> PValues:
     difference in either direction. The opposite of "no relevant gain" is a relevant gain.
     """
     no_evidence = np.ones_like(estimate.mean)
-    if test.relevant is None or not estimate.is_shown:
+    if test.relevant is None or not estimate.has_enough_units:
         return PValues(no_evidence, no_evidence, no_evidence)
     if test.test is Kind.superiority:
-        sides = (estimate.above(), estimate.below())
+        sides = (estimate.p_value_above(), estimate.p_value_below())
         holds, fails = sides if test.direction is Direction.greater else sides[::-1]
-        return PValues(holds, fails, estimate.within(test.relevant))
+        return PValues(holds, fails, estimate.p_value_within(test.relevant))
     if test.test is Kind.non_superiority:
-        return PValues(estimate.below(test.relevant), estimate.above(test.relevant), no_evidence)
-    outside = np.minimum(estimate.above(test.relevant), estimate.below(-test.relevant))
-    return PValues(estimate.within(test.relevant), np.minimum(1.0, 2 * outside), no_evidence)
+        return PValues(estimate.p_value_below(test.relevant), estimate.p_value_above(test.relevant), no_evidence)
+    outside = np.minimum(estimate.p_value_above(test.relevant), estimate.p_value_below(-test.relevant))
+    return PValues(estimate.p_value_within(test.relevant), np.minimum(1.0, 2 * outside), no_evidence)
 
 
 @dataclass(frozen=True)

@@ -49,7 +49,7 @@ def former_columns(verdict: ClaimVerdict) -> dict[str, Any]:
 def former_test_columns(finding: Finding) -> dict[str, Any]:
     """The columns of a test in earlier releases. smallest_margin is the smallest that shows equivalence."""
     margin = math.nan
-    if finding.request.test is Kind.equivalence and finding.measured and finding.measured.estimate.is_shown:
+    if finding.request.test is Kind.equivalence and finding.measured and finding.measured.estimate.has_enough_units:
         margin = max(abs(as_float(end)) for end in finding.measured.estimate.interval(1 - 2 * ALPHA))
     return {"smallest_margin": margin, "bases_disagree": finding.bases_differ is not None}
 

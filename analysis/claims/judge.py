@@ -121,7 +121,7 @@ def judge(
     """
     pooled = pool(sources, accept)
     tuned = tuned_settings(sources)
-    catalogue = (catalogue or load_claims()).allowing(studied(sources), tuned)
+    catalogue = (catalogue or load_claims()).with_allowed_differences(studied(sources), tuned)
     if confirms := confirmed(sources, catalogue, confirm):
         catalogue = replace(catalogue, claims=tuple(claim for claim in catalogue.claims if claim.id in confirms))
     family_sizes = {question: len(claims) for question, claims in catalogue.by_question.items()}
@@ -230,7 +230,7 @@ def _verdict(
         stopped={role: (role_states.count("stopped"), len(role_states)) for role, role_states in states.items()},
         sweeps=tuple(dict.fromkeys(ended["sweep"].astype(str))),
         kinds=tuple(kinds_of(runs, {catalogue.roles[role] for role in claim.roles} & existing)),
-        to_run=advice.runs_for(claim, pairs),
+        to_run=advice.describe_needed_runs(claim, pairs),
         more_seeds=None,
         p_opposite=p_opposite,
         family=family,
@@ -239,7 +239,9 @@ def _verdict(
     )
     if not verdict.is_open:
         return verdict
-    return replace(verdict, more_seeds=advice.more_seeds(verdict), unfinished=advice.is_unfinished(verdict))
+    return replace(
+        verdict, more_seeds=advice.build_add_seeds_commands(verdict), unfinished=advice.is_unfinished(verdict)
+    )
 
 
 def _doubt(findings: Sequence[Finding], status: ClaimStatus, family: int) -> Doubt | None:

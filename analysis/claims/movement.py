@@ -42,7 +42,7 @@ def _have_not_moved(runs: Runs, variants: Collection[str]) -> bool:
     if ended.empty or (ended["state"] == "diverged").any():
         return False
     cells = ended.groupby("point", observed=True)["run_id"]
-    return all(_is_like_base(Histories(runs).among(list(run_ids))) for _, run_ids in cells)
+    return all(_is_like_base(Histories(runs).select_runs(list(run_ids))) for _, run_ids in cells)
 
 
 def _is_like_base(histories: Histories) -> bool:

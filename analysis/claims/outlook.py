@@ -55,16 +55,16 @@ class Undecided:
         """The test with the least power, which limits the power of the claim."""
         return min(self.tests, key=lambda pair: self._forecast_test(pair[0], pair[1], max(MORE), 1, False).chance)
 
-    def new_seeds(self, num_seeds: int, family_size: int, pooled: bool = False) -> NewSeeds:
+    def forecast_seeds(self, num_seeds: int, family_size: int, pooled: bool = False) -> NewSeeds:
         """What `num_seeds` seeds give for the weakest test, after correction for `family_size` claims."""
         return self._forecast_test(*self.weakest, num_seeds, family_size, pooled)
 
-    def gains(self, num_seeds: int, family_size: int, power: float) -> bool:
+    def is_worth_confirming(self, num_seeds: int, family_size: int, power: float) -> bool:
         """Whether `num_seeds` seeds have this power, and a clearly narrower interval than the present runs."""
         estimate = self.weakest[1]
         follow_up = design(estimate, num_seeds, bases=self.bases)
         narrows = is_narrower(follow_up, estimate, claim_level(family_size), claim_level(self.family))
-        return narrows and not self.is_confirmation and self.new_seeds(num_seeds, family_size).chance >= power
+        return narrows and not self.is_confirmation and self.forecast_seeds(num_seeds, family_size).chance >= power
 
     def _forecast_test(
         self, test: Request, estimate: Estimate, num_seeds: int, family_size: int, pooled: bool
@@ -95,13 +95,13 @@ def outlooks(undecided: Sequence[Undecided]) -> dict[int, Outlook]:
         (
             num_seeds
             for num_seeds in MORE
-            if all(claim.gains(num_seeds, family_sizes[claim.id], POWER) for claim in confirmable)
+            if all(claim.is_worth_confirming(num_seeds, family_sizes[claim.id], POWER) for claim in confirmable)
         ),
         max(MORE),
     )
     return {
         claim.id: Outlook(
-            tuple(claim.new_seeds(num_seeds, family_sizes[claim.id]) for num_seeds in MORE),
+            tuple(claim.forecast_seeds(num_seeds, family_sizes[claim.id]) for num_seeds in MORE),
             claim.weakest[0],
             tuple(sorted({*ids, claim.id})),
             seeds if claim.id in ids else None,
@@ -113,9 +113,9 @@ def outlooks(undecided: Sequence[Undecided]) -> dict[int, Outlook]:
 def _confirmable(question: Sequence[Undecided]) -> list[Undecided]:
     """The largest set of a question's claims in which each has a power of `WORTH`, after correction for the set."""
     for size in range(len(question), 0, -1):
-        candidates = [claim for claim in question if claim.gains(max(MORE), size, WORTH)]
+        candidates = [claim for claim in question if claim.is_worth_confirming(max(MORE), size, WORTH)]
         if len(candidates) >= size:
-            return sorted(candidates, key=lambda claim: -claim.new_seeds(max(MORE), size).chance)[:size]
+            return sorted(candidates, key=lambda claim: -claim.forecast_seeds(max(MORE), size).chance)[:size]
     return []
 
 
@@ -127,17 +127,27 @@ def with_outlooks(verdicts: Sequence[ClaimVerdict], advice: Advice) -> list[Clai
         if (undecided := _undecided(verdict)) is None:
             continue
         if not verdict.is_interim:
-            groups.setdefault((id(advice.source(verdict)), verdict.is_about_recipe), []).append(undecided)
+            groups.setdefault((id(advice.find_extendable_sweep(verdict)), verdict.is_about_recipe), []).append(
+                undecided
+            )
         elif undecided.bases == 1:  # looks count seeds, and a pooled estimate counts seeds times base models
             test, estimate = undecided.weakest
             num_seeds = max(estimate.looks.sizes) - verdict.deciding.n
-            last_look = Outlook((undecided.new_seeds(num_seeds, verdict.family, pooled=True),), test, seeds=num_seeds)
-            by_id[undecided.id] = replace(verdict, outlook=last_look.timed(advice.seconds([verdict], whole=True)))
+            last_look = Outlook(
+                (undecided.forecast_seeds(num_seeds, verdict.family, pooled=True),), test, seeds=num_seeds
+            )
+            by_id[undecided.id] = replace(
+                verdict, outlook=last_look.timed(advice.seconds_per_seed([verdict], whole=True))
+            )
     for group in groups.values():
         for claim_id, outlook in outlooks(group).items():
             joint_verdicts = [by_id[other_id] for other_id in outlook.claims]
-            planned = replace(outlook.timed(advice.seconds(joint_verdicts)), variants=advice.variants(joint_verdicts))
-            confirm_commands = None if outlook.seeds is None else advice.confirmation(joint_verdicts, outlook.seeds)
+            planned = replace(
+                outlook.timed(advice.seconds_per_seed(joint_verdicts)), variants=advice.variants(joint_verdicts)
+            )
+            confirm_commands = (
+                None if outlook.seeds is None else advice.build_confirm_commands(joint_verdicts, outlook.seeds)
+            )
             by_id[claim_id] = replace(by_id[claim_id], outlook=planned, more_seeds=confirm_commands)
     return list(by_id.values())
 

@@ -173,7 +173,7 @@ def method(verdicts: Sequence[ClaimVerdict]) -> str:
     tested = [
         finding for verdict in verdicts if verdict.status is not ClaimStatus.not_tested for finding in verdict.findings
     ]
-    kinds = {finding.is_welch for finding in tested if finding.measured and finding.measured.estimate.is_shown}
+    kinds = {finding.is_welch for finding in tested if finding.measured and finding.measured.estimate.has_enough_units}
     names = [name for is_welch, name in ((False, "Paired"), (True, "Welch's")) if is_welch in kinds]
     return f"{' and '.join(names)} t tests" if names else ""
 

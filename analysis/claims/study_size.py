@@ -52,7 +52,7 @@ def units_to_plan(findings: Sequence[Finding], level: float, noise: Sequence[Noi
     by_test = []
     for finding, test_noise in zip(findings, noise, strict=True):
         measured, relevant = finding.measured, finding.request.relevant
-        if measured is None or not measured.estimate.is_shown or relevant is None:
+        if measured is None or not measured.estimate.has_enough_units or relevant is None:
             return None
         sd, df = as_float(measured.estimate.sd), measured.estimate.df
         by_test.append(
@@ -76,7 +76,7 @@ def units_to_decide(findings: Sequence[Finding], level: float) -> tuple[int, int
     by_test = []
     for finding in findings:
         test, measured = finding.request, finding.measured
-        if measured is None or not measured.estimate.is_shown or test.relevant is None:
+        if measured is None or not measured.estimate.has_enough_units or test.relevant is None:
             return None
         sd = as_float(measured.estimate.sd)
         spreads = (sd, upper_sd(sd, measured.estimate.df))
@@ -108,7 +108,7 @@ def units_for_noise(findings: Sequence[Finding], level: float, variances: Sequen
 
 def _nominal(estimate: Estimate, n: int, alpha: float) -> float:
     """The level of the test at each look, if more looks are planned after `n` units."""
-    return estimate.looks.nominal(alpha) if is_interim(estimate, n) else alpha
+    return estimate.looks.nominal_alpha(alpha) if is_interim(estimate, n) else alpha
 
 
 @dataclass(frozen=True, order=True)
@@ -125,7 +125,11 @@ class SeedPlan:
 
 def with_needed(verdict: ClaimVerdict, advice: Advice) -> ClaimVerdict:
     """Adds the sample size that the claim needs with a more precise evaluation, if that takes less time."""
-    source = None if verdict.needed is None or verdict.is_interim or verdict.unfinished else advice.source(verdict)
+    source = (
+        None
+        if verdict.needed is None or verdict.is_interim or verdict.unfinished
+        else advice.find_extendable_sweep(verdict)
+    )
     best = None if source is None else min(_plans(verdict, source, advice.cost(source)), default=None)
     return replace(verdict, needed_if_reevaluated=best.units) if best and best.responses else verdict
 
@@ -169,7 +173,9 @@ def _noise(finding: Finding, source: Runs, responses: int, problems: float) -> N
     else:
         new = used if finding.request.endpoint == "score" else _configured_size(source, used, problems)
     variance = parts.responses + parts.problems
-    remaining = parts.responses * used.drawn / new.drawn + parts.problems * used.problems / new.problems
+    remaining = (
+        parts.responses * used.total_responses / new.total_responses + parts.problems * used.problems / new.problems
+    )
     return Noise(variance * finding.measured.estimate.n, remaining / variance if variance else 1.0)
 
 
@@ -181,7 +187,7 @@ class _Size:
     problems: float
 
     @property
-    def drawn(self) -> float:
+    def total_responses(self) -> float:
         return self.responses * self.problems
 
 
@@ -212,7 +218,7 @@ def with_widths(verdict: ClaimVerdict, widths: Widths) -> ClaimVerdict:
 def _with_width(finding: Finding, widths: Widths) -> Finding:
     if finding.measured is None:
         return finding
-    return replace(finding, width=widths.of(finding.request.endpoint, finding.pairs, finding.measured.about))
+    return replace(finding, width=widths.decompose(finding.request.endpoint, finding.pairs, finding.measured.about))
 
 
 def responses_before_test(verdicts: Sequence[ClaimVerdict], source: Runs) -> int:
@@ -230,7 +236,9 @@ def responses_before_test(verdicts: Sequence[ClaimVerdict], source: Runs) -> int
     for verdict in verdicts:
         pairs = zip(verdict.claim.tests, verdict.findings, strict=True)
         sampled = [
-            widths.sampled(finding.request.endpoint, finding.pairs) if test.endpoint in REEVALUATED else None
+            widths.estimate_response_noise(finding.request.endpoint, finding.pairs)
+            if test.endpoint in REEVALUATED
+            else None
             for test, finding in pairs
         ]
         noise = [0.0 if test_noise is None else test_noise.noise for test_noise in sampled]

@@ -56,7 +56,7 @@ class Finding:
     @property
     def interval(self) -> tuple[float, float]:
         """The 95% t interval of the effect; NaN for too few independent units."""
-        if self.measured is None or not self.measured.estimate.is_shown:
+        if self.measured is None or not self.measured.estimate.has_enough_units:
             return math.nan, math.nan
         low, high = self.measured.estimate.interval(LEVEL)
         return as_float(low), as_float(high)
@@ -253,7 +253,9 @@ class ClaimVerdict(_NextRuns, _Sensitivity, _TestedRuns, _Result):
     @property
     def has_few_units(self) -> bool:
         """Whether there are too few units for a test and for an estimate of the spread."""
-        return any(finding.measured is not None and not finding.measured.estimate.is_shown for finding in self.findings)
+        return any(
+            finding.measured is not None and not finding.measured.estimate.has_enough_units for finding in self.findings
+        )
 
     @property
     def is_about_recipe(self) -> bool:
@@ -320,8 +322,8 @@ def joint(test: Request, estimate: Estimate, num_tests: int) -> Joint:
     """What a test shows after correction for `num_tests` tests. The interval also covers those of its checks."""
     alpha = ALPHA / num_tests
     # Equal differences have a single point as their interval. It only counts if their p is small enough.
-    is_exact = as_float(estimate.se) > 0 or as_float(estimate.looks.corrected(0.5**estimate.n)) <= alpha / 2
-    if not estimate.is_shown or not is_exact:
+    is_exact = as_float(estimate.se) > 0 or as_float(estimate.looks.adjust_p_values(0.5**estimate.n)) <= alpha / 2
+    if not estimate.has_enough_units or not is_exact:
         return Joint()
     low, high = map(as_float, estimate.interval(1 - alpha))
     for check in estimate.checks:

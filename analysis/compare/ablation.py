@@ -112,13 +112,13 @@ def measure_ablation(comparisons: Comparisons, main: Column) -> Ablation | None:
         return None
     groups = _group_steps(steps, comparisons, main.endpoint)
     sides = [(_side([step.of for step in group]), _side([step.against for step in group])) for group in groups]
-    differences = [comparisons.attempt(of, against, main.endpoint) for of, against in sides]
+    differences = [comparisons.try_compare(of, against, main.endpoint) for of, against in sides]
     in_main = {ranked.difference.sides: ranked for ranked in main.ranked}
     at_tokens = rank_costly_at_equal_tokens(comparisons, differences, main.endpoint)
     effects = []
     for (step, *_), ranked in zip(groups, corrected(differences), strict=True):
         pair = ranked.difference.sides
-        level = fmean(comparisons.level(variant, main.endpoint, baseline) for variant in pair[0])
+        level = fmean(comparisons.variant_mean(variant, main.endpoint, baseline) for variant in pair[0])
         changes = {setting.key: setting.second for setting in step.settings}
         stricter = max(ranked, in_main.get(pair, ranked), key=lambda test: test.p)
         effects.append(PartEffect(step.of, changes, level, stricter, at_tokens.get(pair)))
@@ -163,7 +163,7 @@ def _group_steps(steps: Sequence[Switch], comparisons: Comparisons, endpoint: st
         return [[step] for group in by_change.values() for step in group]
     groups = []
     for group in by_change.values():
-        pairs = corrected([comparisons.attempt(step.of, step.against, endpoint) for step in group])
+        pairs = corrected([comparisons.try_compare(step.of, step.against, endpoint) for step in group])
         mean = fmean(pair.difference.effect for pair in pairs)
         has_reversal = any(pair.is_clear and pair.difference.effect * mean < 0 for pair in pairs)
         groups += [[step] for step in group] if has_reversal else [group]

@@ -105,7 +105,7 @@ def most_useful(comparisons: Comparisons, ranked: Sequence[Ranked]) -> NextStep 
     steps = []
     for result in ranked:
         difference = result.difference
-        if step := next_step(result, comparisons.seconds(*difference.sides[0], *difference.sides[1])):
+        if step := next_step(result, comparisons.seconds_per_seed(*difference.sides[0], *difference.sides[1])):
             gain = np.nan_to_num(difference.effect) * (difference.direction or 1)
             steps.append(((list(Action).index(step.action), -gain), step))
     return min(steps, key=lambda candidate: candidate[0])[1] if steps else None

@@ -66,9 +66,9 @@ def save_baseline(comparisons: Comparisons, variant: str, path: Path, metrics: S
         raise ConfigError(f"--save-baseline {path} must be a new file that ends in .json, or an earlier baseline")
     runs = comparisons.runs.select([variant])
     _check_runs(runs, run_statuses(comparisons.histories), variant)
-    endpoints = list(map(comparisons.endpoint, [*metrics, *(leading(runs) or columns(runs))]))
+    endpoints = list(map(comparisons.resolve_endpoint, [*metrics, *(leading(runs) or columns(runs))]))
     for name in endpoints:
-        comparisons.measured(name)  # raises for an unknown metric
+        comparisons.get_endpoint_definition(name)  # raises for an unknown metric
     saved_keys = _choose_metrics(comparisons, runs, endpoints)
     first_run = provenance(runs)[runs.runs["run_id"].iloc[0]]
     settings = _shared_settings(runs)
@@ -191,16 +191,14 @@ def _run_record(
 
 
 def _margin_lines(comparisons: Comparisons, variant: str, endpoint: str, num_runs: int) -> list[str]:
-    sd, scale = comparisons.spread(variant, endpoint), comparisons.scale(endpoint)
-    mean, spread = (number(value, scale, 3) for value in (comparisons.level(variant, endpoint), sd))
-    lines = [f"{comparisons.measured(endpoint).words}: mean {mean}, standard deviation {spread}."]
+    sd, scale = comparisons.variant_sd(variant, endpoint), comparisons.display_scale(endpoint)
+    mean, spread = (number(value, scale, 3) for value in (comparisons.variant_mean(variant, endpoint), sd))
+    lines = [f"{comparisons.get_endpoint_definition(endpoint).words}: mean {mean}, standard deviation {spread}."]
     table = comparisons.runs.runs[comparisons.runs.runs["variant"] == variant]
     seeds = dict(zip(table["run_id"], table["seed"], strict=True))
     collapsed_seeds = [str(seed) for run, seed in seeds.items() if run in comparisons.collapses.by_run]
     if collapsed_seeds:
-        lines.append(
-            f"warning: seed {', '.join(collapsed_seeds)} collapsed. The wider spread can hide regressions."
-        )
+        lines.append(f"warning: seed {', '.join(collapsed_seeds)} collapsed. The wider spread can hide regressions.")
     if not sd > 0:
         return [*lines, "warning: the runs do not differ, so they can raise no alarm. Check that the seed is used."]
 

@@ -52,11 +52,13 @@ def before_training(runs: Compared) -> Start:
         return Start(note=_note(runs, f"has another {model}, so a difference may have been there before training"))
     of, against = (np.array([scores[run] for run in side]) for side in runs.sides)
     gap = float(of.mean() - against.mean())
-    gap_text = f"{100 * gap / runs.top:+.1f} points" if runs.is_accuracy else f"{gap:+.3g}"
+    gap_text = f"{100 * gap / runs.max_score:+.1f} points" if runs.is_accuracy else f"{gap:+.3g}"
     gap_clause = f"a difference of {gap_text} from {runs.names[1]} was there before training"
     if model is not None:
         return Start(note=_note(runs, f"has another {model}, and {gap_clause}"))
-    setting = runs.differing(lambda name: role_of(name) is Role.unknown if runs.are_minrls else sets_sampling(name))
+    setting = runs.describe_setting_mismatch(
+        lambda name: role_of(name) is Role.unknown if runs.use_minrl_trainer else sets_sampling(name)
+    )
     to_subtract = scores if setting is not None and gap else None
     if gap and _is_beyond_noise(runs, of, against):
         if not _has_one_base(runs):
@@ -91,7 +93,7 @@ def _scores(runs: Compared) -> dict[str, float] | None:
     parts = [runs.histories.logged(key, whole=True) for key in _curve_keys(runs)]
     if not all(len(part.steps) and part.steps[0] == 0 for part in parts) or runs.histories.runs.has_one_step:
         return None
-    if runs.differing(lambda name: name == "heldout"):
+    if runs.describe_setting_mismatch(lambda name: name == "heldout"):
         return None
     by_run = dict(
         zip(runs.histories.run_ids, np.mean([part.values[:, 0] for part in parts], axis=0).tolist(), strict=True)
@@ -102,9 +104,9 @@ def _scores(runs: Compared) -> dict[str, float] | None:
 
 def _other_model(runs: Compared) -> str | None:
     """The setting that gives the sides different base models, with its values."""
-    if not runs.are_minrls:
-        return None if runs.histories.runs.has_one_step else runs.differing(_names_base)
-    return runs.differing(lambda name: role_of(name) is Role.model)
+    if not runs.use_minrl_trainer:
+        return None if runs.histories.runs.has_one_step else runs.describe_setting_mismatch(_names_base)
+    return runs.describe_setting_mismatch(lambda name: role_of(name) is Role.model)
 
 
 def _names_base(name: str) -> bool:
@@ -113,7 +115,7 @@ def _names_base(name: str) -> bool:
 
 def _has_one_base(runs: Compared) -> bool:
     """Whether the files show that both sides have the same base models, given that no `_other_model` is recorded."""
-    if not runs.are_minrls:
+    if not runs.use_minrl_trainer:
         model_settings = [name for name in runs.provenances(0)[0].settings if _names_base(name)]
         return any(
             len({run.settings.get(name) for side in (0, 1) for run in runs.provenances(side)}) == 1
@@ -146,11 +148,11 @@ def _is_beyond_noise(runs: Compared, of: Array, against: Array) -> bool:
 
     The noise comes from the number of responses if the scores show it, and otherwise from the spread of the runs.
     """
-    low, high = sorted((of / runs.top, against / runs.top), key=lambda side: float(side.mean()))
+    low, high = sorted((of / runs.max_score, against / runs.max_score), key=lambda side: float(side.mean()))
     if high.mean() - low.mean() <= _ROUNDING:
         return False
     responses = responses_of_mean(
-        [runs.histories.logged(key, whole=True).values / runs.top for key in _curve_keys(runs)]
+        [runs.histories.logged(key, whole=True).values / runs.max_score for key in _curve_keys(runs)]
     )
     bases = _bases(runs)
     if responses is not None and bases[0] == bases[1]:

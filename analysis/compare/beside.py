@@ -82,16 +82,18 @@ def beside(
     if not endpoints and drafts.questions(comparisons.sources):
         comparisons = comparisons.with_options(names_metric=False)
     headline_names = set(
-        map(comparisons.endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))
+        map(comparisons.resolve_endpoint, endpoints[:1] if endpoints else headlines.headlines(comparisons.runs))
     )
-    names = dict.fromkeys(map(comparisons.endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget)))
+    names = dict.fromkeys(
+        map(comparisons.resolve_endpoint, endpoints or shown_endpoints(comparisons.runs, comparisons.budget))
+    )
     primary_rankings = {} if endpoints else main_rankings(comparisons, against, of)
     columns = []
     for name in names:
         ranked = primary_rankings[name] if name in primary_rankings else ranking(comparisons, against, name, of=of)
         family_size = len(primary_rankings) if name in primary_rankings else 1
         baseline_means = [
-            comparisons.level(variant, name, against if isinstance(against, str) and not of else None)
+            comparisons.variant_mean(variant, name, against if isinstance(against, str) and not of else None)
             for variant in variants_of(against)
         ]
         columns.append(

@@ -50,13 +50,13 @@ class Compared:
     def are_evaluations(self) -> bool:
         """Whether the files hold only results of finished models, and nothing about their training."""
         pool = self.histories.runs
-        if self.are_planned or self.are_minrls or records_training(pool):
+        if self.are_planned or self.use_minrl_trainer or records_training(pool):
             return False
         return not any(run.had_training_logs for side in (0, 1) for run in self.provenances(side))
 
     @cached_property
     def metrics(self) -> list[str]:
-        return [full_key(part.key, self.histories.runs.logged) for part in self.endpoint.each_part]
+        return [full_key(part.key, self.histories.runs.logged) for part in self.endpoint.part_endpoints]
 
     @cached_property
     def is_held_out(self) -> bool:
@@ -85,23 +85,23 @@ class Compared:
             return False
         if name.lower() == "k":
             return not any(words_of(key) & {"k", "pass", "maj", "best", "top"} for key in self.metrics)
-        sizes, scores = self.numbers(name), self.curves(self.metrics[0])
+        sizes, scores = self.read_counts(name), self.curves(self.metrics[0])
         if not sizes or max(sizes.values()) > _LARGEST_GROUP:
             return False
-        solved = [scores[run][-1] / self.top * size for run, size in sizes.items() if run in scores]
+        solved = [scores[run][-1] / self.max_score * size for run, size in sizes.items() if run in scores]
         return any(abs(count - round(count)) > 0.1 for count in solved)
 
     @cached_property
-    def top(self) -> float:
+    def max_score(self) -> float:
         """100 if the values are above 1, as percentages are; otherwise 1."""
         return 100.0 if any(max(curve) > 1 for key in self.metrics for curve in self.curves(key).values()) else 1.0
 
     @cached_property
     def is_accuracy(self) -> bool:
-        """Whether the result on each problem is between 0 and `top`."""
+        """Whether the result on each problem is between 0 and `max_score`."""
         return self.endpoint.is_share or all(is_accuracy(meaning(key)) for key in self.metrics)
 
-    def numbers(self, name: str) -> dict[str, float]:
+    def read_counts(self, name: str) -> dict[str, float]:
         """A count of each run that has it, from a column of numbers or from a setting."""
         if name in self.histories.runs.logged:
             return {run: values[-1] for run, values in self.curves(name).items()}
@@ -112,23 +112,23 @@ class Compared:
     def recorded_by_all(self, name: str) -> bool:
         return all(name in run.settings for side in (0, 1) for run in self.provenances(side))
 
-    def both(self, of: Iterable[object], against: Iterable[object]) -> str:
+    def format_by_side(self, of: Iterable[object], against: Iterable[object]) -> str:
         """The values of both sides as text: ``new: 30; old: 200``."""
         values = (few(list(map(str, dict.fromkeys(side))), 3) for side in (of, against))
         return "; ".join(f"{name}: {text}" for name, text in zip(self.names, values, strict=True))
 
-    def differing(self, is_relevant: Callable[[str], bool]) -> str | None:
+    def describe_setting_mismatch(self, is_relevant: Callable[[str], bool]) -> str | None:
         """Describes the relevant settings that both sides record with other values: ``shots (new: 5; old: 0)``."""
         sides = self.provenances(0), self.provenances(1)
         texts = []
         for name in filter(is_relevant, self.varying_settings):
-            absent = NOT_SET if self.are_minrls and name.startswith(("task.params.", TOOL_PARAMS)) else ""
+            absent = NOT_SET if self.use_minrl_trainer and name.startswith(("task.params.", TOOL_PARAMS)) else ""
             of, against = (sorted({run.settings.get(name, absent) for run in side} - {""}) for side in sides)
             # A value that differs for every run, such as the path of its checkpoint, is a name and not a setting.
             is_name = len({*of, *against}) == len(sides[0]) + len(sides[1]) > 2
             is_name |= bool(words_of(name) & {"checkpoint", "ckpt"}) and any("/" in value for value in (*of, *against))
             if of and against and not is_name and set(map(_normalised, of)) != set(map(_normalised, against)):
-                texts.append(f"{name} ({self.both(of, against)})")
+                texts.append(f"{name} ({self.format_by_side(of, against)})")
         return few(texts, _MOST_SETTINGS) or None
 
     @cached_property
@@ -142,15 +142,17 @@ class Compared:
 
         return self.histories.runs.cached(Compared, find)
 
-    def differing_numbers(self, names: Iterable[str]) -> str | None:
-        """Like `differing`, for settings that were imported as metrics because their columns hold numbers."""
+    def describe_numeric_mismatch(self, names: Iterable[str]) -> str | None:
+        """Like `describe_setting_mismatch`, for settings that were imported as metrics because their columns hold
+        numbers.
+        """
         texts = []
         for name in names:
             if name not in self.metrics:
                 last = {run: f"{values[-1]:g}" for run, values in self.curves(name).items()}
                 if any(len({last[run] for run in group if run in last}) > 1 for group in self.groups):
                     by_side = ([last[run] for run in side if run in last] for side in self.sides)
-                    texts.append(f"{name} ({self.both(*by_side)})")
+                    texts.append(f"{name} ({self.format_by_side(*by_side)})")
         return few(texts, _MOST_SETTINGS) or None
 
     @cached_property
@@ -159,8 +161,8 @@ class Compared:
         return all(run.is_planned for side in (0, 1) for run in self.provenances(side))
 
     @cached_property
-    def are_minrls(self) -> bool:
-        return all(run.is_minrls for side in (0, 1) for run in self.provenances(side))
+    def use_minrl_trainer(self) -> bool:
+        return all(run.uses_minrl_trainer for side in (0, 1) for run in self.provenances(side))
 
 
 def records_training(runs: Runs) -> bool:

@@ -117,7 +117,7 @@ class Comparisons:
         runs = with_untrained(slices.at(pooled, at or {}), variants or ())
         present = list(map(str, runs.runs["variant"].unique()))
         if variants is not None:
-            runs.check([name for name in variants if name not in {*pooled.variants, *planned}])
+            runs.check_variants([name for name in variants if name not in {*pooled.variants, *planned}])
             missing = tuple(trial for trial in runs.missing if trial["variant"] in variants)
             selected_variants = [name for name in present if name in variants]
             if selected_variants != present or missing != runs.missing or accept or warns:
@@ -142,7 +142,7 @@ class Comparisons:
         self._by_problem = ByProblem(sources, self.histories)
         self._seconds: dict[str, float] = {}
         self._resolved_names: dict[str, str] = {}
-        self._differences: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `attempt`
+        self._differences: dict[tuple[object, ...], PairedDifference] = {}  # by the arguments of `try_compare`
 
     def at_budget(self, budget: XAxis) -> Comparisons:
         """The same runs at another budget than steps. Raises `ConfigError` if no run has logged it."""
@@ -173,23 +173,23 @@ class Comparisons:
         """The metrics of the benchmarks after training, and those during training."""
         return final_benchmarks(self.runs), benchmarks(self.runs)
 
-    def scale(self, endpoint: str) -> float:
+    def display_scale(self, endpoint: str) -> float:
         """The size of the endpoint's values, for `analysis.measures.numbers.number`. All benchmarks have the same."""
         return self.runs.cached(
-            (Comparisons.scale, endpoint, self.budget), lambda: self._compute_display_scale(endpoint)
+            (Comparisons.display_scale, endpoint, self.budget), lambda: self._compute_display_scale(endpoint)
         )
 
     def _compute_display_scale(self, endpoint: str) -> float:
-        definition = self.measured(endpoint)
+        definition = self.get_endpoint_definition(endpoint)
         if definition.is_share or definition.unit == LOG_RATIO:
             return 1.0
         is_benchmark = endpoint in (MEAN, *self.benchmarks.values())
-        same_scale = list(map(self.measured, self.benchmarks.values())) if is_benchmark else [definition]
+        same_scale = list(map(self.get_endpoint_definition, self.benchmarks.values())) if is_benchmark else [definition]
         values = [value for related in same_scale for value in self.histories.values(related).tolist()]
         scale = scale_of(values, is_benchmark or is_accuracy(meaning(definition.key)))
         return 1.0 if definition.unit and scale >= TINY else scale
 
-    def level(self, variant: str, endpoint: str, against: str | None = None) -> float:
+    def variant_mean(self, variant: str, endpoint: str, against: str | None = None) -> float:
         """The mean of `values`, in the endpoint's unit; NaN if none was measured.
 
         Also NaN at another budget than steps, because each pair of runs has its own.
@@ -208,23 +208,23 @@ class Comparisons:
         by_run = {}
         if against is not None and self.budget is XAxis.step and not is_tuning(self.runs):
             others = [variant] if variant != against else [name for name in self.variants if name != against]
-            differences = [self.attempt(name, against, endpoint) for name in others]
+            differences = [self.try_compare(name, against, endpoint) for name in others]
             by_comparison = [difference.by_run for difference in differences if difference.n]
             counts = Counter(
                 tuple(np.nan_to_num([values[run] for run in run_ids], nan=np.inf)) for values in by_comparison
             )
             by_run = dict(zip(run_ids, counts.most_common(1)[0][0], strict=True)) if counts else {}
         if not by_run:
-            definition = self.measured(self.endpoint(self.endpoint(endpoint), variant))
+            definition = self.get_endpoint_definition(self.resolve_endpoint(self.resolve_endpoint(endpoint), variant))
             by_run = dict(zip(self.histories.run_ids, self.histories.values(definition), strict=True))
         index = pd.Index(run_ids, dtype=self.runs.runs["run_id"].dtype, name="run_id")
         return pd.Series([by_run[run] for run in run_ids], index, dtype=float).replace(np.inf, np.nan)
 
-    def endpoint(self, name: str, variant: str | None = None) -> str:
+    def resolve_endpoint(self, name: str, variant: str | None = None) -> str:
         """The endpoint or metric that `name` stands for.
 
         end_score and steady_score become the evaluation that all runs have, or all runs of `variant`. If only some
-        variants share a better evaluation, the name is returned unchanged, and `attempt` chooses for each pair.
+        variants share a better evaluation, the name is returned unchanged, and `try_compare` chooses for each pair.
         """
         if name not in self._resolved_names:
             self._resolved_names[name] = look_up(name, self.runs, self.names)
@@ -239,17 +239,17 @@ class Comparisons:
             return "score"  # the final evaluation exists only at the end of a run
         check_budget(name, self.budget)
         if name not in ENDS or variant is not None:
-            return Ends(self.histories).endpoint(name, self._list_ended_run_ids(variant)) if name in ENDS else name
-        return self.runs.cached((Comparisons.endpoint, name), lambda: self._choose_common_end_score(name))
+            return Ends(self.histories).resolve(name, self._list_ended_run_ids(variant)) if name in ENDS else name
+        return self.runs.cached((Comparisons.resolve_endpoint, name), lambda: self._choose_common_end_score(name))
 
     def _choose_common_end_score(self, name: str) -> str:
         ends = Ends(self.histories)
-        common = ends.endpoint(name, self._list_ended_run_ids(None))
+        common = ends.resolve(name, self._list_ended_run_ids(None))
         variants = self.runs.variants
         others = [
             variant
             for variant in variants
-            if self._list_ended_run_ids(variant) and ends.endpoint(name, self._list_ended_run_ids(variant)) != common
+            if self._list_ended_run_ids(variant) and ends.resolve(name, self._list_ended_run_ids(variant)) != common
         ]
         return name if len(others) > 1 and len(variants) > 2 else common
 
@@ -258,7 +258,7 @@ class Comparisons:
         selected_variants = self.runs.variants if variant is None else [variant]
         return [run.run_id for run in select(self.runs, selected_variants, ()).runs if run.has_ended]
 
-    def measured(self, endpoint: str) -> Endpoint:
+    def get_endpoint_definition(self, endpoint: str) -> Endpoint:
         """The endpoint with this name. Raises `ConfigError` if there is none, and no such metric."""
         runs = self.runs
         is_mean = endpoint == MEAN and bool(self.benchmarks)
@@ -271,38 +271,44 @@ class Comparisons:
             raise ConfigError(f"{endpoint!r} is neither an endpoint nor a metric of these runs{hint}")
         definition = as_stated(self._build_benchmark_mean() if is_mean else endpoint_of(endpoint), runs)
         if name := next((name for name, key in self.benchmarks.items() if key == endpoint), None):
-            definition = definition.named(*at_end(endpoint, name))
+            definition = definition.with_description(*at_end(endpoint, name))
         # A final score has no early and late steps.
         if runs.has_one_step or (is_imported(runs) and full_key(definition.key, runs.logged) in runs.logged_once):
             return (
-                definition if definition.curve_words == definition.words else definition.named("", definition.subject)
+                definition
+                if definition.curve_words == definition.words
+                else definition.with_description("", definition.subject)
             )
         return definition
 
     def _build_benchmark_mean(self) -> Endpoint:
         parts = tuple(self.benchmarks.values())
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
-        return Endpoint("", unit, MEAN, late, parts).named(*at_end(parts[0], f"mean of {len(parts)} benchmarks"))
+        return Endpoint("", unit, MEAN, late, parts).with_description(
+            *at_end(parts[0], f"mean of {len(parts)} benchmarks")
+        )
 
     def difference(self, of: Side, against: Side, endpoint: str) -> PairedDifference:
         """Like `compare`, but raises `NoPairError` if no unit has both variants measured."""
-        difference = self.attempt(of, against, endpoint)
+        difference = self.try_compare(of, against, endpoint)
         if not difference.n:
             reason = f"cannot be compared in {difference.endpoint}: {difference.untested}"
             raise NoPairError(f"{difference.of} and {difference.against} {reason}")
         return difference
 
-    def attempt(self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None) -> PairedDifference:
+    def try_compare(
+        self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
+    ) -> PairedDifference:
         """Like `difference`, but without a pair of runs it returns n = 0, with the reason in `untested`."""
         if overlap := [name for name in variants_of(of) if name in variants_of(against)]:
             raise ConfigError(f"{overlap[0]} is compared with itself: name two variants")
         if self._checks:
             reject_tuning(self.runs)
-        key = (of, against, self.endpoint(endpoint), *(at or {}).items())
+        key = (of, against, self.resolve_endpoint(endpoint), *(at or {}).items())
         if key not in self._differences:
             request, values = self._compute_unit_differences(of, against, endpoint, at)
             metric = request.endpoint
-            definition, scale = self.measured(metric), self.scale(metric)
+            definition, scale = self.get_endpoint_definition(metric), self.display_scale(metric)
             sides = request.of, request.against
             difference = paired_difference(*sides, definition, self.budget, values, self.looks, scale)
             without_collapsed = difference.without_collapsed and replace(difference.without_collapsed, metric=metric)
@@ -316,13 +322,17 @@ class Comparisons:
         self, of: Side, against: Side, endpoint: str, at: Mapping[str, Any] | None = None
     ) -> tuple[Request, Values]:
         sides = variants_of(of), variants_of(against)
-        self.runs.check([name for side in sides for name in side if name not in self.variants])
+        self.runs.check_variants([name for side in sides for name in side if name not in self.variants])
         selection = select(self.runs, *sides, at)
         if self._checks:
             check_settings(self.runs, selection, self._varied_settings, self._warns)
-        request = Request(self.endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
+        request = Request(self.resolve_endpoint(endpoint), *sides, Kind.description, at=at or {}, budget=self.budget)
         request = with_common_endpoint(self.runs, selection, request, self.options)
-        request = replace(request, custom_endpoint=self.measured(MEAN)) if request.endpoint == MEAN else request
+        request = (
+            replace(request, custom_endpoint=self.get_endpoint_definition(MEAN))
+            if request.endpoint == MEAN
+            else request
+        )
         return request, values_of(self.runs, selection, request, self.options)
 
     def _add_problem_interval(self, difference: PairedDifference, definition: Endpoint) -> PairedDifference:
@@ -345,11 +355,11 @@ class Comparisons:
             return replace(difference, notes=(*difference.notes, note))
         return difference if interval is None else replace(difference, method=Method.problems, over_problems=interval)
 
-    def spread(self, variant: str, endpoint: str) -> float:
+    def variant_sd(self, variant: str, endpoint: str) -> float:
         """The standard deviation of a variant's runs at equal steps; NaN with fewer than two."""
         return float(self.values(variant, endpoint).std())
 
-    def seconds(self, *variants: str) -> float | None:
+    def seconds_per_seed(self, *variants: str) -> float | None:
         """The time of one more seed of these variants together; None if it is not known for all of them."""
         for name in set(variants) - set(self._seconds):
             sources = [source for source in self.sources if name in source.variants]
@@ -358,7 +368,7 @@ class Comparisons:
         trained = [name for name in variants if name != UNTRAINED]
         return sum(map(self._seconds.__getitem__, variants)) if all(map(self._seconds.get, trained)) else None
 
-    def noise(self, of: Collection[str], against: str) -> str | None:
+    def describe_evaluation_noise(self, of: Collection[str], against: str) -> str | None:
         """How much a more precise evaluation would narrow the intervals of held-out accuracy.
 
         of: the variants that are compared with `against`. None if it would help little, or if the evaluations are not
@@ -374,7 +384,7 @@ class Comparisons:
     def width(self, of: str, against: str) -> Width | None:
         """What causes the width of the interval of held-out accuracy; None if this is not recorded."""
         request, values = self._compute_unit_differences(of, against, STEADY)
-        return self._widths.of(request.endpoint, values)
+        return self._widths.decompose(request.endpoint, values)
 
 
 def variants_of(side: Side) -> tuple[str, ...]:

@@ -116,11 +116,11 @@ def same_steps(runs: Compared) -> Condition:
         mean_steps = [steps[run].mean() for run in group if run in steps]
         if np.ptp(mean_steps) > CLOSE * max(mean_steps):
             spans = ([_span(steps[run]) for run in side if run in group and run in steps] for side in runs.sides)
-            reason = f"the runs were evaluated at different steps ({runs.both(*spans)})"
+            reason = f"the runs were evaluated at different steps ({runs.format_by_side(*spans)})"
             return mismatch(STEPS, reason, "evaluate all at the same step", "other steps")
     if not runs.are_planned and max(runs.histories.length) <= 1:
         length_metrics = [name for name in runs.histories.runs.logged if counts_training(name)]
-        if length := runs.differing(counts_training) or runs.differing_numbers(length_metrics):
+        if length := runs.describe_setting_mismatch(counts_training) or runs.describe_numeric_mismatch(length_metrics):
             reason = f"the runs were evaluated after different {length}"
             return mismatch(STEPS, reason, "train all equally long", "other steps")
         return Condition(STEPS, State.unknown, "the files have no steps", is_unrecorded=True)

@@ -66,10 +66,11 @@ def contrast(comparisons: Comparisons, of: str, against: str) -> dict[str, Paire
     runs = comparisons.runs
     headline_names = headlines.headlines(runs) if has_endpoints(runs) else headlines.columns(runs)
     headline_names = [
-        END if name == STEADY and comparisons.endpoint(name) != "averaged_score" else name for name in headline_names
+        END if name == STEADY and comparisons.resolve_endpoint(name) != "averaged_score" else name
+        for name in headline_names
     ]
     by_endpoint = {
-        name: comparisons.attempt(of, against, name) for name in dict.fromkeys([*headline_names, *TABLE_ROWS])
+        name: comparisons.try_compare(of, against, name) for name in dict.fromkeys([*headline_names, *TABLE_ROWS])
     }
     if not any(difference.n for difference in by_endpoint.values()):
         comparisons.difference(of, against, next(iter(by_endpoint)))  # raises
@@ -109,7 +110,7 @@ def switched(comparisons: Comparisons) -> tuple[list[tuple[Switch, PairedDiffere
     if not pairs:
         raise ConfigError(f"{no_switch(comparisons.runs)}; name any two by --of and --against")
     name = next(iter(headlines.headlines(comparisons.runs)), END)
-    by_switch = [(pair, comparisons.attempt(pair.of, pair.against, name)) for pair in pairs]
+    by_switch = [(pair, comparisons.try_compare(pair.of, pair.against, name)) for pair in pairs]
     if not any(difference.n for _, difference in by_switch):
         comparisons.difference(pairs[0].of, pairs[0].against, name)  # raises
     lines: list[str] = list(dict.fromkeys(line for _, difference in by_switch for line in difference.notes))

@@ -61,7 +61,7 @@ def note_large_cost(runs: Compared, cost: CostRatio | None) -> list[Note]:
 
 def _read_totals(pool: Runs, key: str, until: int | None) -> dict[str, float]:
     def read() -> dict[str, float]:
-        run_indices, steps, values = pool.values_of(key)
+        run_indices, steps, values = pool.get_metric_arrays(key)
         is_counted = np.isfinite(values) & (steps <= (np.inf if until is None else until))
         totals = np.zeros(len(pool.logged_runs))
         np.maximum.at(totals, run_indices[is_counted], values[is_counted])

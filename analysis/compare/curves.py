@@ -130,7 +130,7 @@ def _mean_by_row(values: Array, bases: Sequence[str], scope: About) -> Array:
     for rows, pattern in _patterns(values):
         estimated = estimate(values[np.ix_(rows, pattern)], list(np.array(bases)[pattern]), scope)
         estimates[0, rows] = estimated.mean
-        if estimated.is_shown:
+        if estimated.has_enough_units:
             estimates[1, rows], estimates[2, rows] = estimated.se, estimated.df
     return estimates
 
@@ -167,7 +167,7 @@ def _means(part: pd.DataFrame, looks: Looks) -> dict[str, Any]:
         baseline_errors = part.groupby("x")[["se", "df"]].first().to_numpy(dtype=float).T
         mean, *errors = _mean_by_row(values, list(map(str, bases)), About(part["about"].iloc[0]))
         se, df = pooled_error([errors[0], baseline_errors[0]], [errors[1], baseline_errors[1]])
-        half_width = se * stdtrit(df, (1 + looks.level(LEVEL)) / 2)
+        half_width = se * stdtrit(df, (1 + looks.nominal_confidence(LEVEL)) / 2)
         intervals[:] = mean, mean - half_width, mean + half_width
     else:
         for rows, pattern in _patterns(values):

@@ -45,7 +45,7 @@ def _are_identical(runs: Compared) -> bool:
     if not runs.are_planned:
         return False
     has_evidence = False
-    for key in _OF_TRAINING if runs.are_minrls else runs.metrics:
+    for key in _OF_TRAINING if runs.use_minrl_trainer else runs.metrics:
         curves = runs.curves(key)
         of, against = (sorted(curves.get(run, []) for run in side) for side in runs.sides)
         if of != against:

@@ -64,7 +64,7 @@ def rank_costly_at_equal_tokens(
     if not pairs or not has_budget(during_training):
         return {}
     at_tokens = comparisons.at_budget(_BUDGET)
-    return dict(zip(pairs, corrected([at_tokens.attempt(*pair, during_training) for pair in pairs]), strict=True))
+    return dict(zip(pairs, corrected([at_tokens.try_compare(*pair, during_training) for pair in pairs]), strict=True))
 
 
 def _changed(comparisons: Comparisons, against: str) -> list[tuple[Ranked, Ranked]]:

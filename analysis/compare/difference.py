@@ -433,7 +433,7 @@ class _Test(NamedTuple):
 
 def _test(estimated: Estimate | None, log_ratio: Estimate | None) -> _Test:
     """The interval of the difference. The p-values are those of the ratio, if it points in the same direction."""
-    if estimated is None or not estimated.is_shown:
+    if estimated is None or not estimated.has_enough_units:
         return _Test()
     tested = estimated
     if log_ratio is not None and log_ratio.mean * estimated.mean > 0:

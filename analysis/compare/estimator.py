@@ -39,7 +39,7 @@ class Sample:
     bases: tuple[str, ...]
     seeds: tuple[int, ...]
 
-    def as_one(self, bases: Sequence[str]) -> Sample:
+    def average_to_one_unit(self, bases: Sequence[str]) -> Sample:
         """The mean on these base models as a single unit. For the untrained model, whose seeds are only copies."""
         indices = [index for index, base in enumerate(self.bases) if base in bases] or list(range(len(self.bases)))
         return Sample(self.values[indices].mean(keepdims=True), (self.bases[indices[0]],), (self.seeds[indices[0]],))
@@ -64,7 +64,7 @@ class Samples:
 
     @property
     def method(self) -> Method:
-        if all(side.is_shown for side in self.sides):
+        if all(side.has_enough_units for side in self.sides):
             return Method.welch
         return Method.repeats if like_repeats(*self.sides).se else Method.numbers
 
@@ -76,7 +76,7 @@ class Samples:
     def estimate(self, looks: Looks) -> Estimate:
         return welch(*self.sides, looks) if self.method is Method.welch else like_repeats(*self.sides)
 
-    def alternative(self, doubt: Doubt, above: bool = True, below: bool = True) -> Alternative:
+    def to_sensitivity_case(self, doubt: Doubt, above: bool = True, below: bool = True) -> Alternative:
         return Alternative(doubt, self.differences, self.of.bases, above, below, samples=self)
 
 
@@ -121,7 +121,7 @@ class Alternative:
 
 def two_sided(estimated: Estimate) -> float:
     """The p-value for a mean other than 0."""
-    return min(1.0, 2 * min(as_float(estimated.above()), as_float(estimated.below())))
+    return min(1.0, 2 * min(as_float(estimated.p_value_above()), as_float(estimated.p_value_below())))
 
 
 def doubt_of(estimated: Estimate, p_value: Callable[[Estimate], float | Array]) -> Doubt | None:

@@ -55,11 +55,11 @@ class Design:
 
     def half_width(self, alpha: float = ALPHA / 2) -> float:
         """The expected half width of the interval that misses on each side with probability `alpha`."""
-        return float(stdtrit(self.df, 1 - self.looks.nominal(alpha))) * self.se * _bias(self.df)
+        return float(stdtrit(self.df, 1 - self.looks.nominal_alpha(alpha))) * self.se * _bias(self.df)
 
     def power(self, difference: float, alpha: float, is_equivalence: bool = False) -> float:
         """The power of a one-sided test at this true difference. For equivalence it is the margin; the truth is 0."""
-        n, alpha = round(self.df) + 1, self.looks.nominal(alpha)
+        n, alpha = round(self.df) + 1, self.looks.nominal_alpha(alpha)
         sd = self.se * sqrt(n)
         return power_tost(0.0, sd, difference, n, alpha) if is_equivalence else power_t(difference, sd, n, alpha)
 

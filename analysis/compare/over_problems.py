@@ -41,7 +41,7 @@ class ByProblem:
         keys = endpoint.parts or (endpoint.key,)
         for key in keys:
             measured = at_shared_steps(
-                self._histories.among([of, against]), Endpoint("", endpoint.unit, key, late), [[of, against]]
+                self._histories.select_runs([of, against]), Endpoint("", endpoint.unit, key, late), [[of, against]]
             )
             first, second = (
                 self._read_run_results(run, key, measured[run]) if run in measured else None for run in (of, against)
@@ -62,7 +62,7 @@ class ByProblem:
 
     def _read_run_results(self, run: str, key: str, measured: Measurement) -> pd.Series[float] | None:
         """The results whose mean is the run's compared value: those of its late steps, or of its final result."""
-        by_step = self._results.of(run, key)
+        by_step = self._results.read_by_step(run, key)
         if not by_step:
             return None
         for steps in ([step for step in by_step if step in measured.steps], [max(by_step)]):

@@ -45,7 +45,7 @@ class Provenance(NamedTuple):
         return find_held_out_set(self.logged_as.get(key, "")) or self.only_benchmark
 
     @property
-    def is_minrls(self) -> bool:
+    def uses_minrl_trainer(self) -> bool:
         """Whether the settings are those of minrl's trainer."""
         return "task.name" in self.settings
 

@@ -79,7 +79,7 @@ def rankings(
             "--of and --against, or name the column of variants with --variant if these are problems or runs"
         )
     ranked = iter(
-        corrected([comparisons.attempt(variant, against, name, at) for name in endpoints for variant in others])
+        corrected([comparisons.try_compare(variant, against, name, at) for name in endpoints for variant in others])
     )
     return {
         name: sorted((next(ranked) for _ in others), key=lambda result: -_gain(result.difference)) for name in endpoints
@@ -89,7 +89,7 @@ def rankings(
 def main_rankings(comparisons: Comparisons, against: Side, of: Side | None = None) -> dict[str, list[Ranked]]:
     """The `rankings` at the endpoints of the main result (`leading`)."""
     return rankings(
-        comparisons, against, list(dict.fromkeys(map(comparisons.endpoint, leading(comparisons.runs)))), of=of
+        comparisons, against, list(dict.fromkeys(map(comparisons.resolve_endpoint, leading(comparisons.runs)))), of=of
     )
 
 

@@ -33,7 +33,9 @@ def of_table(comparisons: Comparisons, columns: Sequence[Column], warnings: Sequ
     entries = []
     for column in columns:
         for result in column.ranked:
-            step = next_step(result, comparisons.seconds(*result.difference.sides[0], *result.difference.sides[1]))
+            step = next_step(
+                result, comparisons.seconds_per_seed(*result.difference.sides[0], *result.difference.sides[1])
+            )
             heading = {"verdict": _verdict(result), "metric": result.difference.metric, "is_main": column.is_headline}
             corrected = {"p_corrected": result.p if result.difference.is_tested else None}
             corrected["is_better"] = {"better": True, "worse": False}.get(result.verdict)
@@ -136,7 +138,7 @@ def _difference(comparisons: Comparisons, difference: PairedDifference) -> Recor
     without_collapsed = difference.without_collapsed
     seedless_ids = without_seed(comparisons.runs)
     ids = [run.run_id for run in difference.accounts if run.run_id]
-    falls = Collapses(comparisons.histories.among(ids)).falls if ids else {}
+    falls = Collapses(comparisons.histories.select_runs(ids)).falls if ids else {}
     runs = [_run(run, falls.get(str(run.run_id)), run.run_id in seedless_ids) for run in difference.accounts]
     variant_runs = [run for run in difference.accounts if run.variant in difference.sides[0] and run.run_id]
     collapsed = sum(run.collapse is not None for run in variant_runs)

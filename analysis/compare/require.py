@@ -135,11 +135,11 @@ def judge(
     sources = [source for source in comparisons.sources if of in set(source.runs["variant"])]
     is_counted = runs is not None or all("trials" in (source.plan or {}) for source in sources)
     for requirement in requirements:
-        difference = comparisons.attempt(of, against, requirement.metric)
+        difference = comparisons.try_compare(of, against, requirement.metric)
         new_runs = _new_runs(difference)
         absent = [(run, run.flaw) for run in new_runs if run.condition is Status.not_run and not is_counted]
         if any(run.unused == NO_PARTNER for run in new_runs):  # pairs would leave out new runs
-            difference = comparisons.with_options(unpaired=True).attempt(of, against, requirement.metric)
+            difference = comparisons.with_options(unpaired=True).try_compare(of, against, requirement.metric)
         flaws = (
             *_wrong_count(difference, runs),
             *described([*absent, *_flaws(comparisons, difference, requirement.metric)]),
@@ -155,8 +155,8 @@ def judge(
         result = replace(result, collapses=_new_collapses(comparisons, difference), is_counted=is_counted)
         if not result.collapses and result.difference.failure is None:
             result = decided(requirement, result.difference, len(requirements))
-            result = _with_chances(result, len(requirements), comparisons.seconds(of, against))
-            fit = fit_of(requirement, difference, comparisons.spread(against, requirement.metric))
+            result = _with_chances(result, len(requirements), comparisons.seconds_per_seed(of, against))
+            fit = fit_of(requirement, difference, comparisons.variant_sd(against, requirement.metric))
             cautions = tuple(_cautions(requirement, difference, requirements))
             result = replace(result, fit=fit, is_counted=is_counted, cautions=cautions)
         results.append(result)
@@ -183,7 +183,7 @@ def _stays_ahead(comparisons: Comparisons, difference: PairedDifference, run: Ac
         return False
     run_ids = [account.run_id for account in difference.accounts if account.run_id]
     baseline = [old.run_id for old in difference.accounts if old.variant == difference.against and old.run_id]
-    collapses = Collapses(comparisons.histories.among(run_ids))
+    collapses = Collapses(comparisons.histories.select_runs(run_ids))
     return collapses.ends_ahead(run.collapse, baseline, difference.definition)
 
 
@@ -264,10 +264,10 @@ def _lacking(comparisons: Comparisons, difference: PairedDifference) -> dict[str
     )
     if not new or any(run.is_planned for run in _new_runs(difference)):
         return {}
-    histories = comparisons.histories.among([*old, *new])
-    endpoint = comparisons.measured(difference.metric)
+    histories = comparisons.histories.select_runs([*old, *new])
+    endpoint = comparisons.get_endpoint_definition(difference.metric)
     reasons: dict[str | None, str] = {}
-    parts = {full_key(part.key, comparisons.runs.logged) for part in endpoint.each_part}
+    parts = {full_key(part.key, comparisons.runs.logged) for part in endpoint.part_endpoints}
     logged_as = {original for original, minrl_name in comparisons.names.items() if minrl_name in parts}
     benchmarks = find_other_benchmarks(parts | logged_as, comparisons.runs.logged)
     for key in comparisons.runs.logged:
@@ -290,9 +290,12 @@ def find_other_benchmarks(metrics: Iterable[str], logged: Iterable[str]) -> list
 def _without_final(comparisons: Comparisons, difference: PairedDifference, metric: str) -> set[str | None]:
     """New runs that lack a final evaluation which they should have. Without it, another measure would be tested."""
     of, against = difference.of, difference.against
-    if comparisons.endpoint(metric) != "score" or comparisons.endpoint(metric, against) not in EVALUATED_AFTER:
+    if (
+        comparisons.resolve_endpoint(metric) != "score"
+        or comparisons.resolve_endpoint(metric, against) not in EVALUATED_AFTER
+    ):
         return set()
-    final = [run for run in comparisons.attempt(of, against, "final_score").accounts if run.run_id]
+    final = [run for run in comparisons.try_compare(of, against, "final_score").accounts if run.run_id]
     has_final_by_run = {run.run_id: run.condition is Status.complete for run in final if run.variant == of}
     table = comparisons.runs.runs
     planned = table[table["variant"] == of].get("evaluation.final_k")
@@ -333,12 +336,12 @@ def _tests(requirement: Requirement, num_requirements: int) -> dict[Answer, Call
     margin = requirement.margin
     if requirement.at_least:
         return {
-            Answer.shown: lambda estimate: estimate.above(margin),
-            Answer.opposite: lambda estimate: num_requirements * estimate.below(margin),
+            Answer.shown: lambda estimate: estimate.p_value_above(margin),
+            Answer.opposite: lambda estimate: num_requirements * estimate.p_value_below(margin),
         }
     return {
-        Answer.shown: lambda estimate: estimate.below(margin),
-        Answer.opposite: lambda estimate: num_requirements * estimate.above(margin),
+        Answer.shown: lambda estimate: estimate.p_value_below(margin),
+        Answer.opposite: lambda estimate: num_requirements * estimate.p_value_above(margin),
     }
 
 

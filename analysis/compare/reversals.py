@@ -81,7 +81,7 @@ def note_sign_change(runs: Compared, change: SignChange | None, unit: str) -> li
     if unit == LOG_RATIO:
         sizes = [as_factor(differences[name]) for name in slice_names]
     elif runs.is_accuracy and unit == runs.endpoint.unit:
-        sizes = [f"{100 * differences[name] / runs.top:+.1f} points" for name in slice_names]
+        sizes = [f"{100 * differences[name] / runs.max_score:+.1f} points" for name in slice_names]
     else:
         sizes = [f"{differences[name]:+.3g}" for name in slice_names]
     listing = ", ".join(f"{size} at {name}" for size, name in zip(sizes, slice_names, strict=True))
@@ -123,4 +123,4 @@ def _estimate(values: Alternative) -> Estimate:
 
 
 def _is_significant(estimated: Estimate, level: float) -> bool:
-    return estimated.is_shown and two_sided(estimated) < level
+    return estimated.has_enough_units and two_sided(estimated) < level

@@ -45,7 +45,7 @@ def other_rewards(runs: Compared) -> OtherRewards | None:
     None if they agree, or if the files do not show the components of both sides.
     """
     total = runs.metrics[0]
-    if runs.are_minrls or not (parts := parts_of(total, runs.histories.runs.logged)):
+    if runs.use_minrl_trainer or not (parts := parts_of(total, runs.histories.runs.logged)):
         return None
     of, against = ([key for key in parts if runs.curves(key).keys() & side] for side in runs.sides)
     if not of or not against:
@@ -60,7 +60,7 @@ def other_rewards(runs: Compared) -> OtherRewards | None:
         remedy = f"compare a shared part with --metric {logged_as.get(shared[0], shared[0])}"
     if of != against:
         names = ([logged_as.get(key, key) for key in side] for side in (of, against))
-        return OtherRewards(f"the reward is a sum of other parts ({runs.both(*names)})", remedy)
+        return OtherRewards(f"the reward is a sum of other parts ({runs.format_by_side(*names)})", remedy)
     if all(map(_is_weighted_sum, sides)):
         return OtherRewards("the parts of the reward have other weights", remedy)
     return None

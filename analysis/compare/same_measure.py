@@ -37,7 +37,11 @@ def same_measure(runs: Compared) -> Condition:
 def _other_measures(runs: Compared) -> Iterator[Condition]:
     numeric_settings = [name for name in runs.histories.runs.logged if _sets_score(runs, name)]
     for setting in filter(
-        None, (runs.differing(lambda name: _defines(runs, name)), runs.differing_numbers(numeric_settings))
+        None,
+        (
+            runs.describe_setting_mismatch(lambda name: _defines(runs, name)),
+            runs.describe_numeric_mismatch(numeric_settings),
+        ),
     ):
         yield mismatch(MEASURE, f"the runs were measured with another {setting}", "measure both alike", DIFFERENTLY)
     if rewards := other_rewards(runs):
@@ -47,33 +51,37 @@ def _other_measures(runs: Compared) -> Iterator[Condition]:
 
 
 def _same_definition(runs: Compared) -> Condition:
-    if runs.are_minrls:
+    if runs.use_minrl_trainer:
         return _same_correctness(runs) if direction(runs.endpoint) else Condition(MEASURE)
     sides = runs.provenances(0), runs.provenances(1)
     of, against = ([run.logged_as.get(key, key) for run in side for key in runs.metrics] for side in sides)
     if of and against and set(of) != set(against):
-        return Condition(MEASURE, State.unknown, f"the metric was logged under other names ({runs.both(of, against)})")
+        return Condition(
+            MEASURE, State.unknown, f"the metric was logged under other names ({runs.format_by_side(of, against)})"
+        )
     return Condition(MEASURE, State.unknown, "the files do not define the metric", is_unrecorded=True)
 
 
 def _other_sampling(runs: Compared) -> Iterator[Condition]:
     """Compares the temperature, top-p and limits that were in effect for a score of minrl's trainer."""
-    if not runs.are_minrls or not direction(runs.endpoint):
+    if not runs.use_minrl_trainer or not direction(runs.endpoint):
         return
     sides = [[sampling_of(run.settings, runs.is_held_out) for run in runs.provenances(side)] for side in (0, 1)]
     for quantity in QUANTITIES:
         of, against = (sorted({run[quantity] for run in side if quantity in run}) for side in sides)
         if of and against and of != against:
-            reason = f"the scores were measured with another {quantity.words} ({runs.both(of, against)})"
+            reason = f"the scores were measured with another {quantity.words} ({runs.format_by_side(of, against)})"
             remedy = (
-                f"run all with {quantity.remedy(of + against)}" if runs.is_held_out else "compare held-out accuracy"
+                f"run all with {quantity.suggest_override(of + against)}"
+                if runs.is_held_out
+                else "compare held-out accuracy"
             )
             yield mismatch(MEASURE, reason, remedy, DIFFERENTLY)
 
 
 def _defines(runs: Compared, name: str) -> bool:
     """Whether this setting is part of the metric's definition."""
-    if not runs.are_minrls:
+    if not runs.use_minrl_trainer:
         is_described = describes_evaluation(name) and not is_of_problems(name) and not counts_training(name)
         return (runs.is_held_out and is_described) or _sets_score(runs, name)
     if name == TEMPERATURE.own:  # baseline files of earlier releases lack the temperature of training
@@ -96,16 +104,16 @@ def _sets_score(runs: Compared, name: str) -> bool:
 
 def assumptions(runs: Compared) -> Iterator[Note]:
     """Names each differing setting that could also be one of the evaluation, and that is read as one of training."""
-    if runs.are_minrls or not runs.is_held_out:
+    if runs.use_minrl_trainer or not runs.is_held_out:
         return
-    sizes = runs.differing_numbers(filter(runs.is_group_size, runs.histories.runs.logged))
-    sampling = runs.differing(lambda name: sets_sampling(name) and not _defines(runs, name))
-    for setting in filter(None, (sizes or runs.differing(runs.is_group_size), sampling)):
+    sizes = runs.describe_numeric_mismatch(filter(runs.is_group_size, runs.histories.runs.logged))
+    sampling = runs.describe_setting_mismatch(lambda name: sets_sampling(name) and not _defines(runs, name))
+    for setting in filter(None, (sizes or runs.describe_setting_mismatch(runs.is_group_size), sampling)):
         yield Note(NoteKind.assumed, runs.all_variants, setting, "read as a setting of training, not of the evaluation")
     if runs.are_evaluations:
         recorded = (item for side in (0, 1) for run in runs.provenances(side) for item in run.settings.items())
         starts = {name for name, value in recorded if is_start_model(name, value, runs.all_variants)}
-        if model := runs.differing(starts.__contains__):
+        if model := runs.describe_setting_mismatch(starts.__contains__):
             label = "read as the model before training, so a difference may have been there from the start"
             yield Note(NoteKind.assumed, runs.all_variants, model, label)
 
@@ -128,16 +136,20 @@ def _same_correctness(runs: Compared) -> Condition:
     if not of or not against:
         return Condition(MEASURE)
     setting = (
-        f"{_CORRECT_BY} ({runs.both(of, against)})"
+        f"{_CORRECT_BY} ({runs.format_by_side(of, against)})"
         if of != against
-        else runs.differing(lambda name: any(name.startswith(_defining(correct_by)) for correct_by in of))
+        else runs.describe_setting_mismatch(
+            lambda name: any(name.startswith(_defining(correct_by)) for correct_by in of)
+        )
     )
     if setting:
         reason = f"the runs count other responses as correct, because of {setting}"
         remedy = f"train all with the same {_CORRECT_BY}=FUNCTION and {_CORRECT_FROM}"
         return mismatch(MEASURE, reason, remedy, DIFFERENTLY)
     ambiguous_prefixes = [prefix for correct_by in of for prefix in _perhaps_defining(correct_by)]
-    if setting := runs.differing(lambda name: name != _REWARD_WEIGHTS and name.startswith(tuple(ambiguous_prefixes))):
+    if setting := runs.describe_setting_mismatch(
+        lambda name: name != _REWARD_WEIGHTS and name.startswith(tuple(ambiguous_prefixes))
+    ):
         return Condition(MEASURE, State.unknown, f"{setting} may change {of[0]}, which decides what is correct")
     return Condition(MEASURE)
 
@@ -200,4 +212,4 @@ def _mixed_units(runs: Compared, key: str) -> str | None:
     if factor < (1 if splits_by_side and (runs.endpoint.is_share or is_accuracy(meaning(key))) else 20):
         return None
     ranges = ([f"{maxima[run]:.3g}" for run in side if run in maxima] for side in runs.sides)
-    return f"some values look like shares, and others like percentages ({runs.both(*ranges)})"
+    return f"some values look like shares, and others like percentages ({runs.format_by_side(*ranges)})"

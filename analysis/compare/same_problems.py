@@ -56,7 +56,7 @@ def few_unshared(runs: Compared) -> Unshared | None:
     max_share = max(shares.values())
     text = f"up to {max_share:.1%} of a run's, which move the difference by at most {100 * max_shift:.2g} points"
     return Unshared(
-        max_shift * runs.top, Note(NoteKind.problems, runs.all_variants, text, "problems that other runs lack")
+        max_shift * runs.max_score, Note(NoteKind.problems, runs.all_variants, text, "problems that other runs lack")
     )
 
 
@@ -77,7 +77,7 @@ def _unshared_ids(runs: Compared, key: str) -> dict[str, float] | None:
 
 
 def _unshared_count(runs: Compared, name: str) -> dict[str, float]:
-    counts = runs.numbers(name)
+    counts = runs.read_counts(name)
     shares: dict[str, float] = {}
     for group in runs.groups:
         group_counts = {run: counts[run] for run in group if run in counts}
@@ -104,10 +104,14 @@ def same_problems(runs: Compared, are_few_unshared: bool) -> Condition:
         failures.append(mismatch(PROBLEMS, reason, "compare held-out accuracy", "other problems"))
     if failure := failing(failures):
         return failure
-    if is_score and runs.are_minrls and (setting := runs.differing(lambda name: name.startswith("task.params."))):
+    if (
+        is_score
+        and runs.use_minrl_trainer
+        and (setting := runs.describe_setting_mismatch(lambda name: name.startswith("task.params.")))
+    ):
         return Condition(PROBLEMS, State.unknown, f"{setting} may change the held-out problems")
     have_ids = all(_problem_sets_of(runs, runs.metrics[-1], run) for side in runs.sides for run in side)
-    return Condition(PROBLEMS) if have_ids or runs.are_minrls else _NO_IDS
+    return Condition(PROBLEMS) if have_ids or runs.use_minrl_trainer else _NO_IDS
 
 
 def _other_problems(runs: Compared, are_few_unshared: bool) -> Iterator[str | None]:
@@ -118,7 +122,7 @@ def _other_problems(runs: Compared, are_few_unshared: bool) -> Iterator[str | No
         return
     if not are_few_unshared:
         yield _other_counts(runs)
-    yield runs.differing(lambda name: _chooses_problems(runs, name)) or _other_benchmark(runs)
+    yield runs.describe_setting_mismatch(lambda name: _chooses_problems(runs, name)) or _other_benchmark(runs)
 
 
 def _other_ids(runs: Compared) -> str | None:
@@ -128,7 +132,7 @@ def _other_ids(runs: Compared) -> str | None:
         sets = {run: _problem_sets_of(runs, key, run) for side in runs.sides for run in side}
         if any(len({sets[run] for run in group} - {frozenset()}) > 1 for group in runs.groups):
             sizes = ([name.partition(":")[0] for run in side for name in sorted(sets[run])] for side in runs.sides)
-            return f"results for other ids, or empty ones ({runs.both(*sizes)} problems)"
+            return f"results for other ids, or empty ones ({runs.format_by_side(*sizes)} problems)"
     return None
 
 
@@ -142,7 +146,7 @@ def _other_benchmark(runs: Compared) -> str | None:
     for key in runs.metrics:
         of, against = (sorted({run.find_benchmark(key) for run in runs.provenances(side)} - {""}) for side in (0, 1))
         if of and against and set(map(_benchmark_key, of)) != set(map(_benchmark_key, against)):
-            return f"benchmark ({runs.both(of, against)})"
+            return f"benchmark ({runs.format_by_side(of, against)})"
     return None
 
 
@@ -176,7 +180,7 @@ def is_of_problems(setting: str) -> bool:
 
 
 def _chooses_problems(runs: Compared, name: str) -> bool:
-    if not runs.are_minrls:
+    if not runs.use_minrl_trainer:
         return runs.is_held_out and is_of_problems(name) and not counts_problems(name)
     if name == "heldout":
         return runs.endpoint.key.startswith("val/")
@@ -192,6 +196,8 @@ def _other_counts(runs: Compared) -> str | None:
     names = [keys.final(keys.VAL_ALL, keys.PROBLEMS)] if runs.endpoint.key.startswith(keys.AFTER_TRAINING) else []
     if runs.is_held_out and not runs.are_planned and section not in ("final", "averaged"):
         names += [name for name in logged if _is_count(runs, name) and not name.startswith(keys.AFTER_TRAINING)]
-    if evidence := runs.differing_numbers(names):
+    if evidence := runs.describe_numeric_mismatch(names):
         return evidence
-    return runs.differing(lambda name: runs.is_held_out and not runs.are_minrls and _is_count(runs, name))
+    return runs.describe_setting_mismatch(
+        lambda name: runs.is_held_out and not runs.use_minrl_trainer and _is_count(runs, name)
+    )

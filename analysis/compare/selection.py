@@ -90,7 +90,7 @@ class Selection:
             by_pair_key.setdefault(run.place, {}).setdefault(run.variant, run)
         return by_pair_key
 
-    def rows(self, variants: Sequence[str]) -> dict[Place, tuple[str, ...]]:
+    def match_ended_runs(self, variants: Sequence[str]) -> dict[Place, tuple[str, ...]]:
         """The run ids for each pair key at which all of these variants have a run that has ended."""
         return {
             pair_key: tuple(by_variant[name].run_id for name in variants)
@@ -101,7 +101,7 @@ class Selection:
     @cached_property
     def pairs(self) -> Rows:
         """The rows with a run of every variant, those of `of` first."""
-        return self.rows(self.variants)
+        return self.match_ended_runs(self.variants)
 
     def may_pair(self, unpaired: bool) -> bool:
         """Whether equal seeds are a reason to pair runs. The untrained model is the same for any seed."""
@@ -114,7 +114,7 @@ class Selection:
         """Whether the runs with these keys get a paired test, and not a test of two samples."""
         return self.may_pair(unpaired) and len({pair_key.unit for pair_key in pair_keys}) >= LEAST
 
-    def compared(self, unpaired: bool) -> list[str]:
+    def list_compared_ids(self, unpaired: bool) -> list[str]:
         """The ids of the runs that are compared if all of them have a value."""
         if self.is_paired(self.pairs, unpaired):
             return [run for row in self.pairs.values() for run in row]
@@ -131,7 +131,7 @@ class Selection:
     def _has_several_bases(self) -> bool:
         return len({pair_key.base for pair_key in self.grid}) > 1
 
-    def gaps(self, pool: Runs) -> list[Account]:
+    def list_missing_runs(self, pool: Runs) -> list[Account]:
         """The missing runs: planned trials, and the absent partners of other variants' runs."""
         missing = list(self.planned)
         planned = {(run.point, run.seed) for run in self.planned}

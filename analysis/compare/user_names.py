@@ -116,10 +116,10 @@ def as_chosen(sources: Sequence[Runs], against: str | None, metrics: Sequence[st
     endpoints: tuple[str, ...] = ()
     if against is not None or metrics:
         comparisons = Comparisons(sources, warns=True)
-        comparisons.runs.check([against := find_variant(sources, against)] if against is not None else [])
-        endpoints = tuple(dict.fromkeys(map(comparisons.endpoint, metrics)))
+        comparisons.runs.check_variants([against := find_variant(sources, against)] if against is not None else [])
+        endpoints = tuple(dict.fromkeys(map(comparisons.resolve_endpoint, metrics)))
         for name in endpoints:
-            comparisons.measured(name)
+            comparisons.get_endpoint_definition(name)
     elif not accept:
         return list(sources)
     return [replace(runs, baseline=against, main_metrics=endpoints, accepts_differences=accept) for runs in sources]

@@ -148,8 +148,8 @@ class Values:
 
 def with_common_endpoint(pool: Runs, selection: Selection, request: Request, options: Options) -> Request:
     """Replaces an endpoint such as end_score by the evaluation that the compared runs have (`Ends`)."""
-    ends = Ends(Histories(pool).among(selection.run_ids)) if selection.runs else Ends(Histories(pool))
-    return replace(request, endpoint=ends.endpoint(request.endpoint, selection.compared(options.unpaired)))
+    ends = Ends(Histories(pool).select_runs(selection.run_ids)) if selection.runs else Ends(Histories(pool))
+    return replace(request, endpoint=ends.resolve(request.endpoint, selection.list_compared_ids(options.unpaired)))
 
 
 def values_of(pool: Runs, selection: Selection, request: Request, options: Options) -> Values:
@@ -163,8 +163,10 @@ def values_of(pool: Runs, selection: Selection, request: Request, options: Optio
 def _values_of(pool: Runs, selection: Selection, request: Request, options: Options) -> Values:
     if not selection.runs:
         missing = no_run_of(selection.absent, place(request.at))
-        return Values(np.empty(0), (), (), tuple(selection.gaps(pool)), absent=selection.absent, missing=missing)
-    histories = Histories(pool, options.after_stop).among(selection.run_ids)
+        return Values(
+            np.empty(0), (), (), tuple(selection.list_missing_runs(pool)), absent=selection.absent, missing=missing
+        )
+    histories = Histories(pool, options.after_stop).select_runs(selection.run_ids)
     builder = _Subtraction(histories, selection, request, options)
     if absent := selection.absent:
         started = sorted(set(absent) & {run.variant for run in selection.runs})
@@ -251,7 +253,9 @@ class _Subtraction:
         """Compares the sides as two samples. None if a side has no measured run, or if pairs are required."""
         if not isinstance(self.request.measured, Endpoint):
             return None
-        sides: list[Rows] = [self.selection.rows(side) for side in (self.selection.of, self.selection.against)]
+        sides: list[Rows] = [
+            self.selection.match_ended_runs(side) for side in (self.selection.of, self.selection.against)
+        ]
         measured = self._measure_runs([_ids(*sides)])
         numbers = self._to_test_scale(measured)
         sides = _on_common_axes(
@@ -267,7 +271,7 @@ class _Subtraction:
         alternatives = list(self._impute_failed_unpaired(levels, sides))
         if bias:
             shifted = replace(samples, of=replace(samples.of, values=samples.of.values - bias))
-            alternatives.append(shifted.alternative(Doubt.interpolation))
+            alternatives.append(shifted.to_sensitivity_case(Doubt.interpolation))
         accounts = tuple(run for run in self.accounts(set(_ids(*sides))) if run.condition is not Status.not_run)
         values = Values(samples.differences, samples.of.bases, samples.of.seeds, accounts, tuple(alternatives))
         by_axes = [
@@ -281,7 +285,7 @@ class _Subtraction:
         if self.request.budget is XAxis.step:
             return at_shared_steps(self.histories, self.endpoint, groups)
         budget = Budget(self.histories, self.request.budget)
-        levels = (budget.levels(self.endpoint, group) for group in groups)
+        levels = (budget.measure_runs(self.endpoint, group) for group in groups)
         return {run: Measurement(value, np.empty(0)) for group_values in levels for run, value in group_values.items()}
 
     def _to_test_scale(self, measured: Mapping[str, Measurement]) -> dict[str, float]:
@@ -324,11 +328,11 @@ class _Subtraction:
         if x is XAxis.step:
             return 0.0, None
         budget = Budget(self.histories, x)
-        if end_steps := budget.too_sparse(self.endpoint, of, against, window):
+        if end_steps := budget.find_sparsely_evaluated(self.endpoint, of, against, window):
             earliest_run = min(end_steps, key=end_steps.__getitem__)
             variant = next(run.variant for run in self.selection.runs if run.run_id == earliest_run)
             return 0.0, _too_sparse(variant, end_steps[earliest_run], x)
-        bias = budget.artefact(self.endpoint, of, against, window)
+        bias = budget.estimate_interpolation_bias(self.endpoint, of, against, window)
         if self.is_log and bias:  # a small change of a logarithm is the change divided by the value
             bias /= _mean([measurement.value for measurement in self._measure_runs([[*of[0], *against[0]]]).values()])
         return bias, None
@@ -349,7 +353,7 @@ class _Subtraction:
         if not self.at_steps or endpoint.measure is not late or not more_is_better(endpoint):
             return {}
         logged = histories.logged(endpoint.key)
-        is_late = logged.steps > (1 - WINDOW_SHARE) * histories.horizon_of(endpoint.key)[:, None]
+        is_late = logged.steps > (1 - WINDOW_SHARE) * histories.last_compared_steps(endpoint.key)[:, None]
         has_value = is_late & ~np.isnan(logged.values)
         is_cut = has_value.any(axis=1) & (histories.states == "interrupted")
         falls = Collapses(histories).falls
@@ -420,7 +424,7 @@ class _Subtraction:
                 for run in runs:
                     if run.variant in variants[low] and run.run_id in self._interrupted_worst_values:
                         worst[low][run.place] = self._interrupted_worst_values[run.run_id]
-                yield _samples(worst, sides).alternative(Doubt.failed_runs, above=low == 0, below=low == 1)
+                yield _samples(worst, sides).to_sensitivity_case(Doubt.failed_runs, above=low == 0, below=low == 1)
 
     def _make_unpartnered_case(self, pairs: Sample, used: set[str]) -> Iterator[Alternative]:
         """If the runs without a partner reverse the sign: the pairs' differences, shifted to the mean of all runs."""
@@ -444,8 +448,8 @@ class _Subtraction:
         selection = self.selection
         ends = endings(histories, self.endpoint, not self.at_steps)
         provenances = provenance(histories.runs)
-        sparse_ids = histories.thin(self.endpoint) if self.at_steps else frozenset()
-        collapses = Collapses(histories).including(self.endpoint)
+        sparse_ids = histories.find_sparse_runs(self.endpoint) if self.at_steps else frozenset()
+        collapses = Collapses(histories).find_collapses(self.endpoint)
         complete = {run for run, ending in ends.items() if ending.status is Status.complete}
         paired = {run for row in selection.pairs.values() if set(row) <= complete for run in row}
         lengths = dict(zip(histories.run_ids, histories.length.tolist(), strict=True))
@@ -479,7 +483,7 @@ class _Subtraction:
                 reported=provenances[run].reported if run in provenances else "",
             )
             accounts.append(account)
-        return (*accounts, *selection.gaps(histories.runs))
+        return (*accounts, *selection.list_missing_runs(histories.runs))
 
     def _with_conditions(
         self,
@@ -559,7 +563,7 @@ class _Subtraction:
         if values.samples is None:
             return find_sign_change(axes, [self._subtract_pairs(self.selection.pairs, measured)], reduce_pairs)
         levels = [_means(side, self._to_test_scale(measured)) for side in sides]
-        return find_sign_change(axes, levels, lambda part: _samples(part, sides).alternative(Doubt.reversal))
+        return find_sign_change(axes, levels, lambda part: _samples(part, sides).to_sensitivity_case(Doubt.reversal))
 
     def _make_last_step_case(
         self, values: Values, sides: Sequence[Rows], measured: Mapping[str, Measurement]
@@ -575,11 +579,11 @@ class _Subtraction:
 
     def _find_cutoff_step(self, trained: Sequence[Account]) -> int | None:
         histories, key = self.histories, self.endpoint.key
-        by_run = dict(zip(histories.run_ids, histories.horizon_of(key).tolist(), strict=True))
+        by_run = dict(zip(histories.run_ids, histories.last_compared_steps(key).tolist(), strict=True))
         horizons = {by_run[str(run.run_id)] for run in trained}
         is_cut = len(horizons) == 1 and max(horizons) < max(run.length for run in trained)
         is_by_step = self.request.budget is XAxis.step
-        return max(horizons) if is_cut and is_by_step and not histories.has_finals(key) else None
+        return max(horizons) if is_cut and is_by_step and not histories.has_late_final_result(key) else None
 
     def _note_step_differences(
         self, trained: Sequence[Account], measured: Mapping[str, Measurement], until: int | None
@@ -625,7 +629,7 @@ def _shifted(values: Values, shift: float, doubt: Doubt) -> Alternative:
     if values.samples is None:
         return Alternative(doubt, values.values + shift, values.bases)
     of = replace(values.samples.of, values=values.samples.of.values + shift)
-    return replace(values.samples, of=of).alternative(doubt)
+    return replace(values.samples, of=of).to_sensitivity_case(doubt)
 
 
 def _ids(*sides: Rows) -> list[str]:
@@ -696,8 +700,8 @@ def _on_common_axes(sides: Sequence[Rows]) -> list[Rows]:
 def _samples(levels: Sequence[Mapping[Place, float]], sides: Sequence[Rows]) -> Samples:
     of, against = map(_by_unit, levels)
     is_untrained = [all(row[0].endswith(MARK) for row in side.values()) for side in sides]
-    of = of.as_one(against.bases) if is_untrained[0] else of
-    return Samples(of, against.as_one(of.bases) if is_untrained[1] else against)
+    of = of.average_to_one_unit(against.bases) if is_untrained[0] else of
+    return Samples(of, against.average_to_one_unit(of.bases) if is_untrained[1] else against)
 
 
 def _too_sparse(variant: str, step: float, x: XAxis) -> Condition:

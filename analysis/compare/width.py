@@ -78,7 +78,7 @@ class Widths:
             runs = {run for pairs in comparisons for unit in pairs.weights for run in unit}
             self._evaluations[endpoint].read(runs)
 
-    def of(self, endpoint: str, pairs: Values, about: About | None = None) -> Width | None:
+    def decompose(self, endpoint: str, pairs: Values, about: About | None = None) -> Width | None:
         """The sources of the width of this interval; None for other endpoints, or if the responses are not recorded."""
         recorded = self._read_problem_differences(endpoint, pairs)
         if recorded is None:
@@ -94,8 +94,8 @@ class Widths:
         )
         return None if parts is None else Width(parts, evaluations.k * evaluations.logged, len(evaluations.problems))
 
-    def sampled(self, endpoint: str, pairs: Values) -> Sampled | None:
-        """What sampled responses add to the variance of these differences; None as in `of`."""
+    def estimate_response_noise(self, endpoint: str, pairs: Values) -> Sampled | None:
+        """What sampled responses add to the variance of these differences; None as in `decompose`."""
         recorded = self._read_problem_differences(endpoint, pairs)
         if recorded is None:
             return None
@@ -110,7 +110,7 @@ class Widths:
         if endpoint not in RECORDED or not pairs.weights or len(pairs.values) < 2:
             return None
         weights = pairs.weights
-        by_run = self._evaluations[endpoint].drawn({run for unit in weights for run in unit})
+        by_run = self._evaluations[endpoint].read_if_comparable({run for unit in weights for run in unit})
         if not by_run:
             return None
         units = [by_problem([by_run[run] for run in unit], list(unit.values())) for unit in weights]

@@ -121,16 +121,16 @@ def suits(name: str, runs: Runs) -> bool:
     if not is_imported(runs):
         return name != "scores"
     if name in ("result", "scores", "sensitivity", "difficulty"):
-        return SUMMARIES[name].missing(runs) is None
+        return SUMMARIES[name].skip_reason(runs) is None
     if runs.has_one_step:
-        return name == "effects" and not has_single_runs(runs) and SUMMARIES[name].missing(runs) is None
+        return name == "effects" and not has_single_runs(runs) and SUMMARIES[name].skip_reason(runs) is None
     if name in ("differences", "learning_curves"):
         return True
     if has_single_runs(runs) and name not in ("overlay", "ablation", "group_composition"):
         return False
     if name in ("overlay", "ablation", "seed_curves") and not {*_TRAINING[:2], kl_panel(runs).key} <= set(runs.logged):
         return False
-    return (FIGURES[name] if name in FIGURES else SUMMARIES[name]).missing(runs) is None
+    return (FIGURES[name] if name in FIGURES else SUMMARIES[name]).skip_reason(runs) is None
 
 
 def draw_all(runs: Runs, x: XAxis, against: str | None = None) -> tuple[list[Drawing], dict[str, str]]:
@@ -148,5 +148,7 @@ def draw_all(runs: Runs, x: XAxis, against: str | None = None) -> tuple[list[Dra
         for name, figure in followed(figures.items(), "drawing figures")
         if suits(name, runs)
     }
-    skip_reasons = {name: figures[name].missing(runs) or "" for name, drawing in drawings.items() if drawing is None}
+    skip_reasons = {
+        name: figures[name].skip_reason(runs) or "" for name, drawing in drawings.items() if drawing is None
+    }
     return [drawing for drawing in drawings.values() if drawing is not None], skip_reasons

@@ -63,5 +63,5 @@ def _finding(runs: Runs) -> str:
 
 def _columns(runs: Runs) -> int:
     """One row per variant if the axes have only a few values, otherwise up to four panels per row."""
-    cells_per_variant = len(runs.drawn) // runs.runs["variant"].nunique()
-    return cells_per_variant if 2 <= cells_per_variant <= MOST_COLUMNS else min(len(runs.drawn), MOST_COLUMNS)
+    cells_per_variant = len(runs.selected_cells) // runs.runs["variant"].nunique()
+    return cells_per_variant if 2 <= cells_per_variant <= MOST_COLUMNS else min(len(runs.selected_cells), MOST_COLUMNS)

@@ -100,7 +100,7 @@ def reference(runs: Runs, requested: str | None = None) -> str:
     Raises `ConfigError` if the runs lack the variant `requested`.
     """
     if requested is not None:
-        runs.check([requested])
+        runs.check_variants([requested])
         return requested
     present = set(runs.runs["variant"])
     if runs.baseline in present:
@@ -204,7 +204,7 @@ def _notes(
         )
     names = names_of(runs)
     without_baseline = [
-        names[series] for series in runs.drawn if series not in pair_counts and variant_of(series) != against
+        names[series] for series in runs.selected_cells if series not in pair_counts and variant_of(series) != against
     ]
     if without_baseline:
         notes.append(

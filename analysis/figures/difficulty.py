@@ -132,7 +132,7 @@ def _marks(
     endpoints: list[str],
 ) -> list[list[_Mark]]:
     """For each endpoint, the differences of `minrl compare --at`, corrected for their number."""
-    runs.check([against])
+    runs.check_variants([against])
     comparisons = Comparisons([runs], checks=False)
     cells = [
         (condition, variant) for condition in combinations for variant in variants if variant in comparisons.variants
@@ -146,7 +146,10 @@ def _marks(
     marks = []
     for endpoint in endpoints:
         ranked = corrected(
-            [comparisons.attempt(variant, against, endpoint, combinations[condition]) for condition, variant in cells]
+            [
+                comparisons.try_compare(variant, against, endpoint, combinations[condition])
+                for condition, variant in cells
+            ]
         )
         marks.append(
             [_Mark(condition, shares[condition], result) for (condition, _), result in zip(cells, ranked, strict=True)]

@@ -73,7 +73,7 @@ def divergence_table(runs: Runs) -> pd.DataFrame:
     early = _early(runs)
     collapsed = diverged | (late_by_run(runs, keys.REWARD_ACCURACY) < COLLAPSE * early).to_numpy()
     rows = []
-    for cell in runs.drawn:
+    for cell in runs.selected_cells:
         in_cell = (runs.runs["point"] == cell).to_numpy() & ended
         for failure_kind, has_failed in ((DIVERGED, diverged), (COLLAPSED, collapsed)):
             num_failed, n = int((has_failed & in_cell).sum()), int(in_cell.sum())

@@ -277,7 +277,7 @@ def measure_effects(runs: Runs) -> list[_Row]:
         cell = cells[effect.treated]
         axis_values = {axis: axes_by_cell[axis][cell] for axis in runs.axes}
         differences = {
-            key: comparisons.attempt(treated, controls, name, axis_values) for key, name in endpoints.items()
+            key: comparisons.try_compare(treated, controls, name, axis_values) for key, name in endpoints.items()
         }
         rows.append(_Row(effect, axis_label, cell, differences))
     return rows
@@ -320,8 +320,8 @@ def no_effect(runs: Runs) -> str | None:
 
 def _possible(runs: Runs) -> list[tuple[Effect, str, dict[str, str]]]:
     """Lists the effects that the runs allow, each with its axis values and the grid cell of each variant."""
-    drawn = set(runs.drawn)
-    axis_labels = dict.fromkeys(map(place_of, runs.drawn) if runs.axes else [""])
+    drawn = set(runs.selected_cells)
+    axis_labels = dict.fromkeys(map(place_of, runs.selected_cells) if runs.axes else [""])
     possible = []
     for effect in _effects_of(runs):
         for axis_label in axis_labels:

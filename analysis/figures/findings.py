@@ -59,7 +59,7 @@ def finding_of(comparisons: Comparisons, baseline: str, shown: Collection[str] |
     """`difference_from` for runs whose comparisons exist already."""
     runs = comparisons.runs
     main = main_rankings(comparisons, baseline)
-    rankings = [main[name] for name in map(comparisons.endpoint, headlines(runs))]
+    rankings = [main[name] for name in map(comparisons.resolve_endpoint, headlines(runs))]
     tested = [entry.difference for ranked in rankings for entry in ranked if entry.difference.is_tested]
     shown_rankings = [
         [entry for entry in ranked if shown is None or entry.difference.of in shown] for ranked in rankings
@@ -135,7 +135,7 @@ def means_of(runs: Runs) -> str:
     parts = []
     if not is_single_import(runs):
         parts.append("means over runs")
-    if len(runs.drawn) > 2:
+    if len(runs.selected_cells) > 2:
         parts.append("lowest to highest variant")
     return ", ".join(parts)
 

@@ -43,7 +43,7 @@ class Needs:
                 return f"no run has logged {pattern}"
         return None
 
-    def narrowed(self, runs: Runs) -> Runs:
+    def restrict_axis_values(self, runs: Runs) -> Runs:
         return (
             runs if self.axes or not runs.axes else where_most_are(runs, list(labels_of(runs, self.variants).values()))
         )
@@ -59,13 +59,13 @@ class _Drawable:
     draw: Callable[..., Drawing]
     needs: Callable[[Runs], str | None]
 
-    def missing(self, runs: Runs) -> str | None:
+    def skip_reason(self, runs: Runs) -> str | None:
         """Why these runs cannot be drawn, in one line; None if they can."""
         return self.needs(self._select_runs(runs))
 
     def _select_runs(self, runs: Runs) -> Runs:
         pooled = prepared(runs)
-        return self.needs.narrowed(pooled) if isinstance(self.needs, Needs) else pooled
+        return self.needs.restrict_axis_values(pooled) if isinstance(self.needs, Needs) else pooled
 
 
 class Figure(_Drawable):

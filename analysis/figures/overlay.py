@@ -90,7 +90,7 @@ def overlay_panels(figure: Grid, runs: Runs, x: XAxis, accuracy: Panel, kl: Pane
 
 
 def _at_most_three(runs: Runs) -> Runs:
-    if len(runs.drawn) <= MOST:
+    if len(runs.selected_cells) <= MOST:
         return runs
     pair = labels_of(runs, PAPER_PAIR)
     return runs.select(list(pair.values())) if len(pair) == len(PAPER_PAIR) else runs

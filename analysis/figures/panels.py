@@ -139,7 +139,7 @@ def add_panel(figure: Grid, runs: Runs, table: pd.DataFrame, panel: Panel, row: 
 
 def drawn_looks(runs: Runs) -> dict[str, Look]:
     """Returns the style of each selected grid cell, in the order of the legend. Names are escaped for HTML."""
-    selected = set(runs.drawn)
+    selected = set(runs.selected_cells)
     return {
         series: replace(style, name=for_figure(style.name))
         for series, style in looks(runs.points).items()
@@ -228,7 +228,7 @@ def add_curves(
         for series, curve in series_curves.items():
             banded = {name: values[~np.isnan(curve["low"])] for name, values in curve.items()}
             if (banded["seeds"] > 1).any():
-                figure.add_trace(_band(banded, styles[series].faint(0.16), series), row, column)
+                figure.add_trace(_band(banded, styles[series].to_rgba(0.16), series), row, column)
     for series, curve in series_curves.items():
         figure.add_trace(curve_line(curve, styles[series], series, styles[series].dash, markers), row, column)
 

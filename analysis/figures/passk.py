@@ -101,7 +101,7 @@ def _points(runs: Runs, name: str, by_k: dict[int, str]) -> pd.DataFrame:
     for k, key in by_k.items():
         values = {"": base_values(runs, key).droplevel("seed")}
         final = late_by_run(runs, key).set_axis(pd.Index(bases_of_runs(runs)))
-        values |= {series: final.iloc[indices_by_cell[series]] for series in runs.drawn}
+        values |= {series: final.iloc[indices_by_cell[series]] for series in runs.selected_cells}
         for series, scores in values.items():
             mean, low, high, n = t_interval(scores.tolist(), bases=scores.index.tolist())
             row = {"set": name, "point": series, "k": k, "key": key, "mean": mean, "low": low, "high": high, "seeds": n}
@@ -117,7 +117,7 @@ def _line(rows: pd.DataFrame, style: Look, series: str) -> Spec:
         x=rows["k"],
         y=rows["mean"],
         # No caps: those of many variants at the same k would hide the points.
-        error_y={"array": upper, "arrayminus": lower, "thickness": 1, "width": 0, "color": style.faint(0.45)},
+        error_y={"array": upper, "arrayminus": lower, "thickness": 1, "width": 0, "color": style.to_rgba(0.45)},
         customdata=rows[["k", "low", "high", "seeds"]],
         mode="lines+markers",
         line={"color": style.colour, "dash": style.dash, "width": 1.6},

@@ -51,7 +51,7 @@ def printed(drawing: Drawing, width: str) -> tuple[list[Spec], list[str]]:
         if not layout.fits and medium != MEDIA["page"]:
             layout = _PrintLayout(drawing.grid, MEDIA["page"])
             notes.append("too wide for a column, so in the width of a page")
-        parts = layout.parts()
+        parts = layout.build_pages()
     if len(parts) > 1:
         notes.append("too tall for one page, so continued in further files (_part2, ...)")
     if any(part["layout"]["height"] > medium.height for part in parts):
@@ -131,7 +131,7 @@ class _PrintLayout:
         x_title = "" if panel.labels else panel.x_title
         return panel.labels, x_title
 
-    def parts(self) -> list[Spec]:
+    def build_pages(self) -> list[Spec]:
         height = self.medium.height - self.legend - 2 * _EDGE
         pages = paged(self.rows, lambda rows: sum(map(sum, self._compute_row_heights(rows))) <= height)
         return [self._build_page(page) for page in pages]

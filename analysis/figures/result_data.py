@@ -130,10 +130,10 @@ def result_of(comparisons: Comparisons, against: str) -> Result:
     names = variant_names(comparisons.variants)
     is_compared = len(names) > 1 and not is_tuning(runs)
     by_endpoint = _rankings(comparisons, against, is_compared)
-    main = set(map(comparisons.endpoint, headlines(runs)))
+    main = set(map(comparisons.resolve_endpoint, headlines(runs)))
     panels = []
     for endpoint, ranked in by_endpoint.items():
-        measured = comparisons.measured(endpoint)
+        measured = comparisons.get_endpoint_definition(endpoint)
         rows = _ranked_rows(comparisons, endpoint, ranked, names) if is_compared else _point_rows(comparisons, endpoint)
         panels.append(ResultPanel(endpoint, measured.words, measured.unit, endpoint in main, tuple(rows)))
     if panels:
@@ -190,13 +190,16 @@ def _rankings(comparisons: Comparisons, against: str, is_compared: bool) -> dict
     if not is_compared:
         default_endpoints = headlines(replace(runs, main_metrics=())) if runs.main_metrics else []
         return {
-            comparisons.endpoint(name): [] for name in [*(headlines(runs) or columns(runs)), *default_endpoints, *sets]
+            comparisons.resolve_endpoint(name): []
+            for name in [*(headlines(runs) or columns(runs)), *default_endpoints, *sets]
         }
     main = main_rankings(comparisons, against)
     if not main:
-        return {name: ranking(comparisons, against, name) for name in map(comparisons.endpoint, columns(runs))}
+        return {name: ranking(comparisons, against, name) for name in map(comparisons.resolve_endpoint, columns(runs))}
     if runs.main_metrics:  # the study's own main result stays, next to the metric that the user has named
-        default_endpoints = list(dict.fromkeys(map(comparisons.endpoint, leading(replace(runs, main_metrics=())))))
+        default_endpoints = list(
+            dict.fromkeys(map(comparisons.resolve_endpoint, leading(replace(runs, main_metrics=()))))
+        )
         main = main | rankings(comparisons, against, default_endpoints) | main
     if MEAN in main:
         return main
@@ -210,7 +213,7 @@ def _ranked_rows(
     first = ranked[0].difference
     run_accounts = [run for entry in ranked for run in entry.difference.accounts]
     dots = _dots(comparisons, endpoint, first.against, run_accounts)
-    scale = comparisons.scale(endpoint)
+    scale = comparisons.display_scale(endpoint)
 
     def make_row(variant: str) -> VariantRow:
         return _row(variant, names[variant], [dot for dot, _ in dots[variant]], scale)
@@ -224,11 +227,11 @@ def _ranked_rows(
 
 def _point_rows(comparisons: Comparisons, endpoint: str) -> list[VariantRow]:
     """Builds a row for each grid cell, highest mean first."""
-    runs, scale = comparisons.runs, comparisons.scale(endpoint)
+    runs, scale = comparisons.runs, comparisons.display_scale(endpoint)
     dots = list(chain.from_iterable(_dots(comparisons, endpoint).values()))
-    status_by_run = statuses(comparisons.histories, comparisons.measured(endpoint))
+    status_by_run = statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
     rows = []
-    for cell, style in looks(runs.drawn).items():
+    for cell, style in looks(runs.selected_cells).items():
         cell_dots = [dot for dot, dot_cell in dots if dot_cell == cell]
         collapsed = sum(dot.kind == "collapsed" for dot in cell_dots)
         marks = [
@@ -269,8 +272,8 @@ def _dots(
 ) -> dict[str, list[tuple[Dot, str]]]:
     """Returns a dot and grid cell for each run with a value, by variant. `run_accounts` come from the comparisons."""
     runs = comparisons.runs
-    scale = comparisons.scale(endpoint)
-    status_by_run = statuses(comparisons.histories, comparisons.measured(endpoint))
+    scale = comparisons.display_scale(endpoint)
+    status_by_run = statuses(comparisons.histories, comparisons.get_endpoint_definition(endpoint))
     status_by_run |= {str(run.run_id): run.condition for run in run_accounts}
     unused = {str(run.run_id) for run in run_accounts} - {str(run.run_id) for run in run_accounts if run.used}
     compared_collapses = {str(run.run_id): run.collapse for run in run_accounts if run.collapse}

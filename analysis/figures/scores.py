@@ -34,19 +34,21 @@ def no_scores(runs: Runs) -> str | None:
 def scores(runs: Runs, against: str | None = None) -> Drawing:
     """One panel per benchmark or metric, with a bar for each variant and a line at the baseline."""
     comparisons, against = Comparisons([runs], checks=False), reference(runs, against)
-    endpoints = list(dict.fromkeys(map(comparisons.endpoint, leading(runs) if benchmarks(runs) else columns(runs))))
+    endpoints = list(
+        dict.fromkeys(map(comparisons.resolve_endpoint, leading(runs) if benchmarks(runs) else columns(runs)))
+    )
     styles = dict(sorted(looks(comparisons.variants).items(), key=lambda item: item[0] != base_variant(runs)))
     labels = [style.name for style in styles.values()]
     text = caption(runs, f"Dashed line: {styles[against].name}", band=False)
     num_columns = min(_COLUMNS, len(endpoints)) if len(endpoints) != _COLUMNS + 1 else 2
     grid: dict[str, Any] = {"shared_x": False, "horizontal_spacing": 0.04, "left": labels_width(labels)}
-    titles = [for_figure(comparisons.measured(name).words) for name in endpoints]
+    titles = [for_figure(comparisons.get_endpoint_definition(name).words) for name in endpoints]
     heading = Heading("Scores of every variant", difference_from(runs, against))
     figure = sheet(titles, num_columns, _ROW * max(3, len(styles)), [], text, heading, row_gap=TITLED_GAP, **grid)
     tables = []
     for name, (row, column) in zip(endpoints, figure.cells, strict=False):
-        means = pd.Series({variant: comparisons.level(variant, name) for variant in styles})
-        bar_labels = [number(mean, comparisons.scale(name), 3) for mean in means]
+        means = pd.Series({variant: comparisons.variant_mean(variant, name) for variant in styles})
+        bar_labels = [number(mean, comparisons.display_scale(name), 3) for mean in means]
         bars = {
             "x": means,
             "y": labels,
@@ -58,7 +60,7 @@ def scores(runs: Runs, against: str | None = None) -> Drawing:
         name_rows(figure, labels, row, column, shown=column == 1)
         if pd.notna(means[against]):
             figure.add_vline(x=means[against], line={"color": INK, "width": 1, "dash": "dash"}, row=row, col=column)
-        key = comparisons.measured(name).key
+        key = comparisons.get_endpoint_definition(name).key
         tables.append(pd.DataFrame({"variant": means.index, "key": key, "mean": means.to_numpy()}))
     figure.update_yaxes(showgrid=False)
     return Drawing("scores", figure, pd.concat(tables, ignore_index=True))

@@ -101,7 +101,7 @@ class Look:
         """The symbol for markers where no line shows the dash."""
         return SYMBOLS[DASHES.index(self.dash)]
 
-    def faint(self, opacity: float) -> str:
+    def to_rgba(self, opacity: float) -> str:
         """The colour with this opacity, from 0 to 1."""
         red, green, blue = (int(self.colour[i : i + 2], 16) for i in (1, 3, 5))
         return f"rgba({red},{green},{blue},{opacity})"

@@ -105,7 +105,7 @@ class Log:
         rows.append(values)
         self._count += 1
 
-    def metrics(self) -> tuple[dict[str, Series], int]:
+    def build_metrics(self) -> tuple[dict[str, Series], int]:
         """The metrics, and the number of steps that were logged more than once."""
         by_metric = {name: list(chunks) for name, chunks in self._columns.items()}
         for names, (position_list, steps, values) in self._rows.items():

@@ -231,7 +231,9 @@ def _scores_of_summary(
     """The scores for each step at which `key` has none. fitting: the columns and their units."""
     added = {}
     for step in logged.keys() - run.get(key, {}).keys():
-        columns = [run[name][step].with_mean(logged[step], unit) for name, unit in fitting if step in run.get(name, {})]
+        columns = [
+            run[name][step].match_logged_mean(logged[step], unit) for name, unit in fitting if step in run.get(name, {})
+        ]
         candidates = list(filter(None, columns))
         if candidates and all(np.array_equal(column.values, candidates[0].values) for column in candidates):
             added[step] = candidates[0]
@@ -253,4 +255,4 @@ def _is_mean_of(
         if step in values
     ]
     has_evidence = sum(result.mean not in (0, 1) for result, _ in pairs) >= (1 if is_result(name) else 2)
-    return has_evidence and all(result.with_mean(value, unit) for result, value in pairs)
+    return has_evidence and all(result.match_logged_mean(value, unit) for result, value in pairs)

@@ -42,21 +42,21 @@ class TextColumn(NamedTuple):
     texts: list[str]
 
     @staticmethod
-    def of(codes: Ints, texts: Sequence[str | None]) -> TextColumn:
+    def from_codes(codes: Ints, texts: Sequence[str | None]) -> TextColumn:
         """From codes into `texts`, which may have duplicates, and None for empty cells."""
         merged, unique_texts = pd.factorize(np.array(texts, object))
         return TextColumn(np.append(merged, -1)[codes], list(map(str, unique_texts)))
 
-    def at(self, row: int) -> str | None:
+    def get_text(self, row: int) -> str | None:
         return self.texts[self.codes[row]] if self.codes[row] >= 0 else None
 
-    def only(self, rows: Mask) -> TextColumn:
+    def select_rows(self, rows: Mask) -> TextColumn:
         return TextColumn(self.codes[rows], self.texts)
 
-    def renamed(self, values: Mapping[str, str]) -> TextColumn:
+    def replace_texts(self, values: Mapping[str, str]) -> TextColumn:
         """Replaces texts by this mapping. Its key ``null`` stands for empty cells."""
         texts = [*(values.get(text, text) for text in self.texts), values.get("null")]
-        return TextColumn.of(np.where(self.codes < 0, len(self.texts), self.codes), texts) if values else self
+        return TextColumn.from_codes(np.where(self.codes < 0, len(self.texts), self.codes), texts) if values else self
 
 
 def group_numbers(columns: Iterable[TextColumn], start: Ints) -> Ints:

@@ -70,7 +70,7 @@ class Sources:
         """A title, which is also a file name for results."""
         return ",".join(filter(None, (label(self.own), *(runs.sweep for runs in self.others))))
 
-    def reading(self, sweeps: Sequence[Runs]) -> Sequence[str]:
+    def describe_import(self, sweeps: Sequence[Runs]) -> Sequence[str]:
         """Lines on how the files were read. For a study that was imported earlier, the choices that it has stored."""
         return self.lines or [f"When imported: {choice['choice']}" for choice in drafts.choices(sweeps)]
 
@@ -223,7 +223,7 @@ class _Sorter:
                     store = open_store(self._uri)
                     if store.runs(name, "trial") or store.runs(name, "sweep"):
                         return True
-                    sweeps, searched = [] if is_folder else store.sweeps(), public(self._uri)
+                    sweeps, searched = [] if is_folder else store.list_sweeps(), public(self._uri)
             except ConfigError as error:
                 if not is_folder:
                     raise ConfigError(f"{name} not found as a file or folder, and {error}") from error
@@ -304,7 +304,7 @@ def _names_in(folder: Path) -> list[str]:
 
 
 def _is_stored(name: str, runs_dir: Path) -> bool:
-    is_sweep = (runs_dir / name / PLAN_FILE).is_file() or FolderStore(runs_dir).planned(name) is not None
+    is_sweep = (runs_dir / name / PLAN_FILE).is_file() or FolderStore(runs_dir).list_trial_folders(name) is not None
     return is_sweep or imported_study(runs_dir, name) is not None
 
 

@@ -47,7 +47,7 @@ class Scores:
             return self
         return replace(self, values=self.values * self.responses / self.responses.mean(), responses=None)
 
-    def with_mean(self, logged: float, unit: int = 1) -> Scores | None:
+    def match_logged_mean(self, logged: float, unit: int = 1) -> Scores | None:
         """The scores times `unit`, if `logged` is their mean over problems or over responses. Otherwise None."""
         matched = next((scores for scores in (self, self.weighted) if reproduces(unit * scores.mean, logged)), None)
         return matched if matched is None or unit == 1 else replace(matched, values=unit * matched.values)
@@ -82,7 +82,7 @@ def matching_scores(metrics: Mapping[str, Series], scores: Mapping[str, ByStep])
             logged = values_by_step(metrics[key])
             for step, result in sorted(scores[key].items(), key=lambda pair: pair[0] is not None):
                 target_step = max(logged, default=0) if step is None else step
-                if target_step in logged and (matched := result.with_mean(logged[target_step])):
+                if target_step in logged and (matched := result.match_logged_mean(logged[target_step])):
                     matching[key][target_step] = matched
     return dict(matching)
 

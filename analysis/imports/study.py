@@ -79,7 +79,7 @@ class Imported:
     axes: tuple[str, ...]
     plan: Mapping[str, Any]
 
-    def points(self) -> Iterator[Points]:
+    def iter_histories(self) -> Iterator[Points]:
         """The logged values of each run, in the order of the table."""
         by_id = {cell.run_id: cell for cell in self.cells}
         for run_id in self.table["run_id"]:
@@ -91,7 +91,7 @@ class Imported:
 
     def runs(self) -> Runs:
         """The study as `Runs`, in memory."""
-        history = join(list(self.points()))
+        history = join(list(self.iter_histories()))
         names = tuple(dict.fromkeys(self.table["point"]))
         metrics = metric_table(history, self.table, self.axes)
         # Without their metrics, so that these are not kept in memory twice.

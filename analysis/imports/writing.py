@@ -49,4 +49,4 @@ def write(study: Imported, target: Path, replace: bool = True) -> None:
         problems=study.problems,
     )
     target.parent.mkdir(parents=True, exist_ok=True)
-    write_study(target, runs, followed(study.points(), f"writing {study.name}", len(study.table)), replace)
+    write_study(target, runs, followed(study.iter_histories(), f"writing {study.name}", len(study.table)), replace)

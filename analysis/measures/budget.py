@@ -61,7 +61,7 @@ class Budget:
             set(compress(histories.run_ids, flags)) for flags in (histories.stopped, histories.ended_early)
         )
 
-    def levels(self, endpoint: Endpoint, runs: Sequence[str]) -> dict[str, float]:
+    def measure_runs(self, endpoint: Endpoint, runs: Sequence[str]) -> dict[str, float]:
         """The endpoint of each run that has it, at the largest amount that all of these have spent."""
         curves = {run: self._get_cost_curve(endpoint, run) for run in runs}
         measured = [
@@ -70,7 +70,9 @@ class Budget:
         span = self._find_window_bounds(endpoint, measured, None) if measured else None
         return {} if span is None else {run: _measure(curves[run], *span) for run in measured}
 
-    def artefact(self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None) -> float:
+    def estimate_interpolation_bias(
+        self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None
+    ) -> float:
         """The mean difference that linear interpolation alone would cause, if all runs of a unit had the same curve.
 
         This curve is a cubic spline through the values of the run that has spent most. Each run gets its values where
@@ -93,7 +95,7 @@ class Budget:
                 )
         return float(errors.mean())
 
-    def too_sparse(
+    def find_sparsely_evaluated(
         self, endpoint: Endpoint, of: Units, against: Units, window: Window | None = None
     ) -> dict[str, float]:
         """The runs whose values in the window are too far apart (`WIDEST`), with the step at which the window ends."""

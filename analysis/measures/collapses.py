@@ -73,7 +73,7 @@ class Collapses:
         """The collapsed runs by run_id. Failed runs are left out, because they are reported as failed."""
         return self._cached("by_run", lambda: self._collect_collapses(self._headline_scores, self.falls))
 
-    def including(self, endpoint: Endpoint) -> dict[str, Collapse]:
+    def find_collapses(self, endpoint: Endpoint) -> dict[str, Collapse]:
         """`by_run`, and the runs that have collapsed in this endpoint if it is a score at the end of training."""
         if endpoint.measure is late and direction(endpoint) < 0:
             return self._cached(endpoint, lambda: dict(self._find_loss_blowups(endpoint)) | self.by_run)
@@ -143,7 +143,8 @@ class Collapses:
             falls |= {run: drop for run, drop in self._measure_drops(endpoint) if run not in falls or drop.is_far}
         histories = self._histories
         ends = np.max(
-            [histories.logged(score.each_part[0].key, whole=True).ends for score in periodic_scores] or [-np.ones(1)],
+            [histories.logged(score.part_endpoints[0].key, whole=True).ends for score in periodic_scores]
+            or [-np.ones(1)],
             axis=0,
         )
         # These runs continue training after their last score, which therefore cannot show a late collapse.
@@ -172,13 +173,13 @@ class Collapses:
     def _resolve_endpoint(self, name: str) -> Endpoint:
         if name != MEAN:
             ended = np.array(self._histories.run_ids)[np.isin(self._histories.states, keys.ENDED)]
-            return as_stated(endpoint_of(Ends(self._histories).endpoint(name, ended.tolist())), self._runs)
+            return as_stated(endpoint_of(Ends(self._histories).resolve(name, ended.tolist())), self._runs)
         parts = tuple(benchmarks(self._runs).values())
         unit = SHARE if all(endpoint_of(key).is_share for key in parts) else ""
         return as_stated(Endpoint("the mean of the benchmarks", unit, MEAN, late, parts), self._runs)
 
     def _measure_drops(self, endpoint: Endpoint) -> Iterator[tuple[str, Fall]]:
-        parts = [self._histories.logged(part.key, whole=True) for part in endpoint.each_part]
+        parts = [self._histories.logged(part.key, whole=True) for part in endpoint.part_endpoints]
         steps = reduce(np.intersect1d, (part.steps for part in parts))
         scores = np.mean([part.values[:, np.isin(part.steps, steps)] for part in parts], axis=0)
         rows = {
@@ -199,12 +200,12 @@ class Collapses:
 
     def _infer_num_responses(self, endpoint: Endpoint, scale: Scale) -> float | None:
         """The number of responses behind each value of a score, if its values show that."""
-        parts = [self._histories.logged(part.key, whole=True).values / scale.top for part in endpoint.each_part]
+        parts = [self._histories.logged(part.key, whole=True).values / scale.top for part in endpoint.part_endpoints]
         return self._cached(("responses", endpoint.key, scale), lambda: responses_of_mean(parts))
 
     def _count_late_evaluations(self, endpoint: Endpoint, row: int) -> int:
         """The number of values in a run's late mean."""
-        logged = self._histories.logged(endpoint.each_part[0].key)
+        logged = self._histories.logged(endpoint.part_endpoints[0].key)
         is_late = logged.steps > (1 - WINDOW_SHARE) * logged.ends[row]
         return max(1, int(np.isfinite(logged.values[row, is_late]).sum()))
 

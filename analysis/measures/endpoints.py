@@ -189,7 +189,7 @@ class Endpoint:
     when: str = field(default="", compare=False)
     what: str = field(default="", compare=False)
 
-    def named(self, when: str, what: str) -> Endpoint:
+    def with_description(self, when: str, what: str) -> Endpoint:
         """The same endpoint with another description."""
         return replace(self, words=f"{when} {what}" if when else what, when=when, what=what)
 
@@ -219,7 +219,7 @@ class Endpoint:
         return self.unit == SHARE
 
     @property
-    def each_part(self) -> list[Endpoint]:
+    def part_endpoints(self) -> list[Endpoint]:
         """The endpoints whose mean it is; without `parts`, only itself."""
         return [replace(self, key=key, parts=()) for key in self.parts] or [self]
 
@@ -234,7 +234,7 @@ KL_TO_BASE = "KL to the base"
 
 
 def _timed(when: str, what: str, unit: str, key: str) -> Endpoint:
-    return Endpoint("", unit, key, early if when == EARLY else late).named(when, what)
+    return Endpoint("", unit, key, early if when == EARLY else late).with_description(when, what)
 
 
 def _ratio(what: str, key: str, when: str = LATE) -> Endpoint:

@@ -28,7 +28,7 @@ class Ends:
     def __init__(self, histories: Histories) -> None:
         self._histories = histories
 
-    def endpoint(self, name: str, run_ids: Collection[str]) -> str:
+    def resolve(self, name: str, run_ids: Collection[str]) -> str:
         """`name`, or for one of `ENDS` the endpoint that it stands for.
 
         `END` is final_score if all of these runs were evaluated after training on equally many problems, and otherwise

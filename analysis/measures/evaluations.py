@@ -70,7 +70,7 @@ class Evaluations:
         for source in self._sources:
             self._by_run |= _read(source, unread, RECORDED[self._endpoint], ENDPOINTS[self._endpoint].key)
 
-    def drawn(self, run_ids: Collection[str]) -> dict[str, RecordedEvaluations]:
+    def read_if_comparable(self, run_ids: Collection[str]) -> dict[str, RecordedEvaluations]:
         """The evaluations by run. Empty unless all runs recorded the same problems and equally many evaluations.
 
         The evaluations must also have the same number of responses.

@@ -241,7 +241,7 @@ def direction(endpoint: Endpoint) -> int:
     if endpoint.is_share or endpoint.unit:
         return int(endpoint.is_share)
     if endpoint.parts:
-        return min(map(direction, endpoint.each_part))
+        return min(map(direction, endpoint.part_endpoints))
     words = words_of(endpoint.key)
     if words & _HARMFUL or any(
         word.startswith(_HARMFUL_STEMS) for word in words

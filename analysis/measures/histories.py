@@ -33,7 +33,7 @@ class Logged:
     values: Array
     not_finite: Array
 
-    def of(self, rows: npt.NDArray[Any]) -> Logged:
+    def select_runs(self, rows: npt.NDArray[Any]) -> Logged:
         """These runs, without the steps that none of them has."""
         values = self.values[rows]
         columns = ~np.isnan(values).all(axis=0)
@@ -62,7 +62,7 @@ class Histories:
         # Everything else depends only on the runs, so all their histories share it.
         vars(self).update(runs.cached((Histories, only), self._init_shared_attributes))
 
-    def among(self, run_ids: Collection[str]) -> Histories:
+    def select_runs(self, run_ids: Collection[str]) -> Histories:
         """The histories of these runs, as if there were no others."""
         only = frozenset(run_ids)
         return Histories(self.runs, self.after_stop, only if len(only) < len(self.runs.runs) else None)
@@ -146,7 +146,7 @@ class Histories:
         return self.cached((Histories.resolve_key, key), find_largest) if key.endswith("_at_") else key
 
     def _read_all_steps(self, key: str) -> Logged:
-        return self._read_all_runs(self.resolve_key(key)).of(self._rows)
+        return self._read_all_runs(self.resolve_key(key)).select_runs(self._rows)
 
     def _read_all_runs(self, key: str) -> Logged:
         return self.runs.cached((Logged, key), partial(_read, self.runs, key))
@@ -171,7 +171,7 @@ class Histories:
         for row in np.flatnonzero(is_final):
             values[row, np.searchsorted(steps, horizon[row])] = np.nanmax(full_curves.values[row])
         not_finite = np.where(full_curves.not_finite > horizon, np.nan, full_curves.not_finite)
-        return Logged(steps, values, not_finite).of(np.arange(len(horizon)))
+        return Logged(steps, values, not_finite).select_runs(np.arange(len(horizon)))
 
     def _late_final_result_mask(self, key: str) -> Mask:
         """Which runs have only one value of this metric, late in the run and after their horizon."""
@@ -182,11 +182,11 @@ class Histories:
         )
         return np.asarray(is_single & is_late & self._are_imported.any())
 
-    def has_finals(self, key: str) -> bool:
+    def has_late_final_result(self, key: str) -> bool:
         """Whether any run has a final result of this metric from after its horizon."""
         return bool(self._late_final_result_mask(key).any())
 
-    def horizon_of(self, key: str) -> Ints:
+    def last_compared_steps(self, key: str) -> Ints:
         """The last step at which this metric is compared [runs].
 
         If imported runs have all stopped logging it long before their end, this is the last step that all of them have.
@@ -218,13 +218,13 @@ class Histories:
 
     def _compute_values(self, endpoint: Endpoint) -> Array:
         if endpoint.parts:
-            return np.asarray(np.mean([self.values(part) for part in endpoint.each_part], axis=0))
+            return np.asarray(np.mean([self.values(part) for part in endpoint.part_endpoints], axis=0))
         values = np.full(len(self.run_ids), np.nan)
         for rows, curves in self.curves(endpoint):
             values[rows] = endpoint.measure(curves)
         return values
 
-    def thin(self, endpoint: Endpoint) -> frozenset[str]:
+    def find_sparse_runs(self, endpoint: Endpoint) -> frozenset[str]:
         """The ids of runs with far fewer values in the endpoint's window than the other runs of their grid cell."""
         thin_runs: set[str] = set()
         for rows, curves in self.curves(endpoint):
@@ -242,12 +242,12 @@ class Histories:
         return list(self.cached(cache_key, lambda: self._build_curves(endpoint)))
 
     def _build_curves(self, endpoint: Endpoint) -> list[tuple[npt.NDArray[np.intp], Curves]]:
-        horizons = self.horizon_of(endpoint.key) if len(self.logged(endpoint.key).steps) else np.empty(0)
+        horizons = self.last_compared_steps(endpoint.key) if len(self.logged(endpoint.key).steps) else np.empty(0)
         groups = {int(horizon): np.flatnonzero(horizons == horizon) for horizon in np.unique(horizons)}
         return [(rows, self._extend_stopped_runs(endpoint, rows, horizon)) for horizon, rows in groups.items()]
 
     def _extend_stopped_runs(self, endpoint: Endpoint, rows: npt.NDArray[np.intp], horizon: int) -> Curves:
-        logged = self.logged(endpoint.key).of(rows)
+        logged = self.logged(endpoint.key).select_runs(rows)
         steps, values = logged.steps, logged.values
         last = self._last[rows]
         stopped = self._stopped[rows]
@@ -265,7 +265,7 @@ class Histories:
 
 def _read(runs: Runs, key: str) -> Logged:
     """The values of one metric, for all rows of the run table."""
-    run, step, value = runs.values_of(key)
+    run, step, value = runs.get_metric_arrays(key)
     finite = np.isfinite(value)
     run_ids = runs.logged_runs
     steps, column = np.unique(step[finite], return_inverse=True)

@@ -53,7 +53,7 @@ def _evaluated_after(runs: Runs, end: str = STEADY) -> dict[str, tuple[str, int]
     if not any(match["set"] == keys.VAL_ALL for match in matches):
         return {}
     ended = runs.runs.loc[runs.runs["state"].isin(keys.ENDED), "run_id"]
-    section = _SECTIONS.get(Ends(Histories(runs)).endpoint(end, list(ended)))
+    section = _SECTIONS.get(Ends(Histories(runs)).resolve(end, list(ended)))
     return {match["set"]: (match[0], int(match["k"])) for match in matches if match["section"] == section}
 
 

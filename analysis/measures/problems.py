@@ -34,7 +34,7 @@ class ProblemResults:
             self._find_tables
         )
 
-    def of(self, run_id: str, key: str) -> dict[int, pd.Series[float]]:
+    def read_by_step(self, run_id: str, key: str) -> dict[int, pd.Series[float]]:
         """By step, the run's mean result on each problem behind the metric `key`. Empty if it is not recorded.
 
         A series has the metric's unit, and the problems' ids as its index. `key` may be a prefix, as in `Endpoint.key`.
@@ -51,7 +51,7 @@ class ProblemResults:
         if (source := self._get_source_index(run_id)) is None and (source := self._get_source_index(original)) is None:
             return {}
         if key == MEAN and (parts := benchmarks(self._sources[source])):
-            return _weighted({name: self.of(run_id, part_key) for name, part_key in parts.items()})
+            return _weighted({name: self.read_by_step(run_id, part_key) for name, part_key in parts.items()})
         if run_id == original:
             return self._read_verified_results(source, run_id, key)
         # The untrained model has one result. An import has stored it; otherwise it is step 0 of another run.
@@ -63,11 +63,11 @@ class ProblemResults:
         return dict.fromkeys(sorted(set(steps)), by_step[min(by_step)]) if by_step else {}
 
     def matched_by(self, run_id: str, key: str) -> MatchedBy | None:
-        """What identifies the problems in `of`: "id", "text" or "position". None if nothing is recorded.
+        """What identifies the problems in `read_by_step`: "id", "text" or "position". None if nothing is recorded.
 
         Positions match only between files with equally many rows. Nothing shows that these have the same order.
         """
-        by_step = self.of(run_id, key)
+        by_step = self.read_by_step(run_id, key)
         return matched_by(name for results in by_step.values() for name in results.index) if by_step else None
 
     def _read_verified_results(

@@ -36,7 +36,7 @@ def at_shared_steps(
 ) -> dict[str, Measurement]:
     """The runs of these groups that have a value, by run_id. If a group shares no step, each run keeps its own."""
     groups = list(groups)
-    parts = [_of_metric(histories, part, groups) for part in endpoint.each_part]
+    parts = [_of_metric(histories, part, groups) for part in endpoint.part_endpoints]
     if len(parts) == 1:
         return parts[0]
     return {

@@ -31,7 +31,7 @@ def spending(runs: Runs, x: XAxis) -> pd.DataFrame:
 
 def by_step(runs: Runs, key: str) -> pd.DataFrame:
     """The metric `key` as a table [steps, runs]. Plain arrays take half the time of a pandas pivot."""
-    run, step, value = runs.values_of(key)
+    run, step, value = runs.get_metric_arrays(key)
     row, steps = pd.factorize(step, sort=True)
     column, run_codes = pd.factorize(run, sort=True)
     values = np.full((len(steps), len(run_codes)), np.nan)

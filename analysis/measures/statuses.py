@@ -90,7 +90,7 @@ def endings(histories: Histories, endpoint: Endpoint, everywhere: bool = False) 
 def _endings(histories: Histories, endpoint: Endpoint, everywhere: bool) -> dict[str, Ending]:
     status = np.array(list(run_statuses(histories).values()), dtype=object)
     metric = histories.logged(endpoint.key)
-    horizon = histories.horizon_of(endpoint.key)
+    horizon = histories.last_compared_steps(endpoint.key)
     steps = metric.steps.astype(float)
     last = metric.ends
     is_missing = _lacking(histories, horizon, steps, ~np.isnan(metric.values))

@@ -106,7 +106,7 @@ def _design(results: Results) -> Iterator[str]:
     for origin, has_origin in origins.items():
         if len(part := table[has_origin[table.index].to_numpy(dtype=bool)]):
             yield f"{_subject(results, part)} {origin}."
-    yield from results.selection
+    yield from results.selection_notes
 
 
 def _described(table: pd.DataFrame, name: str) -> str:
@@ -208,7 +208,7 @@ def _endpoints(results: Results) -> Iterator[str]:
 def _endpoint(results: Results, column: Column) -> str:
     """Describes an endpoint, with the name that another tool logged it under."""
     comparisons = results.comparisons
-    measured = comparisons.measured(column.endpoint)
+    measured = comparisons.get_endpoint_definition(column.endpoint)
     key = full_key(measured.key, comparisons.runs.logged)
     logged = [logged_name for logged_name, minrl_key in comparisons.names.items() if minrl_key == key != logged_name]
     text = f"the metric {key}" if measured.words == key else f"the {measured.words}"
@@ -226,7 +226,7 @@ def _benchmark(results: Results, name: str) -> str:
 def _evaluation(results: Results, column: Column) -> Iterator[str]:
     """The size of the evaluation, which only minrl's trainer records."""
     runs, minrl_runs = results.comparisons.runs, _trained_by_minrl(results)
-    key = full_key(results.comparisons.measured(column.endpoint).key, runs.logged)
+    key = full_key(results.comparisons.get_endpoint_definition(column.endpoint).key, runs.logged)
     match = re.fullmatch(rf"\w+/{keys.VAL_ALL}/\w+_at_(\d+)", key)
     if match is None or len(minrl_runs) < len(_trained(results)):
         return

@@ -96,7 +96,7 @@ class _Footnotes:
 
     letters: dict[str, str] = field(default_factory=dict)
 
-    def letter(self, text: str) -> str:
+    def assign_letter(self, text: str) -> str:
         rounds, index = divmod(len(self.letters), len(ascii_lowercase))
         return self.letters.setdefault(text, ascii_lowercase[index] * (rounds + 1)) if text else ""
 
@@ -109,7 +109,7 @@ def table_of(results: Results) -> PaperTable:
     status_notes = marks(columns)
     rows = []
     for variant, name in results.names.items():
-        letter = footnotes.letter(f"Runs: {status_notes[variant]}." if variant in status_notes else "")
+        letter = footnotes.assign_letter(f"Runs: {status_notes[variant]}." if variant in status_notes else "")
         cells = [
             _cell(results, variant, column, formatter, footnotes)
             for column, formatter in zip(columns, formatters, strict=True)
@@ -129,7 +129,7 @@ def _digits(results: Results) -> list[_Digits]:
     formats = []
     for column in results.columns:
         first = column.ranked[0].difference
-        key = results.comparisons.measured(column.endpoint).key
+        key = results.comparisons.get_endpoint_definition(column.endpoint).key
         largest = max((abs(value) for name in results.names for value in results.values(name, column)), default=0.0)
         is_share = first.unit == SHARE and largest <= 1
         is_score = column.endpoint in (MEAN, *results.benchmark_names) or is_accuracy(meaning(key))
@@ -146,7 +146,7 @@ def _ranked(column: Column, variant: str) -> Ranked | None:
 
 
 def _cell(results: Results, variant: str, column: Column, format_number: _Digits, footnotes: _Footnotes) -> TableCell:
-    mean = format_number(results.comparisons.level(variant, column.endpoint, results.against))
+    mean = format_number(results.comparisons.variant_mean(variant, column.endpoint, results.against))
     sd = format_number(float(results.values(variant, column).std())) if mean else ""
     ranked = _ranked(column, variant)
     if ranked is None and results.comparisons.budget is not XAxis.step:  # each pair of runs has its own level
@@ -154,7 +154,7 @@ def _cell(results: Results, variant: str, column: Column, format_number: _Digits
     if ranked is None or not ranked.difference.n:
         return TableCell(mean, sd)
     difference = ranked.difference
-    mark = "*" if ranked.is_clear else footnotes.letter(_footnote(ranked))
+    mark = "*" if ranked.is_clear else footnotes.assign_letter(_footnote(ranked))
     return TableCell(mean, sd, format_number(difference.effect, "+"), format_number(difference.half_width), mark)
 
 
@@ -230,7 +230,9 @@ def _title(results: Results, formatters: Sequence[_Digits]) -> str:
     else:
         unit = ""
     first = _definition(pairs[0][0])
-    description = first.named(first.when, "scores of averaged weights" if is_averaged(first.key) else "scores").words
+    description = first.with_description(
+        first.when, "scores of averaged weights" if is_averaged(first.key) else "scores"
+    ).words
     title = sentence(f"{description} on {len(pairs)} benchmarks{unit}, {compared}")
     if any(column.endpoint == MEAN for column in results.columns):
         title += " The mean gives each benchmark the same weight."
@@ -290,7 +292,7 @@ def _limits(results: Results) -> Iterator[str]:
         yield LATE_NOTE
     if results.untrained is not None:
         yield f"The row {results.names[results.untrained]} is the untrained model."
-    yield from results.selection
+    yield from results.selection_notes
     if len(comparisons.looks.sizes) > 1:
         yield "Intervals and tests are corrected for planned interim analyses."
     paired = [difference for difference in differences if difference.n and difference.method is Method.paired]

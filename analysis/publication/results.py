@@ -37,27 +37,29 @@ class Results:
     accepts_differences: bool = False
 
     @cached_property
-    def printed(self) -> list[Column]:
+    def terminal_columns(self) -> list[Column]:
         """The columns of `minrl compare`. Raises `ConfigError` if no variant can be compared."""
         return beside(self.comparisons, self.against, self.metrics)
 
     @cached_property
     def columns(self) -> list[Column]:
-        """The benchmarks, their mean and the main result if there are benchmarks; otherwise those of `printed`."""
+        """The benchmarks, their mean and the main result if there are benchmarks; otherwise those of
+        `terminal_columns`.
+        """
         comparisons = self.comparisons
         names = [*comparisons.benchmarks.values(), MEAN]
-        printed = {column.endpoint: column for column in self.printed}
+        printed = {column.endpoint: column for column in self.terminal_columns}
         if self.metrics or not comparisons.benchmarks:
-            return self.printed
+            return self.terminal_columns
         if set(names) <= set(printed):
             return [printed[name] for name in names]
         if comparisons.budget is not XAxis.step:
-            return self.printed
+            return self.terminal_columns
         benchmark_columns = [
-            Column(name, comparisons.level(self.against, name, self.against), ranked, family=len(names))
+            Column(name, comparisons.variant_mean(self.against, name, self.against), ranked, family=len(names))
             for name, ranked in rankings(comparisons, self.against, names).items()
         ]
-        return benchmark_columns + [column for column in self.printed if column.is_headline]
+        return benchmark_columns + [column for column in self.terminal_columns if column.is_headline]
 
     @property
     def main(self) -> list[Column]:
@@ -79,7 +81,7 @@ class Results:
     @cached_property
     def names(self) -> dict[str, str]:
         """The name that figures give each variant. The untrained model is first, then the baseline, then the best."""
-        ranked = [entry.difference.of for entry in self.printed[0].ranked]
+        ranked = [entry.difference.of for entry in self.terminal_columns[0].ranked]
         variants = list(dict.fromkeys(name for name in (self.untrained, self.against, *ranked) if name is not None))
         styles = looks(variants)
         names = {variant: styles[variant].name for variant in variants}
@@ -99,7 +101,7 @@ class Results:
         return values.groupby([units[name] for name in (BASE_SEED, "seed") if name in units], dropna=False).mean()
 
     @property
-    def selection(self) -> list[str]:
+    def selection_notes(self) -> list[str]:
         """Sentences on the runs that the user has selected, and on the settings that differences are averaged over."""
         runs = self.comparisons.runs
         conditions = [f"{key} = {as_written(value)}" for key, value in runs.held.items()]

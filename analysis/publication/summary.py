@@ -44,7 +44,7 @@ def summary_of(results: Results) -> str:
     head, rows = beside_rows(columns, names)
     main_columns = results.main or columns[:1]
     main = [ranked for column in main_columns for ranked in column.ranked]
-    notes = [*results.warnings, *run_notes(columns), changes(comparisons, results.against), *results.selection]
+    notes = [*results.warnings, *run_notes(columns), changes(comparisons, results.against), *results.selection_notes]
     legend = "Differences from the baseline"
     if comparisons.budget is XAxis.step:
         legend = "First row: the baseline's level. Below: differences from it"
@@ -52,7 +52,7 @@ def summary_of(results: Results) -> str:
         legend += f", {PLUS_MINUS} half of the 95% interval. *: significant at 5%{correction(results)}"
     return _document(
         f"{comparisons.runs.sweep}: compared with {results.against}",
-        " ".join(findings(results.printed, names)),
+        " ".join(findings(results.terminal_columns, names)),
         _table(head, rows, f"l{'r' * len(columns)}l"),
         notes,
         closing_lines(comparisons, main),

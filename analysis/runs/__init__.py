@@ -103,7 +103,7 @@ class Runs:
 
     def select(self, variants: Collection[str]) -> Runs:
         """Keeps only these variants. Raises `ConfigError` for a variant that the sweep does not have."""
-        self.check(variants)
+        self.check_variants(variants)
         chosen = list(variants)
         runs, metrics = self.runs, self.metrics
         if not set(chosen) >= set(self.variants):
@@ -122,7 +122,7 @@ class Runs:
         changed._cache[read_columns] = self._read_columns()
         return changed
 
-    def check(self, variants: Collection[str]) -> None:
+    def check_variants(self, variants: Collection[str]) -> None:
         """Raises `ConfigError` for a variant that the sweep does not have."""
         existing = self.variants
         for variant in variants:
@@ -160,7 +160,9 @@ class Runs:
     def _read_columns(self) -> Mapping[str, Sequence[Any]]:
         return self.cached(read_columns, lambda: read_columns(self.runs))
 
-    def values_of(self, key: str) -> tuple[npt.NDArray[np.intp], npt.NDArray[np.int64], npt.NDArray[np.float64]]:
+    def get_metric_arrays(
+        self, key: str
+    ) -> tuple[npt.NDArray[np.intp], npt.NDArray[np.int64], npt.NDArray[np.float64]]:
         """One metric as three arrays of shape [num_values]: the run's index in `logged_runs`, step and value."""
         rows = np.flatnonzero(self._keys == key)
         return self._run_ids.codes[rows].astype(np.intp), self._steps[rows], self._values[rows]
@@ -188,7 +190,7 @@ class Runs:
 
     @cached_property
     def logged_runs(self) -> pd.Index[Any]:
-        """The run ids that `values_of` refers to."""
+        """The run ids that `get_metric_arrays` refers to."""
         run_ids: pd.Index[Any] = pd.Index(self._run_ids.categories.tolist(), dtype="object", name="run_id")
         return run_ids
 
@@ -262,7 +264,7 @@ class Runs:
         return self.pooled_looks or tuple((self.plan or {}).get("looks") or ())
 
     @cached_property
-    def drawn(self) -> list[str]:
+    def selected_cells(self) -> list[str]:
         """The grid cells that are left after `select`, in the order of `points`."""
         present = set(self.runs["point"])
         return [point for point in self.points if point in present]

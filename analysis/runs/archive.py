@@ -133,8 +133,8 @@ def _reading(path: Path, name: str) -> Iterator[None]:
 def _runs(entry: Mapping[str, Any], runs: pa.Table, metrics: pa.Table, patterns: Sequence[str], source: str) -> Runs:
     axes = tuple(entry["axes"])
     table = _runs_frame(runs, axes)
-    history = Points.from_arrow(metrics).renamed()
-    unread, history = history.other_than(patterns), history.matching(patterns)
+    history = Points.from_arrow(metrics).upgrade_metric_names()
+    unread, history = history.list_unmatched_keys(patterns), history.select_metrics(patterns)
     return Runs(
         entry["name"],
         table,

@@ -61,7 +61,7 @@ def _tag_column(rows: Sequence[Mapping[str, Any]], name: str) -> Any:
 
 def metric_table(history: Points, runs: pd.DataFrame, axes: tuple[str, ...]) -> pd.DataFrame:
     """The data frame `Runs.metrics`, in the order of `runs`."""
-    history = history.of(runs["run_id"])
+    history = history.select_runs(runs["run_id"])
     # The points of a run are adjacent, so repeating the run's values is faster than looking them up for each point.
     counts = np.bincount(history.run, minlength=len(runs))
     columns: dict[str, Any] = {"run_id": _categorical(history.run, list(history.run_ids))}

@@ -47,14 +47,14 @@ def load(
     with readable(uri):
         store = open_store(uri) if runs_dir is None else open_sweep(sweep, runs_dir, uri)
         history_cache = Cache(cache, store.identity, sweep) if isinstance(cache, Path) else cache
-        trials = [run for run in store.runs(sweep, "trial") if run.counts]
+        trials = [run for run in store.runs(sweep, "trial") if run.is_current]
         if not trials:
-            raise unknown_sweep(sweep, store.sweeps(), public(uri))
+            raise unknown_sweep(sweep, store.list_sweeps(), public(uri))
         table, axes = run_table(trials)
         by_id = {run.run_id: run for run in trials}
         history = _points(store, [by_id[run_id] for run_id in table["run_id"]], metric_keys, history_cache, progress)
-        unread, history = history.other_than(metric_keys), history.matching(metric_keys)
-        plans = (json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.counts)
+        unread, history = history.list_unmatched_keys(metric_keys), history.select_metrics(metric_keys)
+        plans = (json_artifact(store, parent, PLAN_FILE) for parent in store.runs(sweep, "sweep") if parent.is_current)
         plan = next((plan for plan in plans if plan is not None), None)
         recorded = _environments(store, trials) if environments else ()
     if not len(history):
@@ -102,15 +102,15 @@ def _points(
 
     def read_from_store(stored_runs: Sequence[StoredRun], patterns: Sequence[str] = ALL_KEYS) -> Points:
         parts = []
-        for part in store.histories(stored_runs, patterns):
+        for part in store.read_histories(stored_runs, patterns):
             parts.append(part)
             if progress is not None:
                 progress(len(parts), len(stored_runs))
         return join(parts)
 
     if cache is None:
-        return read_from_store(runs, with_former(metric_keys)).renamed()
-    return cache.points(runs, read_from_store).renamed()
+        return read_from_store(runs, with_former(metric_keys)).upgrade_metric_names()
+    return cache.get_history(runs, read_from_store).upgrade_metric_names()
 
 
 def _environments(store: Store, trials: Sequence[StoredRun]) -> tuple[Mapping[str, Any], ...]:

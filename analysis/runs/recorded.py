@@ -149,7 +149,7 @@ def _stored(folder: str, runs: Runs, rows: Sequence[Row]) -> Iterator[tuple[Row,
     for row in rows:
         run_id = row["run_id"]
         store, run = _in_folder(run_id, runs.folders[run_id]) if run_id in runs.folders else remote_runs[run_id]
-        paths = {int(match[1]): path for path in store.files(run, folder) if (match := _STEP.fullmatch(path))}
+        paths = {int(match[1]): path for path in store.list_artifacts(run, folder) if (match := _STEP.fullmatch(path))}
         yield row, {step: partial(_read, store, run, path) for step, path in sorted(paths.items())}
 
 
@@ -212,7 +212,7 @@ def _selected_steps(steps: list[int], step: Step) -> list[int]:
 
 
 def _read(store: Store, run: StoredRun, path: str) -> pa.Table:
-    content = store.content(run, path)
+    content = store.read_artifact(run, path)
     if content is None:
         raise ConfigError(f"{path} of run {run.run_id} cannot be read from {run.artifact_uri}")
     try:

@@ -33,7 +33,9 @@ class Scale(NamedTuple):
     floor: float
     top: float
 
-    def is_far(self, high: float, low: float, noise: float | None = 0.0, min_relative_drop: float = OF_LEVEL) -> bool:
+    def is_large_drop(
+        self, high: float, low: float, noise: float | None = 0.0, min_relative_drop: float = OF_LEVEL
+    ) -> bool:
         size = self.top - self.floor
         noise = _LONE_NOISE * size if noise is None else noise
         min_drop = max(min_relative_drop * (high - self.floor), OF_SCALE * size, NOISES * noise)
@@ -67,7 +69,7 @@ def shapes(curves: Sequence[Array], scale: Scale, smoothed: Sequence[Array] = ()
         highest = int(means.argmax())
         peak = float(means[highest])
         peak_index = highest + width // 2
-        if not scale.is_far(peak, min(means[-1], values[-1])):  # most runs need no estimate of their noise
+        if not scale.is_large_drop(peak, min(means[-1], values[-1])):  # most runs need no estimate of their noise
             by_curve.append(Shape(peak, peak_index, float(means[-1]), False))
             continue
         second_diffs = np.abs(np.diff(values, 2)) if len(values) - 2 >= _LEAST_BENDS else pool_second_diffs()
@@ -77,13 +79,13 @@ def shapes(curves: Sequence[Array], scale: Scale, smoothed: Sequence[Array] = ()
             else None
         )
         ends = [(means[-1], np.sqrt(2 / width))]
-        has_dipped = scale.is_far(peak, values[len(values) // 2 : -width].min(initial=np.inf))
+        has_dipped = scale.is_large_drop(peak, values[len(values) // 2 : -width].min(initial=np.inf))
         if not has_dipped:
             ends.append((values[-1], _LAST * np.sqrt(1 + 1 / width)))
         low_ends = [
             float(end)
             for end, noise_factor in ends
-            if scale.is_far(peak, end, None if sd is None else noise_factor * sd)
+            if scale.is_large_drop(peak, end, None if sd is None else noise_factor * sd)
         ]
         by_curve.append(Shape(peak, peak_index, low_ends[0] if low_ends else float(means[-1]), bool(low_ends)))
     return by_curve
@@ -113,7 +115,7 @@ def far_below(values: Array, scale: Scale) -> dict[int, float]:
     also works if most runs have collapsed.
     """
     quartile = float(np.sort(values)[ceil(0.75 * (len(values) - 1))])
-    is_low = np.array([scale.is_far(quartile, value) for value in values.tolist()])
+    is_low = np.array([scale.is_large_drop(quartile, value) for value in values.tolist()])
     if not is_low.any():
         return {}
     rest = values[~is_low]
@@ -123,7 +125,7 @@ def far_below(values: Array, scale: Scale) -> dict[int, float]:
     return {
         int(index): median
         for index in np.flatnonzero(is_low)
-        if scale.is_far(median, values[index], noise, min_relative_drop)
+        if scale.is_large_drop(median, values[index], noise, min_relative_drop)
     }
 
 

@@ -47,7 +47,7 @@ def paired_intervals(
     """
     names = list(map(str, bases))
     estimated = estimate(differences, names, subject(names), looks)
-    if not estimated.is_shown:
+    if not estimated.has_enough_units:
         missing = np.full_like(estimated.mean, math.nan)
         return estimated.mean, missing, missing
     return estimated.mean, *estimated.interval()

@@ -30,7 +30,7 @@ class Looks:
 
     sizes: tuple[int, ...] = ()
 
-    def corrected(self, p: ArrayLike) -> NDArray[np.float64]:
+    def adjust_p_values(self, p: ArrayLike) -> NDArray[np.float64]:
         """One-sided p-values, corrected for all planned looks. They are never smaller than before."""
         raw = np.asarray(p, dtype=np.float64)
         if len(self.sizes) < 2:
@@ -42,15 +42,17 @@ class Looks:
         tail_bound = np.minimum(len(self.sizes) * raw, COUNTED / len(min_p_values))
         return np.maximum(raw, np.where(raw < min_p_values[COUNTED - 1], tail_bound, share))
 
-    def level(self, level: float) -> float:
-        """The coverage of one two-sided interval that lets the intervals of all looks hold together with `level`."""
+    def nominal_confidence(self, level: float) -> float:
+        """The coverage of one two-sided interval that lets the intervals of all looks hold together with
+        `nominal_confidence`.
+        """
         if len(self.sizes) < 2:
             return level
         return 1 - 2 * float(np.quantile(_smallest(self.sizes), (1 - level) / 2))
 
-    def nominal(self, alpha: float) -> float:
+    def nominal_alpha(self, alpha: float) -> float:
         """The level of the one-sided test at each look for which all looks together have the level `alpha`."""
-        return (1 - self.level(1 - 2 * alpha)) / 2
+        return (1 - self.nominal_confidence(1 - 2 * alpha)) / 2
 
 
 ONE_LOOK = Looks()

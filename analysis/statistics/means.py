@@ -101,7 +101,7 @@ class Estimate:
         return replace(self, se=np.where(self.se > 0, self.se, resolution / self.n))
 
     @property
-    def is_shown(self) -> bool:
+    def has_enough_units(self) -> bool:
         """Whether there are enough units for an interval and a verdict (`LEAST`)."""
         return self.df > 0 and self.n >= LEAST
 
@@ -110,26 +110,26 @@ class Estimate:
         """The standard deviation of one independent unit. For runs without pairs, it is that of a new pair."""
         return np.asarray(self.se * np.sqrt(self.n)) if self.spread is None else self.spread
 
-    def above(self, null: float = 0.0) -> Array:
+    def p_value_above(self, null: float = 0.0) -> Array:
         """The one-sided p-value for a mean greater than `null`."""
-        check_p_values = [check.estimate.above(null) for check in self._select_checks(null) if check.above]
+        check_p_values = [check.estimate.p_value_above(null) for check in self._select_checks(null) if check.above]
         return np.asarray(np.max([self._upper_tail_p_value(self.mean - null), *check_p_values], axis=0))
 
-    def below(self, null: float = 0.0) -> Array:
+    def p_value_below(self, null: float = 0.0) -> Array:
         """The one-sided p-value for a mean less than `null`."""
-        check_p_values = [check.estimate.below(null) for check in self._select_checks(null) if check.below]
+        check_p_values = [check.estimate.p_value_below(null) for check in self._select_checks(null) if check.below]
         return np.asarray(np.max([self._upper_tail_p_value(null - self.mean), *check_p_values], axis=0))
 
     def _select_checks(self, null: float) -> list[Check]:
         return [check for check in self.checks if null == 0 or not check.is_for_sign]
 
-    def within(self, margin: float) -> Array:
+    def p_value_within(self, margin: float) -> Array:
         """The p-value for a mean between -margin and margin, from two one-sided tests (Schuirmann, 1987)."""
-        return np.maximum(self.above(-margin), self.below(margin))
+        return np.maximum(self.p_value_above(-margin), self.p_value_below(margin))
 
     def interval(self, level: float = LEVEL) -> tuple[Array, Array]:
         """The ends of the two-sided t interval."""
-        level = self.looks.level(level)
+        level = self.looks.nominal_confidence(level)
         half_width = stdtrit(self.df, (1 + level) / 2) * self.se if self.df else np.full_like(self.mean, np.inf)
         return self.mean - half_width, self.mean + half_width
 
@@ -139,7 +139,7 @@ class Estimate:
         has_variance = self.se > 0
         t = np.divide(excess, self.se, out=np.zeros_like(excess), where=has_variance)
         sign_flip_p = np.where(excess > SAME, 0.5**self.n, 1.0)
-        return self.looks.corrected(np.where(has_variance, stdtr(self.df, -t), sign_flip_p))
+        return self.looks.adjust_p_values(np.where(has_variance, stdtr(self.df, -t), sign_flip_p))
 
 
 def estimate(

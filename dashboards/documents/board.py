@@ -35,11 +35,11 @@ def board(session: Session) -> dict[str, Any]:
     """
     problem, sources = None, dict[str, Runs]()
     try:
-        sources = {runs.sweep: runs for runs in session.seen().sources}
+        sources = {runs.sweep: runs for runs in session.get_snapshot().sources}
     except ConfigError as error:
         problem = str(error)
     names = sweep_names(session.runs_dir)
-    boards = [_from_directories(session, name, sources.get(name)) for name in session.stored if name in names]
+    boards = [_from_directories(session, name, sources.get(name)) for name in session.live_sweep_names if name in names]
     boards += [_from_runs(runs) for name, runs in sources.items() if name not in {sweep["name"] for sweep in boards}]
     if not boards and problem is not None:
         raise ConfigError(problem)

@@ -43,7 +43,7 @@ def claims(session: Session, file: str | None = None) -> dict[str, Any]:
     """
     if file is not None and file not in of_sweeps():
         raise ConfigError(f"no claims {file!r} come with minrl{nearest(file, list(of_sweeps()))}")
-    snapshot = session.seen()
+    snapshot = session.get_snapshot()
     rows = judged(snapshot, file)
     rows = [
         row | {name: _for_reader(row[name], session, snapshot) for name in ("sentence", "next_step")} for row in rows

@@ -25,9 +25,9 @@ def contrast(session: Session, of: str, against: str | None = None, budget: str 
     (those that are not complete), text (effect, low and high in `unit`, which is points for an accuracy). Without a
     test there is no interval and no p, but there may be a spread: that of repeats, or over problems.
     """
-    snapshot = session.seen()
+    snapshot = session.get_snapshot()
     baseline = reference(seen_runs(snapshot), against)
-    snapshot.runs.check([of])
+    snapshot.runs.check_variants([of])
     budget_axis = budget_named(budget)
     comparisons = snapshot.comparisons if budget_axis is XAxis.step else snapshot.comparisons.at_budget(budget_axis)
     by_endpoint = contrasted(comparisons, of, baseline)
@@ -55,8 +55,8 @@ def _row(difference: PairedDifference) -> dict[str, Any]:
         "effect": effect,
         "low": low,
         "high": high,
-        "spread": formatter.spread(difference),
+        "spread": formatter.format_fallback_interval(difference),
         "p": difference.p if difference.is_tested else None,
         "runs": difference.marks,
-        "text": [formatter.number(value, "+") for value in values],
+        "text": [formatter.format_number(value, "+") for value in values],
     }

@@ -30,7 +30,7 @@ def curves(session: Session, metric: str, x: str = "step", window: str = "1") ->
     Each entry of `lines` has point (the cell) and the lists x, mean, low, high and seeds. The last four are the mean,
     minimum, maximum and number of seeds.
     """
-    runs = seen_runs(session.seen())
+    runs = seen_runs(session.get_snapshot())
     axis = _asked(runs, metric, x)
     return {"lines": _lines(mean_curves(runs, metric, axis, whole(window, "window", 1)))}
 
@@ -40,7 +40,7 @@ def seeds(session: Session, metric: str, x: str = "step", window: str = "1") -> 
 
     Each entry of `lines` has point (the grid cell), seed, base (None with one base model), and the lists x and mean.
     """
-    runs = seen_runs(session.seen())
+    runs = seen_runs(session.get_snapshot())
     axis = _asked(runs, metric, x)
     run_ids = runs.runs["run_id"].tolist()
     seed_by_run = dict(zip(run_ids, runs.runs["seed"].tolist(), strict=True))
@@ -65,7 +65,7 @@ def differences(
     low and high are the 95% interval of the mean at this x alone, None for fewer than three pairs. seeds is the number
     of pairs. against: the variant's label.
     """
-    runs = seen_runs(session.seen())
+    runs = seen_runs(session.get_snapshot())
     axis = _asked(runs, metric, x)
     baseline = reference(runs, against)
     pair_differences = single_differences(runs, pairs_of_runs(runs, baseline), metric, axis, whole(window, "window", 1))

@@ -37,12 +37,12 @@ def figure(session: Session, name: str | None = None) -> dict[str, Any]:
 
     Without a name, figures: name, title, missing (why it cannot be drawn).
     """
-    runs = session.seen().runs
+    runs = session.get_snapshot().runs
     figures: dict[str, Figure | Summary] = {**FIGURES, **SUMMARIES}
     if name is None:
         return {
             "figures": [
-                {"name": figure_id, "title": OFFERED[figure_id], "missing": figures[figure_id].missing(runs)}
+                {"name": figure_id, "title": OFFERED[figure_id], "missing": figures[figure_id].skip_reason(runs)}
                 for figure_id in offered(runs)
             ]
         }
@@ -50,6 +50,6 @@ def figure(session: Session, name: str | None = None) -> dict[str, Any]:
         raise ConfigError(f"there is no figure {name!r} here{nearest(name, list(OFFERED))}")
     drawing = FIGURES[name](runs, XAxis.step) if name in FIGURES else SUMMARIES[name](runs)
     if drawing is None:
-        raise ConfigError(f"no {name}: {figures[name].missing(runs)}")
+        raise ConfigError(f"no {name}: {figures[name].skip_reason(runs)}")
     spec: dict[str, Any] = json.loads(to_json(drawing.grid.spec, validate=False))  # validation takes longer
     return spec

@@ -18,7 +18,9 @@ def history(session: Session) -> dict[str, Any]:
     there is none. shown: whether this page shows the sweep.
     """
     return {
-        "sweeps": [_told(sweep, sweep.name in session.stored) for sweep in past_sweeps(session.runs_dir, glance=True)]
+        "sweeps": [
+            _told(sweep, sweep.name in session.live_sweep_names) for sweep in past_sweeps(session.runs_dir, glance=True)
+        ]
     }
 
 

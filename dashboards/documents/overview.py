@@ -34,7 +34,7 @@ def overview(session: Session) -> dict[str, Any]:
     x: id, label. against: the default baseline. too_few: a sentence if no variant has enough runs for an interval.
     single: whether each variant is one imported run. without: parts of views that have nothing to show.
     """
-    snapshot = session.seen()
+    snapshot = session.get_snapshot()
     runs = seen_runs(snapshot)
     main_sections = sections(runs, runs.logged)
     variant_by_cell = runs.runs.drop_duplicates("point").set_index("point")["variant"]
@@ -75,7 +75,7 @@ def overview(session: Session) -> dict[str, Any]:
         "against": reference(runs),
         "too_few": too_few(runs),
         "single": is_imported(runs) and has_single_runs(runs),
-        "without": [*snapshot.without, *_empty_views(snapshot)],
+        "without": [*snapshot.empty_views, *_empty_views(snapshot)],
     }
 
 

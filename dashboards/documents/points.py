@@ -24,7 +24,7 @@ class Notation:
     example: PairedDifference
 
     @classmethod
-    def of(cls, differences: Iterable[PairedDifference]) -> Notation:
+    def from_differences(cls, differences: Iterable[PairedDifference]) -> Notation:
         """Chooses the unit from the comparison with the largest values, because small percentages look like shares."""
         return cls(max(differences, key=_largest_value))
 
@@ -37,30 +37,30 @@ class Notation:
         """The unit of differences; "" if the metric has none."""
         return unit_of(self.example)
 
-    def number(self, value: float, sign: str = "") -> str:
+    def format_number(self, value: float, sign: str = "") -> str:
         """Formats a value, or returns a dash if it is not finite. Pass the sign "+" for a difference."""
         return in_points(self.example, value, sign) if isfinite(value) else "-"
 
-    def level(self, value: float) -> str:
+    def format_mean(self, value: float) -> str:
         """A variant's value: ``28.0%`` for an accuracy."""
-        text = self.number(value)
+        text = self.format_number(value)
         if self.is_points and not isnan(value):
             text += PERCENT
         return text
 
-    def spread(self, difference: PairedDifference) -> str:
+    def format_fallback_interval(self, difference: PairedDifference) -> str:
         """Formats the interval of an untested difference, such as ``repeats ± 3.1``; "" if it has none."""
         kind = spread_kind(difference)
-        return kind and f"{kind} {PLUS_MINUS} {self.number(difference.half_width)}"
+        return kind and f"{kind} {PLUS_MINUS} {self.format_number(difference.half_width)}"
 
-    def size(self, difference: PairedDifference) -> str:
+    def format_difference(self, difference: PairedDifference) -> str:
         """Formats ``+1.8 ± 0.8``, with half of the 95% interval or the fallback interval; a dash without runs."""
         if not difference.n:
             return "-"
-        effect = self.number(difference.effect, "+")
+        effect = self.format_number(difference.effect, "+")
         if difference.is_tested:
-            return f"{effect} {PLUS_MINUS} {self.number(difference.half_width)}"
-        return f"{effect} ({margin})" if (margin := self.spread(difference)) else effect
+            return f"{effect} {PLUS_MINUS} {self.format_number(difference.half_width)}"
+        return f"{effect} ({margin})" if (margin := self.format_fallback_interval(difference)) else effect
 
 
 def _largest_value(difference: PairedDifference) -> float:
@@ -77,7 +77,7 @@ def panel_in_points(panel: ResultPanel, formatter: Notation) -> ResultPanel:
 
 def _row_in_points(row: VariantRow, formatter: Notation, point_size: float) -> VariantRow:
     def format_value(value: float | None, sign: str = "") -> str:
-        return "" if value is None else _with_minus(formatter.number(value, sign))
+        return "" if value is None else _with_minus(formatter.format_number(value, sign))
 
     def to_points(value: float | None) -> float | None:
         return None if value is None else value / point_size
@@ -107,5 +107,5 @@ def _with_minus(text: str) -> str:
 
 def collapses_in_points(differences: Sequence[PairedDifference]) -> list[str]:
     """`collapse_lines` with the differences of accuracies in points."""
-    formatter = Notation.of(differences)
-    return collapse_lines(differences, formatter.size, " points" if formatter.is_points else "")
+    formatter = Notation.from_differences(differences)
+    return collapse_lines(differences, formatter.format_difference, " points" if formatter.is_points else "")

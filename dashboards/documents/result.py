@@ -56,21 +56,21 @@ def rows(snapshot: Snapshot, column: Column | None, against: str, names: Mapping
     runs = comparisons.runs
     ranked = column.ranked if column else ()
     variants = dict.fromkeys([against, *(entry.difference.of for entry in ranked), *comparisons.variants])
-    formatter = Notation.of(entry.difference for entry in ranked) if ranked else None
+    formatter = Notation.from_differences(entry.difference for entry in ranked) if ranked else None
     differences = _starred_sizes(ranked, formatter) if formatter else {}
-    endpoint = comparisons.endpoint(column.endpoint if column else next(iter(headlines(runs)), END))
+    endpoint = comparisons.resolve_endpoint(column.endpoint if column else next(iter(headlines(runs)), END))
     evaluated = held_out_keys(runs).get(keys.VAL_ALL) if endpoint in ("score", *EVALUATED_AFTER) else None
-    measured = comparisons.measured(endpoint)
-    scale = comparisons.scale(endpoint)
+    measured = comparisons.get_endpoint_definition(endpoint)
+    scale = comparisons.display_scale(endpoint)
     before, newest = _before_and_newest(runs, evaluated[0] if evaluated else measured.key)
     final_bases = _read_final_bases(comparisons, endpoint)
     before = {**before, **{variant: value for variant, value in final_bases.items() if value is not None}}
     is_final = is_imported(runs) and runs.has_one_step
     has_before = not is_imported(runs) or (bool(before.keys() - {base_variant(runs)}) and not is_final)
-    format_mean = formatter.level if formatter else lambda value: number(value, scale, 3)
+    format_mean = formatter.format_mean if formatter else lambda value: number(value, scale, 3)
     after = {
         variant: _after(
-            comparisons.level(variant, endpoint, against if ranked else None), newest.get(variant), format_mean
+            comparisons.variant_mean(variant, endpoint, against if ranked else None), newest.get(variant), format_mean
         )
         for variant in variants
     }
@@ -122,7 +122,7 @@ def _starred_sizes(ranked: Sequence[Ranked], formatter: Notation) -> dict[str, s
     """The difference of each variant as text, with a star if it is significant."""
     sizes = {}
     for entry in ranked:
-        text = formatter.size(entry.difference)
+        text = formatter.format_difference(entry.difference)
         if entry.is_clear:
             text += " *"
         sizes[entry.difference.of] = text
@@ -134,7 +134,7 @@ def _read_final_bases(comparisons: Comparisons, endpoint: str) -> dict[str, floa
     runs = comparisons.runs
     means: dict[str, float | None] = {}
     for variant, table in runs.runs.groupby("variant", observed=True):
-        key = comparisons.measured(comparisons.endpoint(endpoint, str(variant))).key
+        key = comparisons.get_endpoint_definition(comparisons.resolve_endpoint(endpoint, str(variant))).key
         if key.startswith(keys.AFTER_TRAINING) and table["state"].isin(keys.ENDED).any():
             values = read_base_evaluation(replace(runs, runs=table), full_key(key, runs.logged))
             means[str(variant)] = None if values is None else float(values.mean())
@@ -202,7 +202,7 @@ def next_step(snapshot: Snapshot, session: Session, ranked: Sequence[Ranked]) ->
     if suggestion is None:
         return None
     arguments, description = suggestion
-    if session.stored and not session.sent:
+    if session.live_sweep_names and not session.sent:
         return {"command": command(arguments, session.runs_dir, session.tracking_uri), "what": description}
     return {"command": f"{'minrl' if session.sent else program()} {arguments}", "what": description}
 
@@ -234,7 +234,7 @@ def _file(snapshot: Snapshot, session: Session) -> str | None:
     """The page's only sweep, as an argument of `minrl sweep`. None if there is none."""
     if (
         len(session.given) != 1
-        or len(session.stored) != 1
+        or len(session.live_sweep_names) != 1
         or len(snapshot.sources) != 1
         or is_imported(snapshot.sources[0])
     ):

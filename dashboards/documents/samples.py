@@ -36,13 +36,13 @@ def samples(session: Session, step: str | None = None, seed: str | None = None) 
     the lists pieces (the text of each token), logprobs, entropies and ref_logprobs (nats), which are empty in files of
     earlier versions. An episode also has turns, each with text, forced, tokens (their number), calls and reply.
     """
-    snapshot = session.seen()
+    snapshot = session.get_snapshot()
     seeds = sorted({int(value) for value in snapshot.runs.runs["seed"]})
     steps = sorted({step for steps in _steps(snapshot) for step in steps})
     if not steps:
         hint = (
             "`minrl export --samples` writes an archive that has them"
-            if not session.stored
+            if not session.live_sweep_names
             else "they come with a trial's first evaluation"
         )
         raise ConfigError(f"no responses are recorded here: {hint}")

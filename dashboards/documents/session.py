@@ -61,7 +61,7 @@ class Snapshot:
         return studied_settings(self.runs)
 
     @cached_property
-    def without(self) -> tuple[str, ...]:
+    def empty_views(self) -> tuple[str, ...]:
         """Views without data. Archives may have been written without responses."""
         if not all(runs.source.endswith(ENDING) or is_imported(runs) for runs in self.sources):
             return ()
@@ -109,7 +109,7 @@ class Session:
         self._next_refresh_time = 0.0
         self._lock = threading.Lock()  # requests come from several threads
 
-    def seen(self) -> Snapshot:
+    def get_snapshot(self) -> Snapshot:
         """The newest data.
 
         If it is time to read again, this happens in the background, and the current data are returned. Only if they are
@@ -138,25 +138,25 @@ class Session:
         finally:
             self._lock.release()
 
-    def check(self) -> None:
+    def require_sweeps(self) -> None:
         """Raises `ConfigError` if a sweep does not exist. One that has logged nothing yet is shown anyway."""
         try:
-            self.seen()
+            self.get_snapshot()
         except ConfigError:
-            if not set(self.stored) or not set(self.stored) <= set(sweep_names(self.runs_dir)):
+            if not set(self.live_sweep_names) or not set(self.live_sweep_names) <= set(sweep_names(self.runs_dir)):
                 raise
 
-    def beside(self, name: str) -> Session:
+    def open_other_sweep(self, name: str) -> Session:
         """Another sweep of the same runs folder. Raises `ConfigError` if there is none with this name."""
         return Session([named_sweep(name, self.runs_dir)], self.runs_dir, self.tracking_uri)
 
     @property
-    def stored(self) -> list[str]:
+    def live_sweep_names(self) -> list[str]:
         """The names of those sweeps that are not from archives, and may therefore be running."""
         return [sweep_name(source) for source in self._minrl_sources if split_archive(source, self.runs_dir)[0] is None]
 
     @property
-    def fixed(self) -> list[Runs]:
+    def static_runs(self) -> list[Runs]:
         """The runs that are read only once: those of archives and of other tools."""
         archives = [source for source in self._minrl_sources if split_archive(source, self.runs_dir)[0] is not None]
         return [*(runs for source in archives for runs in self._load_source(source)), *self._imported_runs]

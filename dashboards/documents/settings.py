@@ -21,7 +21,7 @@ def settings(session: Session) -> dict[str, Any]:
     code: commit, hardware and number of runs for each combination; packages: name, versions (several if runs differ);
     files: sweep, content (YAML) of each sweep file, from its plan.
     """
-    snapshot = session.seen()
+    snapshot = session.get_snapshot()
     runs = snapshot.runs
     table = snapshot.settings
     differ = table.nunique(axis=1) > 1

@@ -23,7 +23,7 @@ def solved(session: Session, point: str) -> dict[str, Any]:
 
     shares has the share of correct responses for each step, over all seeds; None if the problem was not evaluated.
     """
-    table = _recorded(session.seen(), point)
+    table = _recorded(session.get_snapshot(), point)
     counts = table.groupby(["problem_id", "difficulty", "step"], sort=False)[["correct", "responses"]].sum()
     shares = (counts["correct"] / counts["responses"]).unstack("step").sort_index(axis=1)
     rows = zip(shares.index, shares.to_numpy(), strict=True)
@@ -37,7 +37,7 @@ def changes(session: Session, point: str, beside: str | None = None) -> dict[str
     It compares the last evaluation with the first one, or with the last one of the grid cell `beside`. `better` and
     `worse` have the problem ids. `note` states the rule, or why it finds none.
     """
-    snapshot = session.seen()
+    snapshot = session.get_snapshot()
     if beside is None:
         changed = in_training(_recorded(snapshot, point))
     else:

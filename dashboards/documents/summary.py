@@ -52,7 +52,7 @@ def summary(session: Session) -> dict[str, Any]:
     beside: every variant minus the baseline, at the endpoints that have no picture. results: held-out accuracy at the
     end, by set. Both have head, rows (text) and note, or are None. not_shown: a line on the other metrics, or None.
     """
-    snapshot = session.seen()
+    snapshot = session.get_snapshot()
     document = _of(snapshot)
     ranked = _ranked(snapshot)
     progress = states(snapshot)
@@ -123,8 +123,8 @@ def _in_points(snapshot: Snapshot, result: Result) -> Result:
     for panel in result.panels:
         others = [row.label for row in panel.rows if not row.is_baseline]
         if len(others) < len(panel.rows):
-            formatter = Notation.of(
-                snapshot.comparisons.attempt(variant, result.against, panel.endpoint) for variant in others
+            formatter = Notation.from_differences(
+                snapshot.comparisons.try_compare(variant, result.against, panel.endpoint) for variant in others
             )
             panels.append(panel_in_points(panel, formatter))
         else:
@@ -219,13 +219,13 @@ def _beside(
 
 def _column(column: Column, against: str) -> tuple[str, dict[str, str]]:
     """The heading, and the cells by variant: the baseline's mean, and the differences of the others."""
-    formatter = Notation.of(_differences(column))
+    formatter = Notation.from_differences(_differences(column))
     cells = {
-        entry.difference.of: formatter.size(entry.difference) + (" *" if entry.is_clear else "  ")
+        entry.difference.of: formatter.format_difference(entry.difference) + (" *" if entry.is_clear else "  ")
         for entry in column.ranked
     }
     heading = ", ".join(filter(None, (column.words, formatter.unit)))
-    return heading, {against: f"{formatter.level(column.level)}  ", **cells}
+    return heading, {against: f"{formatter.format_mean(column.level)}  ", **cells}
 
 
 def _warnings(snapshot: Snapshot) -> Iterator[str]:
@@ -288,11 +288,12 @@ def _with_points(table: TableText, grid_cells: Sequence[str], differences: Diffe
     mean_differences = {
         grid_cell: ranked.difference for (grid_cell, name), ranked in differences.items() if name == mean
     }
-    formatter = Notation.of(mean_differences.values())
+    formatter = Notation.from_differences(mean_differences.values())
     unit = ", points" if formatter.is_points else ""
     column = [table.head[index] + unit]
     column += [
-        formatter.size(mean_differences[grid_cell]) if grid_cell in mean_differences else "" for grid_cell in grid_cells
+        formatter.format_difference(mean_differences[grid_cell]) if grid_cell in mean_differences else ""
+        for grid_cell in grid_cells
     ]
     cells = zip((table.head, *table.rows), column, strict=True)
     head, *rows = ([*row[:index], cell, *row[index + 1 :]] for row, cell in cells)

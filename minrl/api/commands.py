@@ -48,7 +48,7 @@ class SelectedRuns:
     unpaired: bool = False
     accept_differences: bool = False
 
-    def select(self, study: Study) -> Study:
+    def filter_seeds(self, study: Study) -> Study:
         return study if self.only_seeds is None else study.with_seeds(self.only_seeds)
 
 
@@ -88,7 +88,7 @@ class CompareRequest(SelectedRuns):
         return not (self.details or self.markdown or self.as_json or self.save_baseline)
 
     @property
-    def draws(self) -> bool:
+    def draws_figure(self) -> bool:
         return self.png or self.out is not None
 
     def with_baseline(self) -> CompareRequest:
@@ -115,7 +115,7 @@ class CompareRequest(SelectedRuns):
             raise ConfigError("--view prints one table of all variants: combine it only with --metric and --at")
 
     def _check_output(self) -> None:
-        has_table_or_figure = self.draws or self.csv or self.markdown
+        has_table_or_figure = self.draws_figure or self.csv or self.markdown
         if self.save_baseline is not None and (self.against or self.require or has_table_or_figure or self.as_json):
             raise ConfigError("--save-baseline only stores runs: compare them in a second command")
         if self.as_json and has_table_or_figure:
@@ -126,7 +126,7 @@ class CompareRequest(SelectedRuns):
     def _check_sides(self) -> None:
         if self.of and not self.against and self.save_baseline is None:
             raise ConfigError(f"{' and '.join(self.of)} is compared with which variant? name it by --against")
-        if not self.of and self.draws:
+        if not self.of and self.draws_figure:
             raise ConfigError("--png and --out are for the figure of two variants: name them by --of and --against")
         if self.csv is not None and (not self.against or self.of or self.require):
             raise ConfigError(
@@ -184,7 +184,7 @@ def _read_for_compare(request: CompareRequest, notes: Notes) -> Study:
     sources = request.runs.find(notes)
     metric_keys = ALL_KEYS if request.metric or request.require or request.save_baseline else METRIC_KEYS
     announces_draft = not (request.is_brief or request.require or request.files or request.save_baseline)
-    study = request.select(read_study(sources, notes, metric_keys, announces_draft=announces_draft))
+    study = request.filter_seeds(read_study(sources, notes, metric_keys, announces_draft=announces_draft))
     note_caveats(study._sources, notes)
     return study
 
@@ -200,7 +200,7 @@ def _run_table(request: CompareRequest, study: Study, at: Mapping[str, Any]) -> 
         unpaired=request.unpaired,
     )
     publication = table.publication() if request.files else None
-    if request.draws:
+    if request.draws_figure:
         check_no_contrast(table.of, table.against)
     needs_baseline = (request.as_json or request.files or request.is_brief) and len(table.comparisons.variants) > 1
     if not request.against and not needs_baseline:
@@ -258,7 +258,7 @@ def run_claims(request: ClaimsRequest, notes: Notes) -> tuple[ClaimResults, list
     claimed_metrics = catalogue.metrics if catalogue else ()
     metric_keys = (*KEY_PATTERNS, *SPENT, f"{keys.TIMING}/*", *claimed_metrics)
     study = read_study(request.runs.find(notes), notes, metric_keys, announces_draft=False)
-    results = request.select(study).test_claims(
+    results = request.filter_seeds(study).test_claims(
         catalogue,
         accept_differences=request.accept_differences,
         budget=request.budget,

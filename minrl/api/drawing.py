@@ -93,7 +93,7 @@ def figure(
         raise ConfigError(f"against={against!r} is for {', '.join(WITH_BASELINE)}, not for {name!r}: leave it out")
     axis = x_axis_named(x)
     labels = find_variants(study._sources, variants)
-    study._pooled.check([label for label in labels or () if not is_built_in(label)])
+    study._pooled.check_variants([label for label in labels or () if not is_built_in(label)])
     slices.check_settings(study._pooled, [key for key in at or () if key not in defaults()])
     if labels and against:
         labels = [*labels, against]
@@ -106,7 +106,7 @@ def figure(
     draw_figure = figures_by_name[name]
     drawing = draw_figure(runs, axis) if isinstance(draw_figure, Figure) else draw_figure(runs)
     if drawing is None:
-        return NoFigure(escape(f"No {name}: {figures_by_name[name].missing(runs)}.", quote=False))
+        return NoFigure(escape(f"No {name}: {figures_by_name[name].skip_reason(runs)}.", quote=False))
     return drawing.figure
 
 

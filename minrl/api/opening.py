@@ -121,7 +121,7 @@ def read_study(
     if announces_draft:
         notes.add_draft(sweeps[: len(sweeps) - len(sources.others)])  # studies that were imported earlier
     warnings = [*sources.warnings, *lasting_warnings(sweeps)]
-    return Study(sweeps, sources.reading(sweeps), warnings, named=sources, notes=notes)
+    return Study(sweeps, sources.describe_import(sweeps), warnings, named=sources, notes=notes)
 
 
 def import_runs(

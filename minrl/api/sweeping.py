@@ -45,7 +45,7 @@ class SweepRequest:
     reuse: Sequence[str] = ()
     changes: Changes = NO_CHANGES
 
-    def submission(self) -> Submission:
+    def build_submission(self) -> Submission:
         """Reads the sweep file. Raises `ConfigError` for a mistake in it or in the options."""
         runs_dir = self.runs_dir.resolve()
         spec = self._load_sweep_spec(runs_dir)
@@ -96,7 +96,7 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
 
     if request.machine is not None:
         raise ConfigError("--machine needs --dry-run: it plans a sweep for another machine")
-    submission = request.submission()
+    submission = request.build_submission()
     if request.changes != NO_CHANGES and submission.spec.program is None and request.confirm is None:
         submission = _from_own_file(request, submission)
     request.check_consent(submission.spec)
@@ -115,7 +115,7 @@ def run_sweep(request: SweepRequest) -> tuple[str, int]:
 def _from_own_file(request: SweepRequest, submission: Submission) -> Submission:
     """Writes the changed sweep to a file, because the commands that minrl suggests later must name this very sweep."""
     missing: list[str] = []
-    trials = submission.trials(missing)
+    trials = submission.plan_trials(missing)
     check_machine(submission, trials, missing=missing)  # a mistake must leave no file
     file = write_from_command(load_spec(find_spec(request.file)), submission.spec)
     hint(f"the sweep with these changes is in {file}")
@@ -134,14 +134,14 @@ def run_rehearsal(request: SweepRequest) -> Rehearsal:
     for option in ("machine", "address"):
         if getattr(request, option) is not None:
             raise ConfigError(f"--rehearse runs on this machine: leave out --{option}")
-    return rehearse(request.submission(), open_console())
+    return rehearse(request.build_submission(), open_console())
 
 
 def first_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | None, seeds: str) -> Submission:
     """The sweep with which a tuning starts or resumes. over: by default three learning rates."""
     from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tuning_sweep  # as above
 
-    submission = request.submission()
+    submission = request.build_submission()
     grid = first_grid(submission, over or LEARNING_RATE)
     return replace(submission, spec=tuning_sweep(submission.spec, grid, parse_seeds(seeds)))
 
@@ -151,7 +151,7 @@ def run_tuning(request: SweepRequest, over: Mapping[str, Sequence[Scalar]] | Non
     from minrl.sweeps.studies.tuning.file import place  # as above
     from minrl.sweeps.studies.tuning.search import LEARNING_RATE, first_grid, tune, tuning_sweep
 
-    submission, tuning_seeds = request.submission(), parse_seeds(seeds)
+    submission, tuning_seeds = request.build_submission(), parse_seeds(seeds)
     grid = first_grid(submission, over or LEARNING_RATE)
     search = tuning_sweep(submission.spec, grid, tuning_seeds)
     file = place(submission.spec)

@@ -93,7 +93,7 @@ def claims_command(
     from minrl.api.commands import ClaimsRequest, check_claims, run_claims
     from minrl.api.json_files import json_text
 
-    runs = runs_request("claims", sweeps, location, reading.options())
+    runs = runs_request("claims", sweeps, location, reading.to_read_options())
     request = ClaimsRequest(runs=runs, out=out, as_json=as_json, **values_of(claims, selection))
     if check is not None:
         check_claims(check, request)

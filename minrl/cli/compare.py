@@ -141,7 +141,7 @@ def compare_command(
     from minrl.analysis.compare.gate import Gate
     from minrl.api.commands import CompareRequest, TableResult, run_compare
 
-    runs = runs_request("compare", sweeps, location, reading.options(question.metric))
+    runs = runs_request("compare", sweeps, location, reading.to_read_options(question.metric))
     request = CompareRequest(runs=runs, **values_of(question, selection, output))
     with PrintedNotes(are_held=request.is_brief, to_stderr=request.markdown or request.as_json) as notes:
         result = run_compare(request, notes)

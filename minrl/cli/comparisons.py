@@ -264,14 +264,14 @@ def _by_value(comparisons: Comparisons, against: str, endpoint: str, markdown: b
 def _print_not_shown(comparisons: Comparisons, endpoints: Sequence[str], markdown: bool) -> None:
     from minrl.analysis.compare.beside import not_shown
 
-    if (line := not_shown(comparisons, list(map(comparisons.endpoint, endpoints)))) is not None:
+    if (line := not_shown(comparisons, list(map(comparisons.resolve_endpoint, endpoints)))) is not None:
         _print_lines(line, markdown, "dim")
 
 
 def _print_noise(comparisons: Comparisons, variants: Sequence[str], against: str) -> None:
     from minrl.core.terminal import open_console
 
-    if (line := comparisons.noise(variants, against)) is not None:
+    if (line := comparisons.describe_evaluation_noise(variants, against)) is not None:
         open_console().print(line)
 
 

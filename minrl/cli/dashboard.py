@@ -51,15 +51,17 @@ def dashboard_command(
     from minrl.dashboards.server import application
 
     runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
-    sources = found_sources("dashboard", sweeps or [_newest(runs_dir)], reading.options(), runs_dir, tracking_uri)
+    sources = found_sources(
+        "dashboard", sweeps or [_newest(runs_dir)], reading.to_read_options(), runs_dir, tracking_uri
+    )
     session = Session(sources, runs_dir, tracking_uri)
-    warn_of_imports(session.fixed, PrintedNotes())
+    warn_of_imports(session.static_runs, PrintedNotes())
     console = open_console()
     if export is not None:
         write_page(session, export)
         console.print(f"{export}, {export.stat().st_size / 1e6:.1f} MB", soft_wrap=True)
         return
-    session.check()
+    session.require_sweeps()
     server_port = free_port(port, DEFAULT_PORT)
     console.print(f"{session.title} is shown at http://{HOST}:{server_port} (Ctrl-C ends it)", soft_wrap=True)
     # The application logs its own errors. For a request that Ctrl-C interrupts, uvicorn would print forty lines.

@@ -54,4 +54,4 @@ def describe_command(
         return
     from minrl.analysis.imports.read_files import describe
 
-    typer.echo("\n".join(describe(sources, reading.options(), out, force)[1]))
+    typer.echo("\n".join(describe(sources, reading.to_read_options(), out, force)[1]))

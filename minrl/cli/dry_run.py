@@ -32,9 +32,9 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     """
     target_machine = machine_of(machine) if machine is not None else None
     missing: list[str] = []
-    trials = submission.trials(missing)
+    trials = submission.plan_trials(missing)
     check_all_data(submission, trials, console)
-    rows = submission.rows(trials)
+    rows = submission.read_rows(trials)
     has_custom_trainer = submission.spec.program is not None
     with warn_on_error("the description of the sweep"):
         title = f"{submission.spec.name}: {plural(len(rows), 'trial')}, {count_states(rows)}"
@@ -48,7 +48,7 @@ def print_plan(submission: Submission, console: Console, machine: str | None = N
     unfinished = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
     reusable_ids = {
         *finished(unfinished, submission.runs_dir, but=submission.spec.name),
-        *submission.archived(unfinished),
+        *submission.find_archived(unfinished),
     }
     to_run = [trial for trial in unfinished if trial.identity.trial_id not in reusable_ids]
     done = f"{len(rows) - len(unfinished)} done" + (
@@ -127,7 +127,7 @@ def _print_needs(
 
 def _print_time_here(to_run: Sequence[Trial], needs: Needs, submission: Submission, console: Console) -> None:
     """Prints how long the trials take on this machine, and what their GPUs cost."""
-    seconds = submission.seconds(to_run)
+    seconds = submission.estimate_seconds(to_run)
     price = submission.spec.price
     cost = describe_price(to_run, needs, submission.runs_dir, price)
     if seconds is not None:

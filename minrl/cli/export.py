@@ -60,7 +60,9 @@ def export_command(
         raise ConfigError(f"the archive to write is named last: minrl export {example}")
     check_archive(target, force)  # before the runs are read
     patterns = None if keys is None else [pattern.strip() for pattern in keys.split(",") if pattern.strip()]
-    resolved_sources = found_sources("export", sources, reading.options(), location.runs_dir, location.tracking_uri)
+    resolved_sources = found_sources(
+        "export", sources, reading.to_read_options(), location.runs_dir, location.tracking_uri
+    )
     sweeps = read_runs(resolved_sources, ALL_KEYS, PrintedNotes(), environments=True)
     manifest = Study(sweeps).export(target, keys=patterns, samples=samples, force=force)
     for line in incomplete_lines(sweeps):

@@ -106,7 +106,7 @@ def figures_command(
     """
     from minrl.api.commands import FiguresRequest, run_figures
 
-    runs = runs_request("figures", sweeps, location, reading.options(main_result.metric))
+    runs = runs_request("figures", sweeps, location, reading.to_read_options(main_result.metric))
     request = FiguresRequest(runs=runs, **values_of(main_result, options))
     folders = run_figures(request, PrintedNotes(to_stderr=as_json))
     if as_json:

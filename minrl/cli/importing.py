@@ -51,7 +51,7 @@ def import_command(
     from minrl.analysis.imports.writing import check_name, write
     from minrl.core.terminal import open_console
 
-    options, notes = reading.options(), PrintedNotes()
+    options, notes = reading.to_read_options(), PrintedNotes()
     title = name or study_name(sources, options)
     target = check_name(title, runs_dir, force or dry_run)
     with notes.progress() as progress:

@@ -58,7 +58,7 @@ def init_command(
     if sweep is None:
         _print_choices()
         return
-    changes = Changes.of(settings, changing.scale, changing.seeds, changing.variants)
+    changes = Changes.from_options(settings, changing.scale, changing.seeds, changing.variants)
     start_sweep(sweep, changes, out, open_console(), gpu_hours=gpu_hours)
 
 

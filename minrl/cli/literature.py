@@ -42,7 +42,9 @@ def literature_command(
 
     check_folder(out)
     runs_dir, tracking_uri = location.runs_dir, location.tracking_uri
-    sources = found_sources("literature", sweeps, reading.options(), runs_dir, tracking_uri, announces_draft=False)
+    sources = found_sources(
+        "literature", sweeps, reading.to_read_options(), runs_dir, tracking_uri, announces_draft=False
+    )
     paper_verdicts = judge_literature(settled(read_runs(sources, (*KEY_PATTERNS, *SPENT), PrintedNotes()), "a verdict"))
     folder = out or runs_dir / "claims"
     folder.mkdir(parents=True, exist_ok=True)

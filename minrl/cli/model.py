@@ -78,5 +78,5 @@ def merge_command(
     for policy_dir in unmerged:
         merge_saved(policy_dir, base)
     if (trial.path / SUMS).is_file():
-        write_sums(trial.path, trial.kept_files())
+        write_sums(trial.path, trial.permanent_files())
     print(*unmerged, sep="\n")

@@ -45,19 +45,19 @@ def report_command(
     runs_dir = location.runs_dir
     tracking_uri = location.tracking_uri
     metrics = main_result.metric or ()
-    sources = found_sources("report", sweeps, reading.options(metrics), runs_dir, tracking_uri)
+    sources = found_sources("report", sweeps, reading.to_read_options(metrics), runs_dir, tracking_uri)
     session = Session(sources, runs_dir, tracking_uri, main_result.accept_differences, main_result.against, metrics)
-    if log and len(session.stored) < len(sweeps):
+    if log and len(session.live_sweep_names) < len(sweeps):
         raise ConfigError("--log: archives and files have no run in MLflow; name sweeps alone, or leave --log out")
     notes = PrintedNotes()
-    notes.add_draft(session.fixed[: len(session.fixed) - len(sources.others)])
-    warn_of_imports(session.fixed, notes)
+    notes.add_draft(session.static_runs[: len(session.static_runs) - len(sources.others)])
+    warn_of_imports(session.static_runs, notes)
     path = report_file(session, out)
     write_page(session, path)
     typer.echo(str(path))
     if log:
         from minrl.trainer.records.tracking.parent import attach  # only here, because importing MLflow takes seconds
 
-        for sweep in session.stored:
+        for sweep in session.live_sweep_names:
             attach(session.tracking_uri, sweep, [path])
             attach(session.tracking_uri, sweep, sorted((runs_dir / sweep / "figures").glob("*.png")), "figures")

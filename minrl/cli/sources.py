@@ -60,7 +60,7 @@ class Reading:
         bool, _option("--accept-draft", None, "The reading is right, although the files allow another.")
     ] = False
 
-    def options(self, metrics: Sequence[str] | None = None) -> ReadOptions:
+    def to_read_options(self, metrics: Sequence[str] | None = None) -> ReadOptions:
         """Converts these options. The columns in `metrics` (--metric) are read as metrics, whatever their names."""
         from minrl.analysis.imports.opening import ReadOptions
 

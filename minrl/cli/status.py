@@ -67,7 +67,7 @@ def status_command(
     if sweep is None and (trials or watch):
         raise ConfigError(f"{'--watch' if watch else '--trials'} needs a sweep's name: {', '.join(names)}")
     if as_json:
-        records = [{"sweep": name, **row.plain()} for name in names for row in read_ledger(runs_dir / name)]
+        records = [{"sweep": name, **row.to_dict()} for name in names for row in read_ledger(runs_dir / name)]
         print(json.dumps(records, indent=1))
     elif shared_folder is None and names:
         print_sweeps(runs_dir, console)

@@ -43,7 +43,7 @@ def print_archive(source: str, runs_dir: Path, trials: bool, as_json: bool, cons
 
     sweeps = open_sources([source], runs_dir)
     if as_json:
-        records = [{"sweep": runs.sweep, **row.plain()} for runs in sweeps for row in archived_rows(runs)]
+        records = [{"sweep": runs.sweep, **row.to_dict()} for runs in sweeps for row in archived_rows(runs)]
         print(json.dumps(records, indent=1))
         return
     for runs in sweeps:
@@ -72,7 +72,7 @@ def watch_sweep(shared: SharedFolder, console: Console) -> bool:
     if progress.description and not console.is_terminal:  # the live table has it as a heading
         console.print(progress.description, soft_wrap=True)
     try:
-        with shared.followed():
+        with shared.keep_refreshed():
             watch(console, progress, partial(is_run, shared))
     except KeyboardInterrupt:
         return False

@@ -74,6 +74,6 @@ def stop_command(
     assert trial is not None
     shared_folder = find_shared(sweep, runs_dir, storage)
     row = find_trial(read_ledger(shared_folder.path), trial)
-    with shared_folder.changing(row.path):
+    with shared_folder.edit_trial_folder(row.path):
         message = resume_trial(row) if undo else stop_trial(row, reason)
     console.print(message, soft_wrap=True)

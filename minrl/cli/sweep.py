@@ -117,7 +117,7 @@ def sweep_command(
     if file is None:
         print_built_in_sweeps()
         return
-    changes = Changes.of(settings, changing.scale, changing.seeds, changing.variants)
+    changes = Changes.from_options(settings, changing.scale, changing.seeds, changing.variants)
     values = values_of(options, more_seeds, scheduling, location, reporting, consent)
     request = SweepRequest(file=file, changes=changes, **values)
     if rehearse and dry_run:
@@ -127,7 +127,7 @@ def sweep_command(
     if dry_run:
         from minrl.cli.dry_run import print_plan
 
-        print_plan(request.submission(), open_console(), request.machine)
+        print_plan(request.build_submission(), open_console(), request.machine)
         return
     _, exit_code = run_sweep(request)
     if exit_code:

@@ -45,7 +45,7 @@ def work_command(
     from minrl.sweeps.running.workers.worker import work
 
     request = SweepRequest(file=file, **values_of(location, reporting, consent))
-    submission = request.submission()
+    submission = request.build_submission()
     request.check_consent(submission.spec)
     exit_code = work(submission, open_console())
     if exit_code:

@@ -34,7 +34,9 @@ class Changes:
     settings: tuple[str, ...] = ()
 
     @classmethod
-    def of(cls, settings: Sequence[str] | None, scale: str | None, seeds: str | None, variants: str | None) -> Changes:
+    def from_options(
+        cls, settings: Sequence[str] | None, scale: str | None, seeds: str | None, variants: str | None
+    ) -> Changes:
         """Builds the changes from command-line options. Commas separate the variants."""
         labels = () if variants is None else tuple(label.strip() for label in variants.split(","))
         return cls(scale, seeds, labels, tuple(settings or ()))
@@ -94,7 +96,7 @@ def _with_variants(spec: SweepSpec, labels: Sequence[str]) -> SweepSpec:
         if label not in spec.variants:
             known = list(spec.variants)
             raise ConfigError(f"{spec.name} has no variant {label!r}{nearest(label, known)}; it has {', '.join(known)}")
-    needed_labels = spec.with_named(labels)
+    needed_labels = spec.list_needed_variants(labels)
     variants = {label: overrides for label, overrides in spec.variants.items() if label in needed_labels}
     return replace(spec, variants=variants, priority=tuple(label for label in spec.priority if label in needed_labels))
 

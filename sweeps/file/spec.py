@@ -149,7 +149,7 @@ class SweepSpec:
     def is_built_in(self) -> bool:
         return self.folder == SPECS_DIR
 
-    def with_named(self, labels: Iterable[str]) -> set[str]:
+    def list_needed_variants(self, labels: Iterable[str]) -> set[str]:
         """These variants, and those that their settings name, as in ``trainer.start_from=grpo@20``."""
         needed = set(labels)
         overrides = (override for label in needed for override in self.variants.get(label, ()))
@@ -160,7 +160,7 @@ class SweepSpec:
         referenced = {
             reference[0] for value in values if (reference := at_step(value)) and reference[0] in self.variants
         }
-        return needed if referenced <= needed else self.with_named(needed | referenced)
+        return needed if referenced <= needed else self.list_needed_variants(needed | referenced)
 
     @property
     def code_names(self) -> list[str]:

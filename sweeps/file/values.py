@@ -48,7 +48,7 @@ class Price:
     amount: float
     currency: str
 
-    def of(self, hours: float) -> str:
+    def format_cost(self, hours: float) -> str:
         """Formats the cost of these GPU-hours, as in ``1,040 EUR``. Amounts below 100 have cents."""
         cost = self.amount * hours
         return f"{cost:,.{0 if cost >= 100 else 2}f} {self.currency}"
@@ -151,7 +151,7 @@ class Tuned:
     seeds: Sequence[int]
     cost: Mapping[str, float] = field(default_factory=dict)
 
-    def plain(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """Returns the record in the form that the sweep file and plan.json store."""
         over = {key: list(values) for key, values in self.over.items()}
         return {"over": over, "seeds": list(self.seeds), "cost": dict(self.cost)}

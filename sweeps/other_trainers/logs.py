@@ -55,7 +55,7 @@ class Logs:
         self.not_finite = _not_finite(runs[-1])
         return reduce(continued, map(self._group_by_step, runs))
 
-    def with_own_names(self, metrics: Mapping[str, float]) -> dict[str, float]:
+    def add_original_names(self, metrics: Mapping[str, float]) -> dict[str, float]:
         """The metrics under minrl's names, and also under those of the trainer."""
         return {
             **{original: metrics[renamed] for original, renamed in self._names.items() if renamed in metrics},

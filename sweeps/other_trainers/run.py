@@ -76,17 +76,17 @@ def run_external(
             if status is not None and (status.state is State.done or record.environment().get(TRAINED)):
                 reason = status.reason if status.state is State.done else record.environment()[TRAINED]["reason"]
                 attempt = _Attempt(config, record, stdout_file, tracking, resumes=True, reads=False)
-                yield from attempt.steps(report_phase, End(State.done, reason or ""))
+                yield from attempt.run(report_phase, End(State.done, reason or ""))
                 return
             _note_trained(record, None)
             if config.program.resume is None or status is None or not any((path / OUTPUT).glob("*")):
                 for name in (*_OF_AN_ATTEMPT, MIRROR, "status.json"):
                     _remove(path / name)
-                yield from _Attempt(config, record, stdout_file, tracking, resumes=False).steps(report_phase)
+                yield from _Attempt(config, record, stdout_file, tracking, resumes=False).run(report_phase)
                 return
             for _ in range(RESUMES):
                 try:
-                    yield from _Attempt(config, record, stdout_file, tracking, resumes=True).steps(report_phase)
+                    yield from _Attempt(config, record, stdout_file, tracking, resumes=True).run(report_phase)
                     return
                 except CommandError as error:
                     if error.has_trained:
@@ -122,7 +122,7 @@ def _again(
     _move(path, backup_dir)
     _remove(path / MIRROR)
     try:
-        yield from _Attempt(config, record, stdout_file, tracking, resumes=False).steps(report_phase)
+        yield from _Attempt(config, record, stdout_file, tracking, resumes=False).run(report_phase)
     except CommandError as error:
         if not error.has_trained:
             _move(backup_dir, path)
@@ -164,7 +164,7 @@ class _Attempt:
             self._has_trained = False
         self._last_output = 0, time.monotonic()  # the size of the output, and when it last grew
 
-    def steps(self, report_phase: Callable[[str], None], end: End | None = None) -> Generator[Status, None, None]:
+    def run(self, report_phase: Callable[[str], None], end: End | None = None) -> Generator[Status, None, None]:
         """Yields until the commands have ended. Raises an error if one failed. end: of the training, if it is over."""
         if end is not None:
             _note_trained(self._record, end)
@@ -200,7 +200,7 @@ class _Attempt:
             return End(State.diverged, self._logs.not_finite)
         self._check_exit_code("the command", result)
         rules = {*self._config.trainer.stop_at, *self._config.trainer.stop_below}
-        if unknown := rules - set(self._logs.with_own_names(self._metrics_writer.newest)):
+        if unknown := rules - set(self._logs.add_original_names(self._metrics_writer.newest)):
             log.warning("stop: the trainer has not logged %s, so this rule had no effect", ", ".join(sorted(unknown)))
         return End(State.done, "")
 
@@ -307,9 +307,9 @@ class _Attempt:
             return False
         if not include_last and (last := max(logged, default=0)) > self._metrics_writer.step:
             del logged[last]
-        new_lines = self._metrics_writer.take(logged)
+        new_lines = self._metrics_writer.merge(logged)
         for line in new_lines:
-            metrics = self._logs.with_own_names(line.metrics)
+            metrics = self._logs.add_original_names(line.metrics)
             self._early_stop = self._early_stop or end_of(metrics, self._config.trainer, self._record.path)
             if self._mirror is not None:
                 self._mirror.log(line)
@@ -319,7 +319,7 @@ class _Attempt:
     def _finish(self, end: End) -> Status:
         state, reason = end.state, end.reason or None
         if state is State.done:
-            write_sums(self._record.path, self._record.kept_files())
+            write_sums(self._record.path, self._record.permanent_files())
         if self._mirror is not None:
             self._mirror.finish(state, reason)
         if self._resumes and state.final:  # MLflow cannot remove the points of abandoned steps: a new run has none
@@ -375,7 +375,7 @@ class Recording:
         self.step = max(self._lines, default=0)
         self.newest = {key: value for step in sorted(self._lines) for key, value in self._lines[step].metrics.items()}
 
-    def take(self, logged: Steps) -> list[MetricLine]:
+    def merge(self, logged: Steps) -> list[MetricLine]:
         """Records what the logs have now, after the earlier steps that they no longer have. Returns changed lines."""
         merged = continued(self._earlier, logged)
         now = time.time_ns() // 1_000_000

@@ -188,7 +188,7 @@ def _compare_options(request: Request) -> str | None:
             return f"was prepared without --{key.replace('_', '-')} {value}"
     if request.clean_version < manifest.get("clean_version", request.clean_version):
         return f"was prepared without task.clean_version={request.clean_version}"
-    if request.own.settings.given not in ({}, manifest.get("column_settings")):
+    if request.own.settings.explicit_values not in ({}, manifest.get("column_settings")):
         return "was prepared with other settings for its columns"
     if request.test_all and not request.keep_all and manifest.get("counts", {}).get("untested"):
         return "was prepared without --test-all"

@@ -23,7 +23,7 @@ def evaluation_warnings(trials: Sequence[Trial]) -> Iterator[str]:
         if len(set(values)) > 1:
             yield (
                 f"the evaluations would differ in their {quantity.words} ({_listed(_by_variant(variants, values))}), "
-                f"so a trial could win without learning: add {quantity.remedy(values)} for all variants"
+                f"so a trial could win without learning: add {quantity.suggest_override(values)} for all variants"
             )
     differing = []
     for name in dict.fromkeys(name for flat_config in settings for name in flat_config):

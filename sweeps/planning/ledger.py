@@ -90,7 +90,7 @@ class TrialRow:
     def name(self) -> str:
         return f"{self.label}, seed {self.seed}"
 
-    def plain(self) -> dict[str, Any]:
+    def to_dict(self) -> dict[str, Any]:
         """All fields, for JSON."""
         return {**asdict(self), "path": str(self.path), "seconds_left": self.seconds_left}
 

@@ -348,7 +348,7 @@ def describe(spec: SweepSpec, trials: Sequence[Trial], code_hash: str) -> dict[s
         "code_hash": code_hash,
         "format": FORMAT,
         "trials": entries(trials),
-        **({"tuned": spec.tuned.plain()} if spec.tuned else {}),
+        **({"tuned": spec.tuned.to_dict()} if spec.tuned else {}),
     }
 
 

@@ -46,7 +46,7 @@ def levels(rows: Sequence[TrialRow]) -> tuple[dict[str, list[list[float]]], bool
     from minrl.analysis.measures.histories import Histories
 
     histories = Histories(runs)
-    names = (Ends(histories).endpoint(STEADY, list(runs.runs["run_id"])), "entropy_late", "kl_late")
+    names = (Ends(histories).resolve(STEADY, list(runs.runs["run_id"])), "entropy_late", "kl_late")
     by_label = _by_point(rows, runs, {name: histories.measure(endpoint_of(name)) for name in names})
     columns = {label: [values.get(name, []) for name in names] for label, values in by_label.items()}
     is_final = names[0] in EVALUATED_AFTER

@@ -63,7 +63,7 @@ class SweepProgress:
         self._warned: set[str] = set()
         self._stalls = StallWatch()
 
-    def note(self, sweep_dir: Path) -> None:
+    def save_timing(self, sweep_dir: Path) -> None:
         """Saves the inputs of the time estimate, so that other processes show the same remaining time."""
         self._done_before = share_done(self.rows())
         timing = {"at_a_time": self._concurrency, "since": self._since, "expected": self._expected}
@@ -75,11 +75,11 @@ class SweepProgress:
             self._read_at = time.monotonic()
         return self._rows
 
-    def begun(self) -> bool:
+    def has_started(self) -> bool:
         """Whether any trial has reported progress since this submission started."""
         return bool(self._select_started(self.rows()))
 
-    def new_warnings(self) -> list[Text]:
+    def take_new_warnings(self) -> list[Text]:
         """The warnings that no earlier call has returned."""
         lines = warning_lines(self.rows())
         new = [line for warning, line in lines.items() if warning not in self._warned]
@@ -87,7 +87,7 @@ class SweepProgress:
         stalls = self._stalls.report_new_stalls(self.rows(), time.monotonic())
         return new + [Text(f"warning: {line}", "yellow") for line in stalls]
 
-    def headline(self) -> str:
+    def format_headline(self) -> str:
         """How many trials and steps are done, and how much time is left."""
         rows = self.rows()
         seconds_left = None
@@ -138,13 +138,13 @@ class LiveView:
         self._progress.rows(now=True)
         _warn(self._console, self._progress)
 
-    def tick(self, activity: str = "") -> None:
+    def refresh(self, activity: str = "") -> None:
         if _kind(activity) != _kind(self._activity):
             self._since = time.monotonic()
         self._activity = activity
         _warn(self._console, self._progress)
 
-    def notice(self, text: str) -> None:
+    def print_line(self, text: str) -> None:
         self._console.print(text)
 
     def _render(self) -> RenderableType:
@@ -159,7 +159,7 @@ class LiveView:
         below = detail_lines[:DETAILS]
         if len(detail_lines) > DETAILS:
             below.append(Text(f"and {len(detail_lines) - DETAILS} more"))
-        heading = [Text(self._progress.headline(), "bold"), Text(self._progress.description, "dim")]
+        heading = [Text(self._progress.format_headline(), "bold"), Text(self._progress.description, "dim")]
         if waited:
             heading.append(Text(waited, "cyan"))
         size = self._console.size
@@ -179,26 +179,26 @@ class PlainView:
     def __enter__(self) -> Self:
         self._printed_ids = {row.trial_id for row in self._progress.rows() if row.standing in ENDED}
         if self._activity:
-            self.notice(_kind(self._activity))
+            self.print_line(_kind(self._activity))
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self._print_ended_trials(self._progress.rows(now=True))
         _warn(self._console, self._progress)
 
-    def tick(self, activity: str = "") -> None:
+    def refresh(self, activity: str = "") -> None:
         """Prints immediately what all trials are waiting for. Its progress is part of the next summary."""
         if activity and _kind(activity) != _kind(self._activity):
-            self.notice(_kind(activity))
+            self.print_line(_kind(activity))
         self._activity = activity
         self._print_ended_trials(self._progress.rows())
         _warn(self._console, self._progress)
         if time.monotonic() - self._last_summary_at >= SUMMARY_EVERY_S:
             self._last_summary_at = time.monotonic()
             phase = activity or _phases(self._progress.rows())
-            self.notice(" · ".join(filter(None, (self._progress.headline(), phase))))
+            self.print_line(" · ".join(filter(None, (self._progress.format_headline(), phase))))
 
-    def notice(self, text: str) -> None:
+    def print_line(self, text: str) -> None:
         self._console.print(text, soft_wrap=True)
 
     def _print_ended_trials(self, rows: Sequence[TrialRow]) -> None:
@@ -208,7 +208,7 @@ class PlainView:
                 self._printed_ids.discard(row.trial_id)
             elif row.trial_id not in self._printed_ids:
                 self._printed_ids.add(row.trial_id)
-                self.notice(_ended_line(row))
+                self.print_line(_ended_line(row))
 
 
 def view(console: Console, progress: SweepProgress, activity: str = "") -> AbstractContextManager[LiveView | PlainView]:
@@ -224,15 +224,15 @@ class NonfatalView:
     def __init__(self, opened: LiveView | PlainView | None) -> None:
         self._view = opened
 
-    def tick(self, activity: str = "") -> None:
+    def refresh(self, activity: str = "") -> None:
         if self._view is not None:
             with warn_on_error(PROGRESS_DISPLAY):
-                self._view.tick(activity)
+                self._view.refresh(activity)
 
-    def notice(self, text: str) -> None:
+    def print_line(self, text: str) -> None:
         if self._view is not None:
             with warn_on_error(PROGRESS_DISPLAY):
-                self._view.notice(text)
+                self._view.print_line(text)
 
 
 @contextmanager
@@ -245,12 +245,12 @@ def watch(console: Console, progress: SweepProgress, is_running: Callable[[], bo
     """Shows a sweep that another process runs, until it has ended or the user presses Ctrl-C."""
     with view(console, progress) as display:
         while is_running():
-            display.tick()
+            display.refresh()
             time.sleep(1.0)
 
 
 def _warn(console: Console, progress: SweepProgress) -> None:
-    for line in progress.new_warnings():
+    for line in progress.take_new_warnings():
         console.print(line, soft_wrap=True)
 
 

@@ -80,7 +80,7 @@ def _begin_patiently(
             _begin(address, stop, trials, concurrency)
             return
         except _SlowStartError:
-            if attempt == START_ATTEMPTS or stop.requested():
+            if attempt == START_ATTEMPTS or stop.is_requested():
                 raise
             _end()
 
@@ -90,7 +90,7 @@ def _begin(address: str | None, stop: StopRequest, trials: Sequence[TrialConfig]
     # After a signal, trials still finish their step. This needs Ray's daemons, so they must not receive SIGTERM. Ray
     # also replaces this process's handler of SIGTERM, so signals are delayed until `stop.install`. SIGINT is delayed
     # too, because a process whose `ray.init` was interrupted crashes when it exits.
-    with stop.put_off(), signals_blocked():
+    with stop.defer_signals(), signals_blocked():
         _forget_token()
         try:
             if address is None:

@@ -55,7 +55,7 @@ class RayLauncher:
             self._actors[rank_config.rank] = actor.remote()
             self._futures[rank_config.rank] = self._actors[rank_config.rank].follow.remote(rank_config, self._log)
 
-    def dead(self) -> list[int]:
+    def list_dead_ranks(self) -> list[int]:
         if not self._futures:
             return []
         ended, _ = ray.wait(list(self._futures.values()), num_returns=len(self._futures), timeout=0)

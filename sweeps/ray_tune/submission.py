@@ -49,15 +49,15 @@ def submit(submission: Submission, console: Console) -> int:
     # Ray reads this when it is imported. Otherwise it prints a page for each process that dies.
     os.environ["RAY_DEDUP_LOGS_SKIP_REGEX"] = "worker died or was killed"
     missing: list[str] = []
-    trials = submission.trials(missing)
+    trials = submission.plan_trials(missing)
     check_machine(submission, trials, console, missing)
     check_all_data(submission, trials, console)
-    archived = submission.archived(trials)
+    archived = submission.find_archived(trials)
     if submission.address is not None:
         with console.status("asking the cluster's nodes"):
             check_cluster(submission.address, submission.runs_dir, trials, submission.storage)
     elif submission.storage is not None:
-        with submission.storage.marker():
+        with submission.storage.temporary_marker():
             pass  # only checks that it is writable
     stop = StopRequest(submission.sweep_dir, submission.spec.budget_s, submission.spec.grace_s)
     stop.install()
@@ -70,7 +70,7 @@ def submit(submission: Submission, console: Console) -> int:
             if submission.uri is not None:
                 with console.status("opening MLflow's store"):  # a new store takes seconds to create
                     prepare_store(submission.uri)
-            with locked(submission.sweep_dir), stop.cleared():
+            with locked(submission.sweep_dir), stop.fresh_stop_file():
                 return _submit_locked(submission, trials, archived, stop, console)
     except KeyboardInterrupt:
         if stop.exit_code is None:
@@ -83,7 +83,7 @@ def submit(submission: Submission, console: Console) -> int:
 
 def _ray_ahead(submission: Submission, trials: Sequence[Trial], stop: StopRequest) -> AbstractContextManager[None]:
     """Starts Ray on this machine if there are trials to run."""
-    rows = zip(trials, submission.rows(trials), strict=True)
+    rows = zip(trials, submission.read_rows(trials), strict=True)
     to_run = [trial.config for trial, row in rows if submission.has_to_run(row)]
     is_remote = submission.address or submission.storage  # may add trials, or contain finished ones
     if not to_run or is_remote or is_run(SharedFolder(submission.sweep_dir)):
@@ -102,13 +102,13 @@ def _submit_locked(
     if submission.storage is not None:
         storage_sync = StorageSync(submission.storage, submission.sweep_dir)
         with console.status("reading the sweep from the storage"):
-            storage_sync.bring()
+            storage_sync.download()
         if workers(StoredFolder(submission.sweep_dir, submission.storage)):
             raise SweepRunningError(
                 f"{submission.spec.name} is being run by `minrl work`: wait for it, or stop it first"
             )
-        trials = submission.trials()  # includes seeds that were added elsewhere
-    rows = without_orphans(lambda: submission.rows(trials), console)
+        trials = submission.plan_trials()  # includes seeds that were added elsewhere
+    rows = without_orphans(lambda: submission.read_rows(trials), console)
     to_run = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
     description = ""
     with warn_on_error("the description of the sweep"):
@@ -129,21 +129,21 @@ def _submit_locked(
     reused_dirs = [submission.sweep_dir / trial.directory for trial in to_run if trial.identity.trial_id in reused]
     # A trial that is taken over may still lack the results of `evaluate`.
     to_evaluate = [trial for trial in to_run if trial.identity.trial_id in reused and trial.config.program.evaluate]
-    done_ids = set(reused) - {row.trial_id for row in submission.rows(to_evaluate) if submission.has_to_run(row)}
+    done_ids = set(reused) - {row.trial_id for row in submission.read_rows(to_evaluate) if submission.has_to_run(row)}
     to_run = [trial for trial in to_run if trial.identity.trial_id not in done_ids]
     to_run = first_wanted(submission.spec, to_run)
     errors: dict[str, str] = {}
     if to_run:
         try:
             with (
-                storage_sync.begin(bases_of(to_run)) if storage_sync else nullcontext(),
+                storage_sync.with_base_models(bases_of(to_run)) if storage_sync else nullcontext(),
                 sent_in_background(reused_dirs, tracking),
             ):
                 errors = _run(submission, trials, to_run, tracking, stop, console, description)
         except BaseException:  # after an error of Ray or a second signal, MLflow must not show a running sweep
-            end_run(submission.rows(trials), trials, description, tracking)
+            end_run(submission.read_rows(trials), trials, description, tracking)
             raise
-    rows = [with_error(row, errors.get(row.trial_id)) for row in submission.rows(trials)]
+    rows = [with_error(row, errors.get(row.trial_id)) for row in submission.read_rows(trials)]
     return conclude(submission, trials, rows, description, tracking, stop, console)
 
 
@@ -174,7 +174,7 @@ def _run(
     """Trains the base models and runs the trials, while showing their progress. Returns errors by trial id."""
     expected_s = None
     with warn_on_error("the time estimate"):
-        expected_s = submission.seconds(to_run)
+        expected_s = submission.estimate_seconds(to_run)
         if expected_s is not None:
             console.print(submission.describe_time(to_run, expected_s))
     concurrency = submission.concurrency or submission.spec.concurrency
@@ -191,7 +191,7 @@ def _run(
         expected_s,
     )
     with warn_on_error(PROGRESS_DISPLAY):
-        progress.note(submission.sweep_dir)
+        progress.save_timing(submission.sweep_dir)
     with (
         BaseTraining(bases_of(to_run), submission.bases_dir) as bases,
         open_nonfatal_view(console, progress, "starting Ray") as view,
@@ -201,15 +201,15 @@ def _run(
 
 def _tick(view: NonfatalView, progress: SweepProgress, bases: BaseTraining, stop: StopRequest) -> None:
     """Runs several times per second: starts waiting base models, and shows what the trials are waiting for."""
-    if stop.requested():
-        view.tick("stopping: running trials finish their step and write a checkpoint")
+    if stop.is_requested():
+        view.refresh("stopping: running trials finish their step and write a checkpoint")
         return
     base_progress = bases.progress()
     if base_progress is not None:
-        view.tick(f"training base models, each once: {base_progress:.0%}")
+        view.refresh(f"training base models, each once: {base_progress:.0%}")
     else:
         with warn_on_error(PROGRESS_DISPLAY):
-            view.tick("" if progress.begun() else "starting the trials' processes")
+            view.refresh("" if progress.has_started() else "starting the trials' processes")
 
 
 def _run_trials(

@@ -51,7 +51,7 @@ def run_jobs(
                 watcher.later.clear()
                 with tempfile.TemporaryDirectory(prefix="minrl-tune-", ignore_cleanup_errors=True) as scratch:
                     _tuner(jobs, waiting, concurrency, retries, watcher, scratch).fit()
-                waiting = [] if stop.requested() else sorted(watcher.later)
+                waiting = [] if stop.is_requested() else sorted(watcher.later)
             return watcher.errors
         finally:
             stop.trials_run = False
@@ -172,4 +172,4 @@ class _StopWhenIdle(Stopper):  # type: ignore[misc]
         return False
 
     def stop_all(self) -> bool:
-        return self._watcher.stop.requested() and not self._watcher.running
+        return self._watcher.stop.is_requested() and not self._watcher.running

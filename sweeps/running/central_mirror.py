@@ -59,7 +59,7 @@ def sent_from_here(
         for mirror in mirrors:
             if not repeater.is_stopped:
                 with store_lock():
-                    mirror.update()
+                    mirror.send_new_records()
 
     repeater = Repeater(send_all_trials, EVERY_S, "sends trials to MLflow")
     with repeater:
@@ -75,7 +75,7 @@ class _Copy:
         self._metrics_offset = 0  # position in the file of metrics
         self._sent_files: set[Path] = set()
 
-    def update(self) -> None:
+    def send_new_records(self) -> None:
         """Sends new metrics and files, except before the first step, or while files arrive from object storage."""
         with suppress(DamagedError, FileNotFoundError):
             lines, offset = self._record.metrics_since(self._metrics_offset)

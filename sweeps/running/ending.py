@@ -69,7 +69,7 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
         ranked = ranking(comparisons, baseline, STEADY)
         if not any(entry.difference.n for entry in ranked):
             return None
-        column = Column(STEADY, comparisons.level(baseline, STEADY), ranked, is_headline=True)
+        column = Column(STEADY, comparisons.variant_mean(baseline, STEADY), ranked, is_headline=True)
         summary = brief(
             comparisons, [column, *(other for other in beside(comparisons, baseline) if not other.is_headline)]
         )
@@ -78,10 +78,14 @@ def outcome(sweep: str, runs_dir: Path, uri: str | None) -> Outcome | None:
     endpoints = (STEADY, "entropy_late", "kl_late")
     return Outcome(
         baseline,
-        {variant: [comparisons.level(variant, endpoint) for endpoint in endpoints] for variant in variants},
+        {variant: [comparisons.variant_mean(variant, endpoint) for endpoint in endpoints] for variant in variants},
         summary.answer,
         summary.body,
         all(entry.difference.is_tested for entry in ranked if entry.difference.n),
         marks([column]),
-        [name for name in variants if comparisons.endpoint(comparisons.endpoint(STEADY), name) in EVALUATED_AFTER],
+        [
+            name
+            for name in variants
+            if comparisons.resolve_endpoint(comparisons.resolve_endpoint(STEADY), name) in EVALUATED_AFTER
+        ],
     )

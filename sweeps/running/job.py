@@ -75,7 +75,7 @@ class Job:
         """The id of the base model that the driver trains for this trial; None if it starts from a given model."""
         return self.base if is_trained_first(self.config.model) else None
 
-    def trial_storage(self) -> TrialStorage:
+    def make_trial_storage(self) -> TrialStorage:
         if self.storage is None:
             return TrialStorage(self.path, self.bases_dir, self.stop_file)
         return SyncedTrialStorage(self.storage, f"{self.path.parent.name}/{self.path.name}", self.stop_file)
@@ -111,7 +111,7 @@ class Steps:
     ) -> None:
         self._job = job
         self._is_ready = self._has_started = False
-        self._storage = job.trial_storage()
+        self._storage = job.make_trial_storage()
         path = self._storage.path
         log_to(path / LOG_FILE)
         self._statuses: Generator[Status, None, None]
@@ -135,10 +135,10 @@ class Steps:
         Raises an error if another attempt may succeed: a rank died, a service that the reward needs has failed, or the
         storage does not answer. Other errors would occur again.
         """
-        self._is_ready = self._is_ready or self._storage.prepare(self._job.trained_base)
+        self._is_ready = self._is_ready or self._storage.wait_until_ready(self._job.trained_base)
         # A trial that has started checks for the request itself, and records the reason.
         is_cancelled = not self._has_started and requested_stop(self._storage.path) is not None
-        if self._storage.stopped() or not self._is_ready or is_cancelled:
+        if self._storage.should_stop() or not self._is_ready or is_cancelled:
             self.close()
             return {"done": True}
         try:
@@ -151,24 +151,24 @@ class Steps:
                 self._has_started = True
             next(self._statuses)
         except StopIteration:
-            self._storage.leave()
+            self._storage.close()
             return {"done": True}
         except NewProcessError as reason:
             log.info("%s", reason)
-            self._storage.leave()
+            self._storage.close()
             return {"done": True, LATER: True}
         except (RankDiedError, ServiceError) as error:
             log.exception("a rank of the trial is gone" if isinstance(error, RankDiedError) else "a service is gone")
             raise
         except Exception as error:
             log.exception("the trial failed")
-            self._storage.leave()
+            self._storage.close()
             return {"done": True, FAILED: f"{type(error).__name__}: {error}".splitlines()[0]}
         # Problems with storage are not the trial's fault, so this may raise, and the trial restarts elsewhere.
-        self._storage.keep()
+        self._storage.save_progress()
         return {}  # the driver reads the trial's own status; Tune would store every metric
 
     def close(self) -> None:
         """Lets the trial write its checkpoint and status if it has not ended yet."""
         self._statuses.close()
-        self._storage.leave()
+        self._storage.close()

@@ -94,7 +94,7 @@ class Submission:
     def bases_dir(self) -> Path:
         return self.runs_dir / ".bases"
 
-    def trials(self, missing: list[str] | None = None) -> list[Trial]:
+    def plan_trials(self, missing: list[str] | None = None) -> list[Trial]:
         """All trials. Missing models and datasets are added to `missing`; without it, they raise an error."""
         trials = expand(self.spec, all_seeds(self.spec, self.sweep_dir, self.added_seeds), missing, self.runs_dir)
         recorded_dir = self.sweep_dir
@@ -104,16 +104,16 @@ class Submission:
             recorded_dir = self.runs_dir / self.confirms.sweep
         trials = with_recorded(self.spec, trials, recorded_dir)
         if self.reuse and read_plan(recorded_dir) is None and not sets_cleaning(self.spec):
-            from minrl.sweeps.storage.archives import with_archived_cleaning  # as in `archived`
+            from minrl.sweeps.storage.archives import with_archived_cleaning  # as in `find_archived`
 
             trials = with_archived_cleaning(self.reuse, trials)
         return with_kept_bases(trials, self.sweep_dir, self.bases_dir, self.rerun_changed)
 
-    def rows(self, trials: Sequence[Trial]) -> list[TrialRow]:
+    def read_rows(self, trials: Sequence[Trial]) -> list[TrialRow]:
         """The current state of the trials (`read_rows`)."""
         return read_rows(self.sweep_dir, entries(trials))
 
-    def archived(self, trials: Sequence[Trial]) -> Mapping[str, Archived]:
+    def find_archived(self, trials: Sequence[Trial]) -> Mapping[str, Archived]:
         """Which of the trials are finished in the archives of `reuse`, by trial id."""
         if not self.reuse:
             return {}
@@ -126,19 +126,19 @@ class Submission:
         with warn_on_error("the explanation of what is not reused"):
             lines = list(describe_unshared(trials, self.sweep_dir))
             if self.reuse:
-                from minrl.sweeps.storage.archives import describe_unused  # as in `archived`
+                from minrl.sweeps.storage.archives import describe_unused  # as in `find_archived`
 
                 lines += describe_unused(self.reuse, trials)
             for line in lines:
                 console.out(escape_all(line), highlight=False)
 
-    def seconds(self, trials: Sequence[Trial]) -> float | None:
+    def estimate_seconds(self, trials: Sequence[Trial]) -> float | None:
         """How long these trials will take on this machine, from earlier trials; None if unknown, as on a cluster."""
         concurrency = self.concurrency or self.spec.concurrency
         return None if self.address else duration_here(trials, self.runs_dir, concurrency)
 
     def describe_time(self, trials: Sequence[Trial], seconds: float) -> str:
-        """``it takes about 5 min here``, for `trials` that take this many `seconds`."""
+        """``it takes about 5 min here``, for `plan_trials` that take this many `estimate_seconds`."""
         missing = missing_bases(bases_of(trials), self.bases_dir)
         condition = ", once its base models are trained" if missing else ""
         return f"it takes about {duration(seconds)} here{condition}"
@@ -167,7 +167,7 @@ def check_machine(
 
 def find_machine_problems(submission: Submission, trials: Sequence[Trial]) -> Iterator[Finding]:
     """What this machine lacks for the trials that have to run. A cluster's nodes are checked separately."""
-    rows = submission.rows(trials)
+    rows = submission.read_rows(trials)
     remaining = [trial for trial, row in zip(trials, rows, strict=True) if submission.has_to_run(row)]
     if not remaining:
         return
@@ -176,7 +176,10 @@ def find_machine_problems(submission: Submission, trials: Sequence[Trial]) -> It
         yield from find_setup_problems([trial.config for trial in remaining])
         yield from _find_too_few_cores(submission, remaining)
     if not (on_cluster and submission.storage):
-        reused = {*finished(remaining, submission.runs_dir, but=submission.spec.name), *submission.archived(remaining)}
+        reused = {
+            *finished(remaining, submission.runs_dir, but=submission.spec.name),
+            *submission.find_archived(remaining),
+        }
         if to_train := [trial for trial in remaining if trial.identity.trial_id not in reused]:
             yield from find_space_problems(plan_workload(submission, to_train), on_cluster)
 
@@ -229,7 +232,7 @@ def check_all_data(submission: Submission, trials: Sequence[Trial], console: Con
         return
     trials_by_data: dict[str, Trial] = {}
     to_run = set()
-    for trial, row in zip(trials, submission.rows(trials), strict=True):
+    for trial, row in zip(trials, submission.read_rows(trials), strict=True):
         data_key = data_settings(trial.config)
         if submission.has_to_run(row):
             to_run.add(data_key)

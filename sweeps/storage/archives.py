@@ -219,8 +219,8 @@ def _write(record: TrialRecord, trial: Trial, archived: Archived, tables: Mappin
     record.replace_metrics(_without_gaps(lines))
     for line in _lines(metric_rows[is_final]):
         responses = by_step[FINAL][line.step]["responses"][0].as_py()
-        write_metrics(record, line, Size(responses, trial.config.evaluation.final_problems).plain())
-    write_sums(record.path, record.kept_files())
+        write_metrics(record, line, Size(responses, trial.config.evaluation.final_problems).to_dict())
+    write_sums(record.path, record.permanent_files())
     record.write_status(_status(archived.row, trial, lines))
 
 

@@ -52,7 +52,7 @@ class Storage:
         return fs, root.rstrip("/")
 
     @contextmanager
-    def marker(self) -> Iterator[str]:
+    def temporary_marker(self) -> Iterator[str]:
         """The address of an object that exists while the block runs.
 
         Raises `ConfigError`, in one line, if the address is invalid, needs a missing package, or is not writable.
@@ -71,13 +71,13 @@ class Storage:
         finally:
             self.remove(name)
 
-    def check_exclusive(self) -> None:
+    def require_conditional_writes(self) -> None:
         """Raises `ConfigError` if several machines could `create` the same object, or if the storage is not writable.
 
         fsspec replaces a conditional write by two requests where a file system has none.
         """
         fs, _ = self._filesystem_and_root
-        with self.marker() as address:
+        with self.temporary_marker() as address:
             has_native_write = type(fs).pipe_file is not AbstractFileSystem.pipe_file or isinstance(fs, AsyncFileSystem)
             if not has_native_write or self.create(address.rpartition("/")[2], b""):
                 raise ConfigError(
@@ -85,7 +85,7 @@ class Storage:
                     "sweep`, or a shared --runs-dir"
                 )
 
-    def listed(self, name: str) -> dict[str, dict[str, Any]]:
+    def list_objects(self, name: str) -> dict[str, dict[str, Any]]:
         """The properties of each object below `name`, by relative name."""
 
         def list_once() -> Mapping[str, dict[str, Any]]:
@@ -104,7 +104,7 @@ class Storage:
         fs, root = self._filesystem_and_root
         return bool(_patiently(lambda: fs.exists(f"{root}/{name}")))
 
-    def send(self, file: Path, name: str) -> None:
+    def upload(self, file: Path, name: str) -> None:
         fs, root = self._filesystem_and_root
         _patiently(lambda: fs.put_file(str(file), f"{root}/{name}"))
 
@@ -132,7 +132,7 @@ class Storage:
         content: bytes = _patiently(lambda: fs.cat_file(f"{root}/{name}"))
         return content
 
-    def fetch(self, name: str, file: Path) -> None:
+    def download(self, name: str, file: Path) -> None:
         """Downloads an object. The file appears only when it is complete. Raises FileNotFoundError."""
         fs, root = self._filesystem_and_root
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -170,7 +170,7 @@ class Copy:
         deleted = {name: stat for name, stat in self._local_stats.items() if name not in local_stats}
         for name in sorted(changed, key=lambda name: (ORDER.get(name.rpartition("/")[2], 1), name)):
             try:
-                self._storage.send(self._folder / name, f"{self._name}/{name}")
+                self._storage.upload(self._folder / name, f"{self._name}/{name}")
             except FileNotFoundError:
                 if (self._folder / name).exists():  # the bucket does not exist
                     raise
@@ -188,7 +188,9 @@ class Copy:
 
         Without `over_newer`, a file that is newer here is kept, and sent by the next push.
         """
-        objects = {name: info for name, info in self._storage.listed(self._name).items() if not self._is_excluded(name)}
+        objects = {
+            name: info for name, info in self._storage.list_objects(self._name).items() if not self._is_excluded(name)
+        }
         versions = {name: tuple(info.get(field) for field in MARKS) for name, info in objects.items() if wanted(name)}
         for name, version in versions.items():
             if self._remote_versions.get(name) == version:
@@ -198,7 +200,7 @@ class Copy:
             if not over_newer and file.exists() and file.stat().st_mtime > mtime:
                 continue
             try:
-                self._storage.fetch(f"{self._name}/{name}", file)
+                self._storage.download(f"{self._name}/{name}", file)
             except FileNotFoundError:  # removed in the meantime
                 continue
             # Other processes use this time to detect that a trial's owner is dead.
@@ -211,9 +213,9 @@ class Copy:
             name: stat for name, stat in self._stat_local_files().items() if name in self._remote_versions
         }
 
-    def settle(self) -> None:
+    def mark_in_sync(self) -> None:
         """Records that the folder and the storage are equal. Call this after a push."""
-        objects = self._storage.listed(self._name)
+        objects = self._storage.list_objects(self._name)
         self._remote_versions = {
             name: tuple(objects[name].get(field) for field in MARKS) for name in self._local_stats if name in objects
         }
@@ -245,13 +247,13 @@ class Uploader:
         self._repeater = Repeater(self._push, every_s, "sends a trial to its storage")
         self._repeater.start()
 
-    def ask(self) -> None:
+    def request_push(self) -> None:
         """Requests a push. Raises `MachineError` if pushing has failed for too long."""
         if self._push_error is not None:
             raise self._push_error
         self._repeater.wake()
 
-    def end(self) -> None:
+    def finish(self) -> None:
         """Returns when everything is sent."""
         self._repeater.stop()
         self._synced_folder.push()

@@ -52,11 +52,11 @@ class Presence:
         self._heartbeat.stop()
         self._shared.remove(_place(self.name))
 
-    def dismissed(self) -> bool:
+    def is_evicted(self) -> bool:
         """Whether other workers have counted this one as gone."""
         return not (self.folder / PROCESS).exists()
 
-    def unheard(self) -> bool:
+    def is_disconnected(self) -> bool:
         """Whether other workers may soon count this one as gone, because its heartbeats do not reach them."""
         since = self._disconnected_since
         return since is not None and time.monotonic() - since > UNHEARD_S
@@ -88,7 +88,7 @@ class Others:
         self._heartbeats: dict[str, tuple[float, float, bool]] = {}
         self._checked_at: dict[str, float] = {}
 
-    def life(self, worker: str) -> Life:
+    def check_liveness(self, worker: str) -> Life:
         try:
             process, heartbeat_at = _seen(self._shared, worker)
         except FileNotFoundError:
@@ -106,14 +106,14 @@ class Others:
             return Life.gone
         return Life.alive if has_advanced and now - seen_at < LATE_S else Life.silent
 
-    def dismiss(self, worker: str) -> None:
+    def evict(self, worker: str) -> None:
         """Removes a worker that is gone. If it is still there after all, it notices this, and ends."""
         self._shared.remove(_place(worker))
 
 
 def workers(shared: SharedFolder) -> list[str]:
     """The workers that seem alive by their newest heartbeat. `WorkerMonitor` observes them over time."""
-    return [worker for worker in shared.names(WORKERS) if _seems_alive(shared, worker)]
+    return [worker for worker in shared.list_subfolders(WORKERS) if _seems_alive(shared, worker)]
 
 
 def _seems_alive(shared: SharedFolder, worker: str) -> bool:
@@ -129,7 +129,7 @@ def _seems_alive(shared: SharedFolder, worker: str) -> bool:
 def _seen(shared: SharedFolder, worker: str) -> tuple[dict[str, Any], float]:
     """A worker's process, and the time of its newest heartbeat. Raises FileNotFoundError if the worker has ended."""
     file = f"{_place(worker)}/{PROCESS}"
-    return shared.read(file), shared.changed_at(file)
+    return shared.read(file), shared.read_mtime(file)
 
 
 def stop_workers(shared: SharedFolder) -> int:

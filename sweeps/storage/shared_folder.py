@@ -40,14 +40,14 @@ class SharedFolder:
 
     # --- how workers coordinate ---------------------------------------------------------------------------------------
 
-    def names(self, folder: str) -> list[str]:
+    def list_subfolders(self, folder: str) -> list[str]:
         """The subfolders of `folder`, sorted."""
         return sorted(path.name for path in (self.path / folder).glob("[!.]*"))
 
     def read(self, name: str) -> dict[str, Any]:
         return read_json(self.path / name)
 
-    def changed_at(self, name: str) -> float:
+    def read_mtime(self, name: str) -> float:
         """In seconds since the epoch, by the clock of the disk or the storage."""
         return (self.path / name).stat().st_mtime
 
@@ -91,12 +91,12 @@ class SharedFolder:
             pass
 
     @contextmanager
-    def followed(self) -> Iterator[None]:
+    def keep_refreshed(self) -> Iterator[None]:
         """Keeps `path` up to date while the block runs."""
         yield
 
     @contextmanager
-    def changing(self, trial: Path, with_models: bool = False) -> Iterator[None]:
+    def edit_trial_folder(self, trial: Path, with_models: bool = False) -> Iterator[None]:
         """Shares what the block changes in the folder of a trial that no other machine trains.
 
         with_models: the block also needs checkpoints and models.
@@ -116,16 +116,16 @@ class StoredFolder(SharedFolder):
         self._synced_folder = Copy(storage, path.name, path, exclude=OWN)
         self._transfer_lock = threading.RLock()  # one transfer at a time
 
-    def names(self, folder: str) -> list[str]:
-        return sorted({name.partition("/")[0] for name in self._storage.listed(f"{self.path.name}/{folder}")})
+    def list_subfolders(self, folder: str) -> list[str]:
+        return sorted({name.partition("/")[0] for name in self._storage.list_objects(f"{self.path.name}/{folder}")})
 
     def read(self, name: str) -> dict[str, Any]:
         content: dict[str, Any] = json.loads(self._storage.read(self._get_object_name(name)))
         return content
 
-    def changed_at(self, name: str) -> float:
+    def read_mtime(self, name: str) -> float:
         folder, _, file = self._get_object_name(name).rpartition("/")
-        objects = self._storage.listed(folder)
+        objects = self._storage.list_objects(folder)
         if file not in objects:
             raise FileNotFoundError(name)
         return changed_at(objects[file])
@@ -141,19 +141,19 @@ class StoredFolder(SharedFolder):
         self.write(name, self.read(name))
 
     def remove(self, folder: str) -> None:
-        for name in self._storage.listed(self._get_object_name(folder)):
+        for name in self._storage.list_objects(self._get_object_name(folder)):
             self._storage.remove(self._get_object_name(f"{folder}/{name}"))
         super().remove(folder)
 
     def stop(self, worker: str) -> None:
         self._storage.write(self._get_object_name(f"{WORKERS}/{worker}/{STOP_FILE}"), b"stop\n")
 
-    def fetch(self) -> None:
+    def download_records(self) -> None:
         """Fetches the records of all trials, before the first `refresh`.
 
         Raises `ConfigError` if a trial has continued here without the storage, which has older files or none.
         """
-        objects = self._storage.listed(self.path.name)
+        objects = self._storage.list_objects(self.path.name)
         for file in self.path.glob("*/status.json"):
             info = objects.get(f"{file.parent.name}/{file.name}")
             if info is None or file.stat().st_mtime > changed_at(info) + ROUNDING_S:
@@ -163,13 +163,13 @@ class StoredFolder(SharedFolder):
     def refresh(self) -> None:
         with self._transfer_lock:
             self._synced_folder.pull(is_light)
-        for worker in super().names(WORKERS):  # of this machine
+        for worker in super().list_subfolders(WORKERS):  # of this machine
             stop_file = f"{WORKERS}/{worker}/{STOP_FILE}"
             with suppress(FileNotFoundError):
-                self._storage.fetch(self._get_object_name(stop_file), self.path / stop_file)
+                self._storage.download(self._get_object_name(stop_file), self.path / stop_file)
 
     @contextmanager
-    def followed(self) -> Iterator[None]:
+    def keep_refreshed(self) -> Iterator[None]:
         def refresh_or_warn() -> None:
             try:
                 self.refresh()
@@ -185,7 +185,7 @@ class StoredFolder(SharedFolder):
             self.refresh()
 
     @contextmanager
-    def changing(self, trial: Path, with_models: bool = False) -> Iterator[None]:
+    def edit_trial_folder(self, trial: Path, with_models: bool = False) -> Iterator[None]:
         with self._transfer_lock:
             trial_folder = Copy(self._storage, self._get_object_name(trial.name), trial)
             trial_folder.pull(lambda name: with_models or is_light(name))
@@ -194,7 +194,7 @@ class StoredFolder(SharedFolder):
             self.refresh()
 
     def publish(self, file: Path) -> None:
-        self._storage.send(file, self._get_object_name(file.relative_to(self.path).as_posix()))
+        self._storage.upload(file, self._get_object_name(file.relative_to(self.path).as_posix()))
 
     def _get_object_name(self, name: str) -> str:
         return f"{self.path.name}/{name}"
@@ -205,9 +205,9 @@ def find_shared(sweep: str, runs_dir: Path, uri: str | None) -> SharedFolder:
     if uri is None:
         return SharedFolder(runs_dir / named_sweep(sweep, runs_dir))
     storage = Storage(uri)
-    with storage.marker():
+    with storage.temporary_marker():
         if not storage.exists(f"{sweep}/{PLAN_FILE}"):
             raise ConfigError(f"no sweep {sweep!r} in {uri}")
     shared = StoredFolder(runs_dir / sweep, storage)
-    shared.fetch()
+    shared.download_records()
     return shared

@@ -49,7 +49,7 @@ class StopRequest:
         self._signals.install()
 
     @contextmanager
-    def put_off(self) -> Iterator[None]:
+    def defer_signals(self) -> Iterator[None]:
         """Delays a first signal within the block until its end."""
         self._is_deferring = True
         try:
@@ -60,7 +60,7 @@ class StopRequest:
             raise KeyboardInterrupt
 
     @contextmanager
-    def cleared(self) -> Iterator[None]:
+    def fresh_stop_file(self) -> Iterator[None]:
         """Removes the request of an earlier submission that was killed. Removes that of this one after the block."""
         self.file.write_bytes(b"")
         try:
@@ -77,7 +77,7 @@ class StopRequest:
     def over_budget(self) -> bool:
         return self._deadline is not None and time.monotonic() > self._deadline
 
-    def requested(self) -> bool:
+    def is_requested(self) -> bool:
         """Whether to stop. The driver calls this regularly, which also checks the budget and the grace period."""
         if self.over_budget:
             self._write_stop_file()

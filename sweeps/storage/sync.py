@@ -34,14 +34,14 @@ class StorageSync:
         self._is_stop_sent = False  # the same for the whole sweep
         self._repeater = Repeater(self._sync_once, EVERY_S, "synchronises the sweep with its storage")
 
-    def bring(self) -> None:
+    def download(self) -> None:
         """Fetches results of earlier submissions, for example from another machine or after the driver was killed.
 
         Files that are newer here stay unchanged: their trials have continued without the storage.
         """
         self._synced_folder.pull(over_newer=False)
 
-    def begin(self, bases: Iterable[str]) -> Self:
+    def with_base_models(self, bases: Iterable[str]) -> Self:
         """Downloads the base models that the storage has. The others are uploaded once they are trained."""
         self._bases_to_upload = {name for name in bases if not self._download_base_model(name)}
         return self
@@ -49,7 +49,7 @@ class StorageSync:
     def __enter__(self) -> Self:
         self._storage.remove(f"{self._sweep_dir.name}/{STOP_OBJECT}")
         self._synced_folder.push()
-        self._synced_folder.settle()
+        self._synced_folder.mark_in_sync()
         self._repeater.start()
         return self
 
@@ -76,7 +76,7 @@ class StorageSync:
         """Copies requests to stop a trial to the storage, where the trial's node looks for them."""
         for file in self._sweep_dir.glob(f"*/{STOP}"):
             if (trial := file.parent.name) not in self._stopped:
-                self._storage.send(file, f"{self._sweep_dir.name}/{trial}/{STOP}")
+                self._storage.upload(file, f"{self._sweep_dir.name}/{trial}/{STOP}")
                 self._stopped.add(trial)
 
     def _upload_base_models(self) -> None:

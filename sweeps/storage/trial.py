@@ -35,19 +35,19 @@ class TrialStorage:
         self.bases_dir = bases_dir
         self._stop_file = stop_file
 
-    def stopped(self) -> bool:
+    def should_stop(self) -> bool:
         return stop_requested(self._stop_file)
 
-    def prepare(self, base: str | None) -> bool:
+    def wait_until_ready(self, base: str | None) -> bool:
         """Waits until the trial can start here; False if it has to stop first. `base` is a base model to wait for."""
-        if base is not None and not wait_for_base(self.bases_dir / base, self.stopped):
+        if base is not None and not wait_for_base(self.bases_dir / base, self.should_stop):
             return False
-        return wait_until_left(self.path, self.stopped)
+        return wait_until_left(self.path, self.should_stop)
 
-    def keep(self) -> None:
+    def save_progress(self) -> None:
         """Saves what the trial has written so far, so that it survives the node."""
 
-    def leave(self) -> None:
+    def close(self) -> None:
         """Call this when the trial writes nothing more."""
 
 
@@ -66,41 +66,41 @@ class SyncedTrialStorage(TrialStorage):
         self._polled_at = -ASKED_S
         self._uploader: Uploader | None = None
         with suppress(FileNotFoundError):
-            storage.fetch(f"{name}/{LOG_FILE}", self.path / LOG_FILE)  # new lines are appended to it
+            storage.download(f"{name}/{LOG_FILE}", self.path / LOG_FILE)  # new lines are appended to it
 
-    def stopped(self) -> bool:
-        if super().stopped():  # by a process on this machine
+    def should_stop(self) -> bool:
+        if super().should_stop():  # by a process on this machine
             return True
         if not self._stopped and time.monotonic() >= self._polled_at + ASKED_S:
             self._stopped = self._storage.exists(self._stop_name)
             self._polled_at = time.monotonic()
             if self._uploader is not None and not (self.path / STOP).exists():
                 with suppress(FileNotFoundError):  # no user has stopped this trial
-                    self._storage.fetch(f"{self._name}/{STOP}", self.path / STOP)
+                    self._storage.download(f"{self._name}/{STOP}", self.path / STOP)
         return self._stopped
 
-    def prepare(self, base: str | None) -> bool:
+    def wait_until_ready(self, base: str | None) -> bool:
         while base is not None and not fetch_base(self._storage, base, self.bases_dir):
-            if self.stopped():
+            if self.should_stop():
                 return False
             time.sleep(ASKED_S)
         self._synced_folder.pull(_but_the_log)  # includes the last heartbeat of the trial's previous owner
-        if not wait_until_left(self.path, self.stopped):
+        if not wait_until_left(self.path, self.should_stop):
             return False
         self._synced_folder.pull(_but_the_log)  # what the previous owner may have written since
         # A step may take longer than the time after which an owner counts as dead.
         self._uploader = Uploader(self._synced_folder, HEARTBEAT_S)
         return True
 
-    def keep(self) -> None:
+    def save_progress(self) -> None:
         if self._uploader is not None:  # otherwise the trial has not started here
-            self._uploader.ask()
+            self._uploader.request_push()
 
-    def leave(self) -> None:
+    def close(self) -> None:
         if self._uploader is not None:
             uploader = self._uploader
             self._uploader = None
-            uploader.end()
+            uploader.finish()
             shutil.rmtree(self.path, ignore_errors=True)
 
 

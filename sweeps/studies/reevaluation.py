@@ -83,7 +83,7 @@ def reevaluate(
                     f"no trial of {sweep} has a saved model: train them in another folder without --reuse"
                 )
             _check(size, first, allowed_code)
-            to_evaluate = [row for row in ended if asked(TrialRecord(row.path)) != size.plain()]
+            to_evaluate = [row for row in ended if asked(TrialRecord(row.path)) != size.to_dict()]
             for row in to_evaluate:
                 _refuse_changed(size, row, allowed_code)
             others = f", {len(rows) - len(ended)} others have no final policy" if len(ended) < len(rows) else ""
@@ -216,7 +216,7 @@ def policy_of(trial: Path, storage: Storage) -> Iterator[None]:
             Copy(storage, f"{name}/{folder}", trial / folder).pull()
         yield
         for file in (trial / FILE, *TrialRecord(trial).final_files()):
-            storage.send(file, f"{name}/{file.relative_to(trial).as_posix()}")
+            storage.upload(file, f"{name}/{file.relative_to(trial).as_posix()}")
     finally:
         for folder in absent:
             shutil.rmtree(trial / folder, ignore_errors=True)

@@ -43,7 +43,7 @@ def final() -> Runs:
 
 def shown(runs: Runs, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Session:
     page, seen = Session(["study.zip"], folder), Snapshot((runs,), 1)
-    monkeypatch.setattr(page, "seen", lambda: seen)
+    monkeypatch.setattr(page, "get_snapshot", lambda: seen)
     return page
 
 
@@ -142,8 +142,8 @@ def test_common_words_find_their_metric_or_list_the_candidates() -> None:
     others = ["reward/accuracy", "reward_std", "kl_coef", "prompt_length", "max_length", "entropy_a", "entropy_b"]
     metrics = dict.fromkeys([*wanted.values(), *others], 0.5)
     comparisons = Comparisons([imported({"a": metrics, "b": metrics})])
-    assert {word: comparisons.endpoint(word) for word in wanted} == wanted
+    assert {word: comparisons.resolve_endpoint(word) for word in wanted} == wanted
     with pytest.raises(ConfigError, match=r"entropy_a, entropy_b$"):
-        comparisons.endpoint("entropy")
+        comparisons.resolve_endpoint("entropy")
     with pytest.raises(ConfigError, match=r"accuracy$"):
-        Comparisons([final()]).endpoint("length")
+        Comparisons([final()]).resolve_endpoint("length")

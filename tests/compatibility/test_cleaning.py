@@ -51,42 +51,42 @@ def has_data_of(sweep, trial):
 
 def explain(submission):
     console = Console(file=io.StringIO())
-    submission.report_not_reused(submission.trials(), console)
+    submission.report_not_reused(submission.plan_trials(), console)
     return console.file.getvalue()
 
 
 @each_release
 def test_new_seeds_and_variants_get_the_data_of_their_sweep(sweep):
     submission = submit(sweep)
-    trials = submission.trials()
-    assert submission.rows(trials)[0].standing is TrialState.done
+    trials = submission.plan_trials()
+    assert submission.read_rows(trials)[0].standing is TrialState.done
     assert all(has_data_of(sweep, trial) for trial in trials)
 
 
 @each_release
 def test_a_sweep_can_switch_to_the_current_cleaning(sweep):
-    trial = submit(sweep, "task.clean=true" if sweep == "four" else "task.clean_version=2").trials()[0]
-    assert trial.identity.trial_id == submit("new").trials()[0].identity.trial_id
+    trial = submit(sweep, "task.clean=true" if sweep == "four" else "task.clean_version=2").plan_trials()[0]
+    assert trial.identity.trial_id == submit("new").plan_trials()[0].identity.trial_id
 
 
 @each_release
 def test_an_archive_gives_its_data_to_the_whole_sweep(sweep, capsys):
     submission = submit("new", runs="other", reuse=(f"{sweep}.zip",))
-    trials = submission.trials()
+    trials = submission.plan_trials()
     assert SETTINGS[sweep] in capsys.readouterr().err
     assert all(has_data_of(sweep, trial) for trial in trials)
     announce(submission, trials, "")
-    assert len(restore(submission.archived(trials), trials, submission.sweep_dir)) == 1
-    assert submit("new", runs="other").trials() == trials
+    assert len(restore(submission.find_archived(trials), trials, submission.sweep_dir)) == 1
+    assert submit("new", runs="other").plan_trials() == trials
 
 
 @each_release
 def test_a_new_sweep_names_the_setting_that_shares_earlier_trials(sweep):
-    trials = submit("new").trials()
+    trials = submit("new").plan_trials()
     assert not has_data_of(sweep, trials[0])
     assert not finished(trials, Path("runs"))
     assert SETTINGS[sweep] in explain(submit("new"))
-    [row] = finished(submit("new", SETTINGS[sweep]).trials(), Path("runs")).values()
+    [row] = finished(submit("new", SETTINGS[sweep]).plan_trials(), Path("runs")).values()
     assert row.path.parent.name == sweep
 
 
@@ -96,7 +96,7 @@ def test_a_new_sweep_names_the_setting_that_shares_earlier_trials(sweep):
 )
 def test_reuse_says_why_it_finds_nothing(override, cause):
     submission = submit("new", override, runs="other", reuse=("four.zip",))
-    assert not submission.archived(submission.trials())
+    assert not submission.find_archived(submission.plan_trials())
     same_variant, other_variant, other_seed = explain(submission).splitlines()
     assert cause in same_variant
     assert "algorithm." in other_variant
@@ -107,7 +107,7 @@ def test_reuse_says_why_it_finds_nothing(override, cause):
 def test_an_archive_of_other_data_is_not_reused(sweep):
     Path("mine.jsonl").write_text(Path("mine.jsonl").read_text().replace("Add", "Total"))
     submission = submit("new", runs="other", reuse=(f"{sweep}.zip",))
-    assert not submission.archived(submission.trials())
+    assert not submission.find_archived(submission.plan_trials())
     assert "the data" in explain(submission)
 
 

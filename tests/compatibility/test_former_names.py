@@ -55,7 +55,7 @@ def test_verdicts_on_runs_that_differ_in_more_than_a_claim_asks(stored: Stored, 
     """What `minrl report --accept-differences` allows."""
     claims = tmp_path / "claims.yaml"
     claims.write_text(CLAIMS.replace("raft,", "raftpp,").replace("algorithm.*", "optim.lr"))
-    assert Session(["fin"], stored.folder / "runs", accept_differences=True).seen().accept_differences
+    assert Session(["fin"], stored.folder / "runs", accept_differences=True).get_snapshot().accept_differences
     study = open_study("fin", stored.folder / "runs")
     with pytest.raises(ConfigError, match="differ in more than"):
         study.verdicts(claims=claims)

@@ -88,13 +88,15 @@ def submission(stored: Stored, tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
 )
 def test_finished_sweeps_are_found_done(submission, sweep: str) -> None:
     submitted = submission(sweep)
-    assert {row.standing for row in submitted.rows(submitted.trials())} == {TrialState.done}
+    assert {row.standing for row in submitted.read_rows(submitted.plan_trials())} == {TrialState.done}
 
 
 @pytest.mark.parametrize(("stored", "step"), [(THREE, 11), (FOUR, 10), (FIVE, 8)], indirect=["stored"])
 def test_an_interrupted_trial_resumes_with_its_state(submission, stored: Stored, step: int) -> None:
     submitted = submission("intr")
-    [trial] = [each for each in submitted.trials() if (submitted.sweep_dir / each.directory / "checkpoints").is_dir()]
+    [trial] = [
+        each for each in submitted.plan_trials() if (submitted.sweep_dir / each.directory / "checkpoints").is_dir()
+    ]
     record = TrialRecord(submitted.sweep_dir / trial.directory)
     steps = run_trial(trial.config, trial.identity, record.path, submitted.bases_dir, None, base=trial.base)
     assert next(steps).step == step + 1

@@ -28,19 +28,19 @@ def interrupted(stored: Stored, tmp_path: Path) -> Submission:
 
 
 def test_all_trials_start_from_the_stored_base_model(interrupted: Submission, stored: Stored) -> None:
-    trials = replace(interrupted, added_seeds=(2,)).trials()
+    trials = replace(interrupted, added_seeds=(2,)).plan_trials()
     assert [trial.base for trial in trials] == [BASES[stored.release]] * 6
 
 
 def test_a_variant_that_has_not_begun_gets_the_settings_of_its_release(interrupted: Submission, stored: Stored) -> None:
-    grpo, raftpp, *_ = (trial.config for trial in interrupted.trials())
+    grpo, raftpp, *_ = (trial.config for trial in interrupted.plan_trials())
     assert grpo.algorithm == TrialRecord(stored.trial("grpo")).config().algorithm
     assert replace(grpo, algorithm=raftpp.algorithm) == raftpp
 
 
 def test_an_added_variant_gets_the_settings_and_the_base_model_of_the_sweep(interrupted: Submission) -> None:
     variants = {**interrupted.spec.variants, "rloo": ("algorithm=rloo",)}
-    _, raftpp, rloo, *_ = replace(interrupted, spec=replace(interrupted.spec, variants=variants)).trials()
+    _, raftpp, rloo, *_ = replace(interrupted, spec=replace(interrupted.spec, variants=variants)).plan_trials()
     assert replace(rloo.config, algorithm=raftpp.config.algorithm) == raftpp.config
     assert rloo.base == raftpp.base
 
@@ -49,7 +49,7 @@ def test_an_added_variant_gets_the_settings_and_the_base_model_of_the_sweep(inte
 def test_a_trial_resumes_with_the_same_reference(
     interrupted: Submission, stored: Stored, caplog: pytest.LogCaptureFixture
 ) -> None:
-    trial = interrupted.trials()[1]
+    trial = interrupted.plan_trials()[1]
     record = TrialRecord(interrupted.sweep_dir / trial.directory)
     steps = run_trial(trial.config, trial.identity, record.path, interrupted.bases_dir, None, base=trial.base)
     assert next(steps).step == 31
@@ -65,12 +65,12 @@ def test_another_base_model_is_reported(
 ) -> None:
     other = (interrupted.bases_dir / BASES[stored.release]).rename(interrupted.bases_dir / ("0" * 16))
     shutil.copy(stored.trial("grpo") / "policy" / "model.safetensors", other)
-    describe_base(TrialRecord(interrupted.sweep_dir / interrupted.trials()[1].directory), other)
+    describe_base(TrialRecord(interrupted.sweep_dir / interrupted.plan_trials()[1].directory), other)
     assert "continues with another base model" in caplog.text
 
 
 def test_a_record_cannot_name_a_folder_elsewhere(interrupted: Submission) -> None:
-    trial = interrupted.trials()[1]
+    trial = interrupted.plan_trials()[1]
     record = TrialRecord(interrupted.sweep_dir / trial.directory)
     record.write_environment({BASE_ID: "../fin"})
     assert kept_base(record, trial.config, interrupted.bases_dir) is None
@@ -78,10 +78,10 @@ def test_a_record_cannot_name_a_folder_elsewhere(interrupted: Submission) -> Non
 
 def test_trials_that_were_trained_again_keep_their_folders(interrupted: Submission, stored: Stored) -> None:
     again = replace(interrupted, rerun_changed=True)
-    trials = again.trials()
+    trials = again.plan_trials()
     assert (trials[0].base == BASES[stored.release]) == (stored.release == "1564c43")
     announce(again, trials, "")
     for trial in trials:
         shutil.rmtree(again.sweep_dir / trial.directory, ignore_errors=True)
         TrialRecord(again.sweep_dir / trial.directory).create(trial.config, trial.identity, {"code_hash": code_hash()})
-    assert interrupted.trials() == trials
+    assert interrupted.plan_trials() == trials

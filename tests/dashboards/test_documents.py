@@ -42,7 +42,7 @@ def line_of(document: dict[str, Any], point: str, **told: Any) -> dict[str, Any]
 def test_the_overview_has_twelve_panels_of_what_was_logged(shown: Session) -> None:
     told = answer(shown, "overview", {})
     panels = [panel["metric"] for section in told["sections"] for panel in section["panels"]]
-    logged = set(shown.seen().runs.metrics["key"].unique())
+    logged = set(shown.get_snapshot().runs.metrics["key"].unique())
     assert len(panels) == 12
     assert told["smoothing"][keys.REWARD_ACCURACY] == 5
     assert not {keys.ACTOR_GRAD_NORM, panels[0]} & told["smoothing"].keys()  # spikes and evaluations stay as they are
@@ -53,7 +53,7 @@ def test_the_overview_has_twelve_panels_of_what_was_logged(shown: Session) -> No
 
 def test_curves_are_those_of_a_notebook(shown: Session) -> None:
     told = answer(shown, "curves", {"metric": keys.REWARD_ACCURACY, "window": "5", "x": "trained_tokens"})
-    table = Study(shown.seen().sources).curves(keys.REWARD_ACCURACY, x="trained_tokens", window=5)
+    table = Study(shown.get_snapshot().sources).curves(keys.REWARD_ACCURACY, x="trained_tokens", window=5)
     assert len(told["lines"]) == 7
     for line in told["lines"]:
         part = table[table["point"] == line["point"]]
@@ -91,7 +91,7 @@ def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Session
     assert answer_["head"] == ["variant", "before", "late", "minus GRPO, points", "state"]
     assert answer_["rows"][0][3:] == ["", "5 runs done"]
     of = answer_["next"]["command"].partition("--of ")[2].removesuffix(" --against grpo")
-    found = Study(shown.seen().sources).compare(of, "grpo")
+    found = Study(shown.get_snapshot().sources).compare(of, "grpo")
     difference = f"{100 * found.effect:+.1f} \N{PLUS-MINUS SIGN} {100 * (found.high - found.low) / 2:.1f}"
     assert difference in [row[3] for row in answer_["rows"]]
     beside = told["beside"]
@@ -99,7 +99,7 @@ def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Session
     [pictured] = [row for row in told["result"]["panels"][0]["rows"] if row["label"] == of]
     assert pictured["effect"] == pytest.approx(100 * found.effect)
     assert all(dot["text"].endswith(f": {dot['value']:.1f}%") for dot in pictured["dots"])
-    training = Study(shown.seen().sources).compare(of, "grpo", "accuracy_late")
+    training = Study(shown.get_snapshot().sources).compare(of, "grpo", "accuracy_late")
     [cells] = [row for row in beside["rows"] if row[0] == pictured["name"]]
     assert cells[1].startswith(f"{100 * training.effect:+.1f} \N{PLUS-MINUS SIGN} {100 * training.half_width:.1f}")
     assert beside["rows"][0][0] == "GRPO"
@@ -114,7 +114,7 @@ def test_a_summary_tells_what_is_clear_and_judges_what_was_tested(shown: Session
 def test_two_variants_in_numbers_are_those_of_compare(shown: Session) -> None:
     told = answer(shown, "contrast", {"of": "reinforce"})
     row = next(row for row in told["rows"] if row["endpoint"] == "late entropy")
-    found = Study(shown.seen().sources).compare("reinforce", "grpo", "entropy_late")
+    found = Study(shown.get_snapshot().sources).compare("reinforce", "grpo", "entropy_late")
     assert [row[name] for name in ("effect", "low", "high")] == pytest.approx(
         [found.effect, found.low, found.high], 1e-5
     )
@@ -122,7 +122,7 @@ def test_two_variants_in_numbers_are_those_of_compare(shown: Session) -> None:
     assert "95% interval" not in told["sentence"]  # the table has it
     assert [each["key"] for each in told["settings"]] == ["algorithm.baseline", "algorithm.normalize"]
     told = answer(shown, "contrast", {"of": "reinforce", "budget": "generated_tokens"})
-    found = Study(shown.seen().sources).compare("reinforce", "grpo", "entropy_late", budget="generated_tokens")
+    found = Study(shown.get_snapshot().sources).compare("reinforce", "grpo", "entropy_late", budget="generated_tokens")
     [row] = [row for row in told["rows"] if row["endpoint"] == "late entropy"]
     assert row["effect"] == pytest.approx(found.effect, 1e-5)
 
@@ -219,7 +219,7 @@ def test_alarms_include_the_warnings_of_the_commands(key: str, values: list[floa
 def test_only_the_run_whose_responses_never_end_has_a_warning(tmp_path: Path) -> None:
     """In its last ten steps, nearly all are cut off. Other runs recover from more than 80%."""
     shown = Session([str(SHIPPED.with_name("real_model.zip"))], tmp_path)
-    [runs] = shown.seen().sources
+    [runs] = shown.get_snapshot().sources
     [row] = [row for row in archived_rows(runs) if row.warnings]
     assert row.name == "reinforce_remove_all_wrong, seed 0"
     assert f"{row.name}: {row.warnings[0]}." in answer(shown, "summary", {})["mind"]

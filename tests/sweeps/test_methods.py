@@ -96,7 +96,7 @@ def test_a_fork_must_name_another_variant(start, named, write_spec):
 
 def test_a_part_of_a_sweep_keeps_the_variants_that_it_continues(write_spec):
     variants = {"a": ["algorithm=grpo"], "b": ["trainer.start_from=a@1"], "c": ["trainer.start_from=b@2"], "d": []}
-    assert load_spec(write_spec(variants=variants)).with_named(["c"]) == {"a", "b", "c"}
+    assert load_spec(write_spec(variants=variants)).list_needed_variants(["c"]) == {"a", "b", "c"}
 
 
 def test_the_estimate_of_memory_counts_a_teacher():

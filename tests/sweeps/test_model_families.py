@@ -66,11 +66,11 @@ def test_a_family_goes_the_whole_way(name, rank, minrl, write_spec, trained_here
 def stop_after_first_step(monkeypatch):
     from minrl.trainer.trial.checkpoints import Saver
 
-    after_step = Saver.after_step
+    after_step = Saver.save_if_due
 
     def save_and_fail(saver, progress):
         after_step(saver, progress)
         if progress.step == 1:
             raise OSError("the machine is gone")
 
-    monkeypatch.setattr(Saver, "after_step", save_and_fail)
+    monkeypatch.setattr(Saver, "save_if_due", save_and_fail)

@@ -37,7 +37,7 @@ def run_jobs(
     errors: dict[int, str] = {}
     for index, job in enumerate(jobs):
         on_tick()
-        if stop.requested():
+        if stop.is_requested():
             break
         error = work(job)
         if error is not None:

@@ -78,7 +78,7 @@ def checked_here(monkeypatch: pytest.MonkeyPatch) -> None:
     def ask(pool: ProcessPool, requests: Sequence[str]) -> list[str]:
         return [check(*json.loads(request)) for request in requests]
 
-    monkeypatch.setattr(ProcessPool, "ask", ask)
+    monkeypatch.setattr(ProcessPool, "run_requests", ask)
 
 
 @pytest.fixture(scope="session")

@@ -27,7 +27,7 @@ class ForkedLauncher:
             self._processes[seat.rank] = SERVER.Process(target=follow, args=(seat,), daemon=True)
             self._processes[seat.rank].start()
 
-    def dead(self) -> list[int]:
+    def list_dead_ranks(self) -> list[int]:
         return [rank for rank, process in self._processes.items() if not process.is_alive()]
 
     def end(self, patience_s: float) -> None:

@@ -40,14 +40,14 @@ class CustomFunction:
         return self.function(inputs, **copy.deepcopy(self.arguments))  # a changed list must not reach the next call
 
     @property
-    def place(self) -> str:
+    def location(self) -> str:
         """The setting with the line of the function's definition, if it has one."""
         code = getattr(inspect.unwrap(self.function), "__code__", None)
         return (
             self.given if code is None else f"{self.given} ({Path(code.co_filename).name} line {code.co_firstlineno})"
         )
 
-    def ignores(self, name: str) -> bool:
+    def ignores_argument(self, name: str) -> bool:
         """Whether the function does not get this argument, or certainly never reads it."""
         if name not in self.arguments:
             return True

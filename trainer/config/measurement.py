@@ -70,7 +70,7 @@ class Quantity(NamedTuple):
     own: str
     inherited: str | None
 
-    def remedy(self, values: Iterable[str]) -> str:
+    def suggest_override(self, values: Iterable[str]) -> str:
         """An override that gives all variants one value in evaluations. `values` are their current ones."""
         numbers = [float(value) for value in values]
         nearest_to_one = min(numbers, key=lambda number: abs(number - 1))

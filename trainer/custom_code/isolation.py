@@ -129,7 +129,7 @@ def _variables(module: ModuleType, custom_modules: Collection[str]) -> Variables
 def _summaries(prefix: str, values: Mapping[str, Any], custom_modules: Collection[str]) -> Variables:
     """Summarizes each variable under its prefixed name. The key `prefix` marks that the module or object exists."""
     summaries = {
-        prefix + name: _Summary(custom_modules).of(value)
+        prefix + name: _Summary(custom_modules).summarize(value)
         for name, value in dict(values).items()
         if not name.startswith("__")
     }
@@ -147,7 +147,7 @@ class _Summary:
         self._values_left = _MOST_VALUES
         self._seen = dict[int, object]()
 
-    def of(self, value: Any, depth: int = 0) -> object:
+    def summarize(self, value: Any, depth: int = 0) -> object:
         self._values_left -= 1
         if isinstance(value, bool | int | float | np.generic | count):
             return repr(value)
@@ -161,7 +161,7 @@ class _Summary:
         if (items := self._list_children(value)) is None:
             return None
         edge_items = items if len(items) <= 2 * _ENDS else items[:_ENDS] + items[-_ENDS:]
-        return len(items), [self.of(item, depth + 1) for item in edge_items]
+        return len(items), [self.summarize(item, depth + 1) for item in edge_items]
 
     def _list_children(self, value: Any) -> list[Any] | None:
         if isinstance(value, dict):

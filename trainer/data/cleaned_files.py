@@ -43,7 +43,7 @@ def clean_file(
     A benchmark must stay complete. It keeps repeats and unreadable answers, and a bad row raises `ConfigError`.
     """
     if is_benchmark:
-        file.uncleaned()
+        file.require_valid_problems()
     cache = None if file.is_exact else _cache_file(file, expects, is_benchmark, version)
     if cache is not None:
         with suppress(OSError, ValueError, KeyError, TypeError):  # not there yet, or damaged
@@ -66,7 +66,7 @@ def read_uncleaned(file: DataFile, is_benchmark: bool, keeps_repeats: bool) -> C
     With `keeps_repeats`, a benchmark keeps all rows, and a training set each answer to a question. A reward function
     may read them as tests. Otherwise only the first row of each question is used.
     """
-    kept = file.uncleaned()
+    kept = file.require_valid_problems()
     if keeps_repeats and is_benchmark:
         return CleanedFile(file.problems, describe_kept_repeats(file.problems))
     distinct: dict[object, PreparedProblem] = {}
@@ -95,7 +95,7 @@ def _clean(file: DataFile, expects: str, is_benchmark: bool, processes: int, ver
         with CheckerPool(processes) as pool:
             kept = cleaned(usable, Judge(pool, expects, MOST_SLOW), cleaning_log, is_benchmark, version)
     notes = []
-    for reason_key, rows in cleaning_log.told()["rows"].items():
+    for reason_key, rows in cleaning_log.to_manifest()["rows"].items():
         reason = {"doubtful": DOUBTFUL, "untested": UNTESTED}.get(reason_key) or f"left out, {LOSSES[reason_key]}"
         example = shown({**rows[0], "place": rows[0]["id"].replace("-", " ")})
         notes.append(

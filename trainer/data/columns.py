@@ -63,14 +63,14 @@ class ColumnSettings:
                 raise ConfigError(f"{setting} needs choices: add {self.format('choices', 'COLUMN')}")
 
     @property
-    def given(self) -> dict[str, Any]:
+    def explicit_values(self) -> dict[str, Any]:
         """The settings that have a value."""
         return {key: value for key, value in asdict(self).items() if key in KEYS and value is not None}
 
     @property
     def has_header(self) -> bool:
         """False if a template names columns by position. Every row of a CSV file is then a problem."""
-        return not any(uses_positions(str(value)) for value in self.given.values())
+        return not any(uses_positions(str(value)) for value in self.explicit_values.values())
 
     def name(self, key: str) -> str:
         return self.prefix + (key.replace("_", "-") if self.prefix == OPTIONS else key)
@@ -353,7 +353,7 @@ def complete_settings(
         "question": column_detection.choose(columns, column_detection.QUESTIONS),
         "answer": find_answer_columns([name for name in columns if name != settings.question], rows, settings),
     }
-    values = settings.given
+    values = settings.explicit_values
     for key, names in candidates.items():
         if key in values:
             continue

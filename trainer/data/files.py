@@ -42,7 +42,7 @@ TOP = 20  # first rows, whose nested fields become columns
 
 def is_raw(path: Path, settings: ColumnSettings = USUAL_COLUMNS) -> bool:
     """Whether `path` is a data file that was not prepared."""
-    if settings.given and path.name != PROBLEMS:
+    if settings.explicit_values and path.name != PROBLEMS:
         return path.is_file()
     return path.is_file() and not set(COLUMNS) <= set(open_table(path).columns)
 
@@ -82,7 +82,7 @@ class DataFile:
         warning = f"{self.path}: {self.list_note}. To grade the text as it is, set task.params.checker=exact"
         return report._replace(warnings=[*report.warnings, warning])
 
-    def uncleaned(self) -> list[PreparedProblem]:
+    def require_valid_problems(self) -> list[PreparedProblem]:
         """The problems with ``task.clean=false``. Raises `ConfigError` for a bad row, unless it repeats a question."""
         problems = first_copies(self.problems)
         repeats = {problem.id for problem in self.problems} - {problem.id for problem in problems}
@@ -127,7 +127,7 @@ def read_data_file(
 def _read_rows(path: Path, settings: ColumnSettings, is_exact: bool) -> DataFile:
     """The rows that have a question and an answer, and the others."""
     table = open_table(path, has_header=settings.has_header)
-    has_settings = bool(settings.given)
+    has_settings = bool(settings.explicit_values)
     first_rows = [row for _, row in islice(table.rows(), TOP)]
     columns = with_nested(table.columns, first_rows)
     settings = complete_settings(settings, str(path), columns, first_rows)

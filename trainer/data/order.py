@@ -24,7 +24,7 @@ class ProblemOrder:
             self._shuffle_epoch
         )  # shuffling a large dataset takes as long as a small step
 
-    def has(self, problem: Problem) -> bool:
+    def contains(self, problem: Problem) -> bool:
         """Whether this is one of the problems, without any change."""
         return problem in self._by_id.get(problem.id, ())
 
@@ -39,7 +39,7 @@ class ProblemOrder:
         """The problems of step 1, 2, ... An epoch's incomplete last batch is left out, so no batch has duplicates."""
         return [self.problems[index] for index in self._batch_indices(step)]
 
-    def further(self, step: int) -> list[Problem]:
+    def resampling_candidates(self, step: int) -> list[Problem]:
         """All problems except those of `batch(step)`, in an order for this step. Used to replace rejected groups."""
         in_batch = set(self._batch_indices(step))
         indices = [index for index in range(len(self.problems)) if index not in in_batch]

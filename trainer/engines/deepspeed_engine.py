@@ -56,7 +56,7 @@ class DeepSpeedEngine:
         self._controller = controller
         self._shard: Shard = controller.served.shard
 
-    def frozen_models(self, base: Path, others: Mapping[str, Path], device: torch.device) -> FrozenModels:
+    def build_frozen_models(self, base: Path, others: Mapping[str, Path], device: torch.device) -> FrozenModels:
         """The other models of a step function, on all ranks."""
         if self._config.engine.ranks == 1:
             return FrozenModels(self._config, base, others, device)
@@ -143,7 +143,7 @@ class DeepSpeedEngine:
         return layout, self._write_shards
 
     def _write_shards(self, folder: Path) -> None:
-        with self._controller.naming_the_dead():
+        with self._controller.reporting_dead_ranks():
             self._shard.state.write(folder)
 
     def load_state(self, state: dict[str, Any]) -> None:

@@ -49,9 +49,9 @@ class FrozenShare:
 
     def score(self, name: str, rollouts: Sequence[Rollout]) -> dict[int, tuple[Tensor, Tensor]]:
         if name != MOVED:
-            return self._passes.score_share(self._others[name], rollouts)
+            return self._passes.score_local_rows(self._others[name], rollouts)
         with self._with_moved_weights() as model:
-            return self._passes.score_share(model, rollouts)
+            return self._passes.score_local_rows(model, rollouts)
 
     @torch.no_grad()
     def move(self, mix: float) -> None:

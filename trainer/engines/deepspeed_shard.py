@@ -110,8 +110,8 @@ class Shard:
         self, mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float
     ) -> Mapping[str, float]:
         """Like `Engine.update`. Raises `DivergedError` on all ranks or on none."""
-        num_passes = len(self._passes.share(self.policy, mini_batch, algorithm))
-        totals = self._passes.differentiate(
+        num_passes = len(self._passes.local_micro_batches(self.policy, mini_batch, algorithm))
+        totals = self._passes.forward_backward(
             self.policy, mini_batch, scores, algorithm, self._make_backward_fn(num_passes)
         )
         totals = joined(self._world.gather(totals))

@@ -119,13 +119,15 @@ class Passes:
             _rows(logprobs, local_rows), _rows(entropies, local_rows), _rows(references, local_rows), told=from_sampler
         )
 
-    def score_alone(self, model: PreTrainedModel, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
+    def score_with_model(
+        self, model: PreTrainedModel, rollouts: Sequence[Rollout]
+    ) -> tuple[list[Tensor], list[Tensor]]:
         """The log-probabilities and entropies of all `rollouts` under one model, for a single rank."""
-        rows = self.score_share(model, rollouts)
+        rows = self.score_local_rows(model, rollouts)
         return [rows[row][0] for row in sorted(rows)], [rows[row][1] for row in sorted(rows)]
 
     @torch.no_grad()
-    def score_share(self, model: PreTrainedModel, rollouts: Sequence[Rollout]) -> dict[int, tuple[Tensor, Tensor]]:
+    def score_local_rows(self, model: PreTrainedModel, rollouts: Sequence[Rollout]) -> dict[int, tuple[Tensor, Tensor]]:
         """The log-probabilities and entropies, [T] each, of this rank's rows. Each rank needs the complete model."""
         rows: dict[int, tuple[Tensor, Tensor]] = {}
         for micro_batch in self._split_rollouts_for_rank(model, rollouts):
@@ -146,7 +148,7 @@ class Passes:
         with adapters_off(policy):
             return self._forward(policy, batch, self._config.logit_chunk_tokens)[0]
 
-    def differentiate(
+    def forward_backward(
         self,
         policy: PreTrainedModel,
         mini_batch: MiniBatch,
@@ -169,7 +171,7 @@ class Passes:
         )
         if batch_loss is not None and self._rank == 0:
             totals = joined([totals, batch_loss.totals])
-        for micro_batch in self.share(policy, mini_batch, algorithm):
+        for micro_batch in self.local_micro_batches(policy, mini_batch, algorithm):
             micro_weights = [weights[row] if micro_batch.counts else 0.0 for row in micro_batch.rows]
             loss, sums = self._micro_batch_loss(
                 policy, mini_batch, micro_batch, micro_weights, scores, algorithm, batch_loss
@@ -181,7 +183,7 @@ class Passes:
             )
         return totals
 
-    def slopes(
+    def compute_output_gradients(
         self, mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, current: Scores
     ) -> list[Tensor]:
         """For each sample [2, T]: the derivatives of the loss by its log-probabilities and by its entropies.
@@ -198,10 +200,11 @@ class Passes:
         gradients = torch.stack(torch.autograd.grad(loss, (logprobs, entropies)), dim=1).cpu()
         return [row[:, :length] for row, length in zip(gradients, mini_batch.kept_lengths, strict=True)]
 
-    def weighted_sums(
+    def iter_weighted_output_sums(
         self, policy: PreTrainedModel, rollouts: Sequence[Rollout], weights: Sequence[Sequence[Tensor]]
     ) -> Iterator[tuple[int, Tensor]]:
-        """Sums of log-probabilities and entropies, for several sets of weights like `slopes`, with one forward pass.
+        """Sums of log-probabilities and entropies, for several sets of weights like `compute_output_gradients`, with
+        one forward pass.
 
         Yields a set's number and its sum over one micro-batch. Call ``backward(retain_graph=True)`` on each at once.
         """
@@ -219,7 +222,9 @@ class Passes:
                     (torch.stack(outputs, dim=2) * self._padded([weight_set[row].T for row in micro_batch.rows])).sum(),
                 )
 
-    def share(self, policy: PreTrainedModel, mini_batch: MiniBatch, algorithm: AlgorithmConfig) -> list[MicroBatch]:
+    def local_micro_batches(
+        self, policy: PreTrainedModel, mini_batch: MiniBatch, algorithm: AlgorithmConfig
+    ) -> list[MicroBatch]:
         """This rank's micro-batches of `mini_batch`, in the order of their passes.
 
         Both responses of a DPO pair stay together.
@@ -324,7 +329,7 @@ class Passes:
         Each rank first scores its share in one pass.
         """
         local_logprobs: dict[int, Tensor] = {}
-        for micro_batch in self.share(policy, mini_batch, algorithm):
+        for micro_batch in self.local_micro_batches(policy, mini_batch, algorithm):
             batch = collate_for(policy, [mini_batch.samples[row].rollout for row in micro_batch.rows], self._device)
             with self._autocast:
                 logprobs, _ = self._forward(policy, batch, self._config.logit_chunk_tokens)

@@ -103,7 +103,7 @@ class FrozenModels:
         engine = self._reference_engine if name == "reference" else self._config.engine
         rollout = self._config.rollout
         passes = Passes(engine, rollout.max_response_length, self._device, temperature=rollout.temperature)
-        return passes.score_alone(self._models[name], rollouts)
+        return passes.score_with_model(self._models[name], rollouts)
 
     # --- the reference ------------------------------------------------------------------------------------------------
 

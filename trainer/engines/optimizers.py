@@ -81,7 +81,7 @@ class Optimizers:
             lr, configured = max(map(max, rates)), optim.lr * optim.lr_scale
             if lr and not math.isclose(lr, configured):
                 self.warnings.append(
-                    f"{function.place} sets the learning rate {lr:g}, and minrl replaces it with the trial's "
+                    f"{function.location} sets the learning rate {lr:g}, and minrl replaces it with the trial's "
                     f"{configured:g}. Compute your rates from an argument lr, and set optim.lr"
                 )
         self._lr_ratios = [[rate / lr if lr else 1.0 for rate in group_rates] for group_rates in rates]

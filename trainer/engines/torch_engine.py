@@ -76,7 +76,7 @@ class TorchEngine:
         return scores if self._critic is None else replace(scores, values=self._critic.score(rollouts))
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
-        totals = self._passes.differentiate(self.policy, mini, scores, algorithm, Tensor.backward)
+        totals = self._passes.forward_backward(self.policy, mini, scores, algorithm, Tensor.backward)
         norm = torch.nn.utils.clip_grad_norm_(self._trainable, self._grad_clip).item()
         if not all_finite(norm, totals):
             raise DivergedError("the loss or its gradient is not finite")
@@ -93,7 +93,7 @@ class TorchEngine:
     def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
         try:
             if mini.samples:
-                self._passes.differentiate(self.policy, mini, scores, algorithm, Tensor.backward)
+                self._passes.forward_backward(self.policy, mini, scores, algorithm, Tensor.backward)
             parameters = trained(self.policy).items()
             return {
                 name: torch.zeros_like(parameter) if parameter.grad is None else parameter.grad

@@ -87,7 +87,7 @@ def warnings(plan: EvaluationPlan, result: EvaluationResult) -> Iterator[str]:
             "Settings such as evaluation.max_turns and task.tools apply to both, and so does --single-turn"
         )
     for model, rules, lengths, metrics in zip(plan.subjects, plan.rules, plan.prompts, result.measures, strict=True):
-        limit = plan.limit_of(rules)
+        limit = plan.response_limit_for(rules)
         cut_off = metrics[ALL][ALL].cut_off
         if cut_off <= 0.5:
             continue

@@ -48,7 +48,7 @@ def keep_final(
         metrics |= final_metrics(averaged.groups, size.k, keys.averaged, by_set) | {keys.AVERAGE_POWER: averaged.power}
     metrics.update(base or {})
     line = MetricLine(step, time.time_ns() // 1_000_000, metrics)
-    write(record, line, size.plain(), groups, () if averaged is None else averaged.groups)
+    write(record, line, size.to_dict(), groups, () if averaged is None else averaged.groups)
     return line
 
 

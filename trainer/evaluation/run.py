@@ -99,13 +99,13 @@ class EvaluationPlan:
         """The most tokens that a response may have."""
         return self.config.rollout.max_response_length
 
-    def limit_of(self, rules: ModelRules) -> int:
+    def response_limit_for(self, rules: ModelRules) -> int:
         """`limit` for the model with these rules."""
         return rules.max_response_length or self.limit
 
     def summarize_rules(self) -> list[dict[str, Any]]:
         """The rules of each model, for JSON."""
-        return [{**rules.summarize(), "max_response_length": self.limit_of(rules)} for rules in self.rules]
+        return [{**rules.summarize(), "max_response_length": self.response_limit_for(rules)} for rules in self.rules]
 
     def find_differing_rules(self) -> list[str]:
         """The keys of `summarize_rules` in which the models differ."""
@@ -218,7 +218,7 @@ def _sample_model(plan: EvaluationPlan, index: int, on_progress: OnProgress) -> 
     model, rules, prompt_lengths, request = plan.subjects[index], plan.rules[index], plan.prompts[index], plan.asked
     config = replace(
         plan.config,
-        rollout=replace(plan.config.rollout, max_response_length=plan.limit_of(rules)),
+        rollout=replace(plan.config.rollout, max_response_length=plan.response_limit_for(rules)),
         evaluation=replace(plan.config.evaluation, max_turns=rules.settings.max_turns),
     )
     grader = rules.task if rules.grades and isinstance(rules.task, Task) else plan.task

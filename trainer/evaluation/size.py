@@ -18,7 +18,7 @@ class Size:
     problems: int | None = None
     overrides: tuple[str, ...] = ()
 
-    def plain(self) -> dict[str, object]:
+    def to_dict(self) -> dict[str, object]:
         """The size as a trial's record keeps it."""
         return {"k": self.k, "problems": self.problems, "overrides": list(self.overrides)}
 

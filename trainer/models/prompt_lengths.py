@@ -46,7 +46,7 @@ class PromptRoom:
             return self.response
         return min(self.response, self.positions - prompt_tokens)
 
-    def limit_of(self, problem: Problem, prompt: Sequence[int]) -> int:
+    def max_new_tokens(self, problem: Problem, prompt: Sequence[int]) -> int:
         """The most tokens that a sampler may sample for this problem, whose encoded prompt is `prompt`."""
         return problem.limit if isinstance(problem, Continuation) else self.response_limit(len(prompt))
 

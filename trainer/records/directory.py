@@ -167,12 +167,12 @@ class TrialRecord:
         """The configuration, which is read only once. This method and all below raise `DamagedError`."""
         if self._config is None:
             try:
-                self._config = from_dict(self.written_config())
+                self._config = from_dict(self.read_config_dict())
             except (ValueError, TypeError) as error:  # written by a version without checksums
                 raise damaged(self.path / "config.yaml", "it holds no configuration") from error
         return self._config
 
-    def written_config(self) -> dict[str, Any]:
+    def read_config_dict(self) -> dict[str, Any]:
         """The content of config.yaml. Settings that its release did not have are missing."""
         return parse_config(self.config_text())
 
@@ -198,7 +198,7 @@ class TrialRecord:
         if environment != self.environment():
             write_sealed(self.path / "environment.json", environment)
 
-    def note_heldout(self, problems: int) -> None:
+    def write_heldout_count(self, problems: int) -> None:
         """Records the number of held-out problems in evaluations, which is known only once the task has been built."""
         self.write_environment({**self.environment(), HELDOUT: problems})
 
@@ -236,7 +236,7 @@ class TrialRecord:
             return []
         return [line for text in raw.split(b"\n") if (line := _parse(text)) is not None]
 
-    def broken_lines(self) -> int:
+    def count_corrupted_lines(self) -> int:
         """The number of lines that `metric_lines` leaves out."""
         try:
             raw = read_bytes(self.path / "metrics.jsonl")
@@ -305,7 +305,7 @@ class TrialRecord:
         self.replace_metrics(lines)
         return lines
 
-    def kept_files(self) -> list[Path]:
+    def permanent_files(self) -> list[Path]:
         """The files of a finished trial that nobody changes afterwards."""
         folders = (self.path / name for name in ("samples", "eval", "policy", POLICIES))
         files = [file for folder in folders for file in folder.rglob("*") if file.is_file()]

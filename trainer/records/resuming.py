@@ -242,7 +242,7 @@ def why_outdated(record: TrialRecord) -> str | None:
     try:
         is_toy = environment.get(MODEL_CONTENTS, "") is None
         is_plain = is_toy and not re.search(rb"lora_rank: [1-9]", record.config_text())  # spares parsing the settings
-        return computed_otherwise(environment, None if is_plain else record.written_config())
+        return computed_otherwise(environment, None if is_plain else record.read_config_dict())
     except (DamagedError, FileNotFoundError):  # reported as a fault of the trial
         return computed_otherwise(environment)
 

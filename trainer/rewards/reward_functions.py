@@ -59,7 +59,7 @@ def check_reward(task: Task, config: TaskConfig) -> None:
     for problem in problems:
         for function in functions:
             rollout = Rollout(problem, 0, (), (), "", "stop")
-            function.arguments(
+            function.build_call_kwargs(
                 [rollout], rows_of(task, [problem]), _shared(TrainerState(), [], {}), config.reward_params
             )
     if len(functions) > 1 and config.correct_by is None:
@@ -100,8 +100,8 @@ def load_functions(config: TaskConfig) -> list[RewardFunction]:
             raise ConfigError(f"task.correct_by={name} must be a function, not {shortened(repr(function))}")
         functions.append(RewardFunction(f"task.correct_by={name}", name, function))
     for key in config.reward_params:
-        if not any(reward.takes_any or key in reward.named for reward in functions):
-            known = [name for reward in functions for name in reward.named]
+        if not any(reward.takes_var_kwargs or key in reward.keyword_parameters for reward in functions):
+            known = [name for reward in functions for name in reward.keyword_parameters]
             raise ConfigError(f"unknown key 'task.reward_params.{key}' for {config.reward}{nearest(key, known)}")
     return functions
 
@@ -169,7 +169,7 @@ def _call(
     batched = function.is_batched(rows[0])
     extras: list[dict[str, Any]] = [{} for _ in rollouts]
     metrics: dict[str, list[float]] = {}
-    arguments = function.arguments(rollouts, rows, _shared(state, extras, metrics), config.reward_params)
+    arguments = function.build_call_kwargs(rollouts, rows, _shared(state, extras, metrics), config.reward_params)
     threaded = bool(getattr(function.function, "threaded", False))
     batch_size = len(rollouts) if batched else None
     try:

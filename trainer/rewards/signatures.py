@@ -117,7 +117,7 @@ class RewardFunction:
         return self.function.keywords if isinstance(self.function, partial) else {}
 
     @cached_property
-    def named(self) -> dict[str, inspect.Parameter]:
+    def keyword_parameters(self) -> dict[str, inspect.Parameter]:
         """The parameters, without those that a `partial` has set."""
         kinds = (inspect.Parameter.POSITIONAL_OR_KEYWORD, inspect.Parameter.KEYWORD_ONLY)
         return {
@@ -127,10 +127,10 @@ class RewardFunction:
         }
 
     @cached_property
-    def takes_any(self) -> bool:
+    def takes_var_kwargs(self) -> bool:
         return any(parameter.kind is parameter.VAR_KEYWORD for parameter in self._parameters)
 
-    def form(self, row: Row) -> Form:
+    def detect_convention(self, row: Row) -> Form:
         """Detects how the function is called. Raises `ConfigError` if it takes no response."""
         marker_args = {
             Form.trl: OF_TRL,
@@ -139,9 +139,9 @@ class RewardFunction:
             Form.plain: TEXTS,
         }
         for convention, names in marker_args.items():
-            if self.named.keys() & names:
+            if self.keyword_parameters.keys() & names:
                 return convention
-        if self.takes_any:  # it reads the response from there, as for the trainer that the data was made for
+        if self.takes_var_kwargs:  # it reads the response from there, as for the trainer that the data was made for
             return Form.verl if "reward_model" in row.columns else Form.trl
         raise ConfigError(
             f"{self.given} takes no response: name a parameter response, completions (TRL) or solution_str (verl). "
@@ -149,16 +149,16 @@ class RewardFunction:
         )
 
     def is_batched(self, row: Row) -> bool:
-        return self.form(row) in (Form.trl, Form.verl_batch)
+        return self.detect_convention(row) in (Form.trl, Form.verl_batch)
 
-    def arguments(
+    def build_call_kwargs(
         self, rollouts: Sequence[Rollout], rows: Sequence[Row], shared: Mapping[str, Any], params: Mapping[str, Any]
     ) -> list[dict[str, Any]]:
         """The arguments of each call: one for all responses, or one for each.
 
         `shared` are the arguments that TRL passes once. Raises `ConfigError` for a parameter without a value.
         """
-        convention = self.form(rows[0])
+        convention = self.detect_convention(rows[0])
         columns = list(dict.fromkeys(name for row in rows for name in row.columns))
         default_names = {
             Form.trl: [*(column for column in columns if column not in ("prompt", "completion")), *OF_TRL, *shared],
@@ -169,9 +169,11 @@ class RewardFunction:
         available = [*columns, "prompt", *TEXTS, *OF_TRL, *OF_VERL, *OF_BATCH, *shared]
         for name in (EPISODE, EPISODES) if self.is_batched(rows[0]) else (EPISODE,):
             # With a default such as 0, the name means something else.
-            if name in self.named and not isinstance(self.named[name].default, int | float | str):
+            if name in self.keyword_parameters and not isinstance(
+                self.keyword_parameters[name].default, int | float | str
+            ):
                 available.append(name)
-        for name, parameter in self.named.items():
+        for name, parameter in self.keyword_parameters.items():
             if name == "queries" and parameter.default is parameter.empty and name not in (*columns, *params):
                 raise ConfigError(f"{self.given} has {OPENRLHF}")
             is_column = name in columns and name not in (*params, *OF_VERL, "prompt")
@@ -190,12 +192,14 @@ class RewardFunction:
                     f"{self.given} keeps its default {name}={parameter.default!r}, because minrl does not pass this "
                     "argument (docs/reference/rewards.md)"
                 )
-        names = [name for name in self.named if name in available]
-        if self.takes_any:
+        names = [name for name in self.keyword_parameters if name in available]
+        if self.takes_var_kwargs:
             names = [*default_names, *names]
         names = [name for name in dict.fromkeys(names) if name not in params and name not in self._partial_kwargs]
         common_kwargs = {name: shared[name] for name in names if name in shared}
-        common_kwargs |= {name: value for name, value in params.items() if self.takes_any or name in self.named}
+        common_kwargs |= {
+            name: value for name, value in params.items() if self.takes_var_kwargs or name in self.keyword_parameters
+        }
         per_response_names = [name for name in names if name not in common_kwargs]
         self._warn_about_transcripts(per_response_names, rollouts, rows[0])
         response_kwargs = [

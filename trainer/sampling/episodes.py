@@ -38,7 +38,7 @@ class Episodes:
     limit: int | None = None
     max_turns: int | None = None
 
-    def plays(self, problems: Sequence[Problem]) -> bool:
+    def needs_episodes(self, problems: Sequence[Problem]) -> bool:
         """Whether these problems need more than a plain call of the sampler."""
         return self.rules.has_environment or bool(self.rules.stops) or any(len(problem.prefix) for problem in problems)
 
@@ -46,9 +46,9 @@ class Episodes:
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
         """Like `TrainingSampler.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
-        if not problems or not self.plays(problems):
+        if not problems or not self.needs_episodes(problems):
             return self.generator.sample(problems, n, seed, sampling)
-        prompts = encode_within(self.rules.tokenizer, self.rules.room, problems)
+        prompts = encode_within(self.rules.tokenizer, self.rules.length_limits, problems)
         groups = [self._make_group(problem, prompt, n, seed) for problem, prompt in zip(problems, prompts, strict=True)]
         contexts = [context for group in groups for context in group]
         with open_contexts(self.rules, contexts), stay_awake(self.generator):
@@ -67,7 +67,7 @@ class Episodes:
         self.generator.close()
 
     def _make_group(self, problem: Problem, prompt: Sequence[int], n: int, seed: int) -> list[EpisodeContext]:
-        limit = self.rules.room.response_limit(len(prompt))
+        limit = self.rules.length_limits.response_limit(len(prompt))
         limit = min(limit, self.limit or limit)
         return [EpisodeContext(self.rules, problem, prompt, limit, seed, index, self.max_turns) for index in range(n)]
 

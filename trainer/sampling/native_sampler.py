@@ -62,7 +62,7 @@ class NativeGenerator:
             return []
         prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
-        limits = list(map(self._length_limits.limit_of, problems, prompts))
+        limits = list(map(self._length_limits.max_new_tokens, problems, prompts))
         max_length = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
         eos_ids = self._eos_ids if sampling is None or sampling.stops else ()
         network = Network(self._policy, self._dtype, max_length)

@@ -61,7 +61,7 @@ class TransformersGenerator:
         prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         sampled: dict[int, list[Rollout]] = {}
-        limits = list(map(self._length_limits.limit_of, problems, prompts))
+        limits = list(map(self._length_limits.max_new_tokens, problems, prompts))
         for chunk_index, rows in enumerate(self._split_into_batches(prompts, limits, n)):
             settings.max_new_tokens = limits[rows[0]]
             if not options.stops:

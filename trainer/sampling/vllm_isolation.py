@@ -69,7 +69,7 @@ class OwnProcess:
                 undo.enter_context(torch.compiler.set_stance("force_eager"))
             yield
 
-    def outside(self, items: Iterable[T]) -> Iterator[T]:
+    def iter_with_trainer_groups(self, items: Iterable[T]) -> Iterator[T]:
         """The `items`, each created with the process's own groups: an engine may gather weights from its ranks."""
         iterator = iter(items)
         while True:

@@ -215,15 +215,17 @@ class VllmGenerator:
             self._wake("weights")
             if self._on_cpu:
                 self._llm.apply_model(reset_expert_kernels)
-            base_weights = fingerprint.noted(self._split_off_adapters(weights, adapters))
+            base_weights = fingerprint.record_weights(self._split_off_adapters(weights, adapters))
             # Without an iterator, this call would silently read the base model from disk again.
-            self._llm.collective_rpc("reload_weights", kwargs={"weights_iterator": self._guest.outside(base_weights)})
+            self._llm.collective_rpc(
+                "reload_weights", kwargs={"weights_iterator": self._guest.iter_with_trainer_groups(base_weights)}
+            )
             if self._adaptable:
                 from minrl.trainer.sampling.vllm_adapters import set_adapters
 
                 self._llm.apply_model(partial(set_adapters, adapters=adapters))
             self._llm.reset_prefix_cache()
-            differing = self._llm.apply_model(fingerprint.differing)[0] if self._checks_weights else []
+            differing = self._llm.apply_model(fingerprint.find_mismatched_weights)[0] if self._checks_weights else []
         if differing:
             raise SyncError(f"after a copy, vLLM has other weights than the trained policy: {few(differing, 3)}")
 
@@ -274,7 +276,7 @@ class VllmGenerator:
             temperature=options.temperature,
             top_p=options.top_p,
             top_k=0,
-            max_tokens=self._length_limits.limit_of(problem, prompt),
+            max_tokens=self._length_limits.max_new_tokens(problem, prompt),
             stop_token_ids=stop_tokens if options.stops else [],
             ignore_eos=not options.stops,
             seed=seed,

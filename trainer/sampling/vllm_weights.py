@@ -17,19 +17,19 @@ COLUMNS = 4
 
 
 class WeightSample:
-    """Some values of each weight that passes through `noted`, in the sampler's `dtype`."""
+    """Some values of each weight that passes through `record_weights`, in the sampler's `dtype`."""
 
     def __init__(self, dtype: torch.dtype) -> None:
         self._dtype = dtype
         self._values: dict[str, Tensor] = {}
 
-    def noted(self, weights: Iterable[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
+    def record_weights(self, weights: Iterable[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
         for name, weight in weights:
             self._values[name] = _some_of(weight.detach()).to(self._dtype, copy=True)
             yield name, weight
 
     @torch.no_grad()
-    def differing(self, model: Any) -> list[str]:
+    def find_mismatched_weights(self, model: Any) -> list[str]:
         """The weights of vLLM's `model` that have other values than those noted, or were not among them."""
         packed_modules = getattr(model, "packed_modules_mapping", {})
         names = []

@@ -67,7 +67,7 @@ class Collector:
         self.metrics: dict[str, float] = {}
 
     @property
-    def measured(self) -> MeasuredSamples | None:
+    def measured_samples(self) -> MeasuredSamples | None:
         """The samples for the step's metrics: the first group of each problem.
 
         If these include the whole batch, other problems are left out.
@@ -78,7 +78,7 @@ class Collector:
             return self.measurable[0]
         return _first_groups(self.measurable, self._parts.order.batch(self.number))
 
-    def batch(self, n: int, sampling: Sampling | None = None) -> list[list[Response]]:
+    def sample_batch(self, n: int, sampling: Sampling | None = None) -> list[list[Response]]:
         """Samples the problems that all variants of the seed get in this step, with dynamic sampling if it is set."""
         config = self._config
         problems = self._parts.order.batch(self.number)
@@ -86,7 +86,7 @@ class Collector:
         self.has_batch |= sampling != GREEDY
         if config.algorithm.rejected is Rejected.resample and sampling != GREEDY:
             return self._sample_dynamically(problems, n, seed, sampling)
-        groups = self.draw(problems, [n] * len(problems), seed, sampling)
+        groups = self.sample_and_grade(problems, [n] * len(problems), seed, sampling)
         return self._score_and_record(groups, sampling, range(len(groups)))
 
     def sample(
@@ -95,7 +95,7 @@ class Collector:
         """Samples, grades and scores ``sizes[i]`` responses to ``problems[i]``."""
         problems = [
             self.parents.link_to_parent(problem)
-            if len(problem.prefix) and not self._parts.order.has(problem)
+            if len(problem.prefix) and not self._parts.order.contains(problem)
             else problem
             for problem in problems
         ]
@@ -103,8 +103,10 @@ class Collector:
         if not requests:
             return [[] for _ in problems]
         seed = self._next_seed(sampling)
-        groups = self.draw([problem for problem, _ in requests], [size for _, size in requests], seed, sampling)
-        unchanged = [index for index, group in enumerate(groups) if self._parts.order.has(group.problem)]
+        groups = self.sample_and_grade(
+            [problem for problem, _ in requests], [size for _, size in requests], seed, sampling
+        )
+        unchanged = [index for index, group in enumerate(groups) if self._parts.order.contains(group.problem)]
         scored = iter(self._score_and_record(groups, sampling, unchanged))
         return [next(scored) if size else [] for size in sizes]
 
@@ -116,11 +118,11 @@ class Collector:
         rounds = self._config.algorithm.resample_rounds or 0
         samples_ahead = self._config.rollout.resample_ahead
         # The limit bounds the cost if few groups pass.
-        spare_problems = islice(self._parts.order.further(self.number), rounds * batch_size)
+        spare_problems = islice(self._parts.order.resampling_candidates(self.number), rounds * batch_size)
         requested = list(problems)
         if samples_ahead and self._progress.pass_rate is not None:
             requested += islice(spare_problems, dynamic_sampling.asked_with_batch(batch_size, self._progress.pass_rate))
-        groups = self.draw(requested, [n] * len(requested), seed, sampling)
+        groups = self.sample_and_grade(requested, [n] * len(requested), seed, sampling)
         responses = self._score_and_record(groups[:batch_size], sampling, range(batch_size))
         rejected = [index for index in range(batch_size) if not self._passes(groups[index])]
         accepted = list(filter(self._passes, groups[batch_size:]))
@@ -141,7 +143,8 @@ class Collector:
                 break
             num_tried += len(requested)
             accepted += filter(
-                self._passes, self.draw(requested, [n] * len(requested), self._next_seed(sampling), sampling)
+                self._passes,
+                self.sample_and_grade(requested, [n] * len(requested), self._next_seed(sampling), sampling),
             )
         self._progress.pass_rate = current_pass_rate() if samples_ahead else None
         replacements = self._score_and_record(accepted[: len(rejected)], sampling, ())
@@ -167,12 +170,12 @@ class Collector:
 
     # --- sampling and grading -----------------------------------------------------------------------------------------
 
-    def draw(
+    def sample_and_grade(
         self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: Sampling | None
     ) -> list[Group]:
         """Samples and grades a group for each problem. The engine does not score them yet."""
         if self.is_sampler_stale:
-            self.refresh()
+            self.sync_sampler_weights()
         sampled: dict[int, list[Rollout]] = {}
         distinct = _with_own_draws(problems)
         sampling = sampling or self._sampling_with_few_logprobs()
@@ -191,7 +194,7 @@ class Collector:
         for group in groups:
             for rollout in group:
                 self.parents.add(rollout.problem)
-        return self.checked(groups)
+        return self.grade_rollouts(groups)
 
     @contextmanager
     def _time_sampling(self) -> Iterator[None]:
@@ -218,13 +221,13 @@ class Collector:
     def _metric_problem_ids(self) -> frozenset[str]:
         return sampled_problems(self._parts.order.batch(self.number), self._config, self.number)
 
-    def checked(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
+    def grade_rollouts(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
         with self.clock("verify"):
             state = TrainerState(self.number - 1, self._config.trainer.steps)
             groups = verify(self._parts.task, sampled, self._config.task, state)
         return groups if self._parts.regrade is None else self._parts.regrade(groups)
 
-    def refresh(self) -> None:
+    def sync_sampler_weights(self) -> None:
         """Gives the sampler the policy's weights."""
         with self.clock("update"):
             self._parts.generator.load_weights(self._parts.engine.weights())
@@ -240,7 +243,7 @@ class Collector:
             return []
         algorithm = self._config.algorithm
         if sampling != GREEDY and algorithm.advantage is not None and advantage_function(algorithm).needs_greedy:
-            greedy = self.draw([group.problem for group in groups], [1] * len(groups), 0, GREEDY)
+            greedy = self.sample_and_grade([group.problem for group in groups], [1] * len(groups), 0, GREEDY)
             groups = [replace(group, greedy=greedy_group) for group, greedy_group in zip(groups, greedy, strict=True)]
         responses, scores = self.score(groups)
         if sampling is None and not self.measurable:
@@ -270,7 +273,7 @@ class Collector:
                 list(map(self._apply_reward_settings, groups)), training_scores, self._config.algorithm
             ), scores
 
-    def scores_of(self, responses: Sequence[Response]) -> Scores:
+    def collect_scores(self, responses: Sequence[Response]) -> Scores:
         return as_spared_scores(responses) if self.scores_partially else as_scores(responses)
 
 

@@ -45,19 +45,19 @@ class Effects:
         self.has_state = self._has_first_step = False
         self._deferred_check: Callable[[], None] | None = None
 
-    def expect(self, action: Action, text: str) -> None:
+    def expect_effect(self, action: Action, text: str) -> None:
         """Registers an action that should have an effect. `text` is the warning if it has none."""
         self._warning_texts[action] = text
         self._current_actions.add(action)
 
-    def use(self, actions: Iterable[Action]) -> None:
+    def mark_used(self, actions: Iterable[Action]) -> None:
         self._used.update(actions)
 
-    def feed(self, sources: Iterable[Action], action: Action) -> None:
+    def add_dependencies(self, sources: Iterable[Action], action: Action) -> None:
         """Records that `sources` have an effect if `action` has one."""
         self._sources[action].update(sources)
 
-    def miss(self, action: Action, is_certain: bool) -> None:
+    def mark_ignored(self, action: Action, is_certain: bool) -> None:
         """Records that a call has ignored or overwritten the value; `is_certain` if it would with any samples."""
         self._missed.add(action)
         if is_certain:
@@ -68,16 +68,16 @@ class Effects:
         self._faults[text] = None
 
     def defer(self, check: Callable[[], None]) -> None:
-        """Keeps a check for the next `catch_up`."""
+        """Keeps a check for the next `run_deferred_check`."""
         self._deferred_check = check
 
-    def catch_up(self) -> None:
+    def run_deferred_check(self) -> None:
         check, self._deferred_check = self._deferred_check, None
         if check is not None:
             check()
 
     def end_step(self, number: int, has_trained: bool) -> None:
-        self.use(self.seen - self._missed)  # a value that met no update served only the code itself
+        self.mark_used(self.seen - self._missed)  # a value that met no update served only the code itself
         if has_trained:
             for action in self._current_actions:
                 self._steps[action].add(number)

@@ -81,7 +81,7 @@ class Step:
         """The trial's settings, such as ``config.trainer.steps``. Changing one is an error."""
         config = copy.deepcopy(self._parts.config)
         if self._audit:
-            self._audit.gave_config(config)
+            self._audit.watch_config(config)
         return config
 
     @property
@@ -114,7 +114,7 @@ class Step:
 
     def _watch_problem_list(self, name: str, problems: list[Problem]) -> list[Problem]:
         if self._audit:
-            self._audit.gave_problems(name, problems)
+            self._audit.watch_problem_list(name, problems)
         return problems
 
     @property
@@ -160,8 +160,8 @@ class Step:
         if not self._audit:
             return groups
         if problems is not None or n is not None:
-            self._audit.chose()
-        return self._audit.sampled(groups, is_greedy=sampling is not None and sampling.is_greedy)
+            self._audit.mark_reads_as_used()
+        return self._audit.track_sampled_groups(groups, is_greedy=sampling is not None and sampling.is_greedy)
 
     def _sample_groups(
         self, problems: Iterable[Problem] | None, n: int | Sequence[int] | None, sampling: Sampling | None
@@ -173,7 +173,7 @@ class Step:
         if n is None:
             n = 1 if sampling and sampling.is_greedy else self._config.rollout.n
         if problems is None and not isinstance(n, Iterable):
-            return self._collector.batch(_whole(n, "n", minimum=1), sampling)
+            return self._collector.sample_batch(_whole(n, "n", minimum=1), sampling)
         requested = self.batch if problems is None else _problems(problems)
         sizes = list(n) if isinstance(n, Iterable) else [n] * len(requested)
         if len(sizes) != len(requested):
@@ -211,14 +211,14 @@ class Step:
         inputs: list[Any] = _listed(responses, Response | str, "responses")  # type: ignore[arg-type]
         rollouts = self._rollouts_for_scoring(inputs, problems)
         texts = [[rollout] for response, rollout in zip(inputs, rollouts, strict=True) if isinstance(response, str)]
-        graded = iter(self._collector.checked(texts) if texts else ())
+        graded = iter(self._collector.grade_rollouts(texts) if texts else ())
         groups = [
             next(graded) if isinstance(response, str) else replace(as_group([response]), rollouts=(rollout,))
             for response, rollout in zip(inputs, rollouts, strict=True)
         ]
         scored = [group[0] for group in self._collector.score(groups)[0]] if groups else []
         copies = [_with_scores(response, rescored) for response, rescored in zip(inputs, scored, strict=True)]
-        return [self._audit.watch(response) for response in copies] if self._audit else copies
+        return [self._audit.track_response(response) for response in copies] if self._audit else copies
 
     def logprobs(
         self, responses: Iterable[Response], model: str = "policy", problems: Iterable[Problem] | None = None
@@ -245,7 +245,7 @@ class Step:
         rollouts = self._rollouts_for_scoring(_listed(responses, Response, "responses"), problems)
         if model == "base" or (model == "reference" and not self._frozen.has_reference):
             if self._audit:
-                self._audit.scored_with(model)
+                self._audit.mark_model_used(model)
             return list(self._score_with_engine(rollouts).ref_logprobs)
         return self._score_with_model(model, rollouts)[0]
 
@@ -275,7 +275,7 @@ class Step:
 
     def _score_with_model(self, model: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
         if self._audit:
-            self._audit.scored_with(model)
+            self._audit.mark_model_used(model)
         if model == "policy":
             scores = self._score_with_engine(rollouts)
             return list(scores.logprobs), list(scores.entropies)
@@ -295,7 +295,7 @@ class Step:
                 raise ConfigError("a text needs its problem: write step.score(texts, problems)")
             return [item for item in inputs if isinstance(item, Rollout)]
         if self._audit:
-            self._audit.chose()
+            self._audit.mark_reads_as_used()
         new_problems = _problems(problems)
         if len(new_problems) != len(inputs):
             raise ConfigError(
@@ -333,7 +333,7 @@ class Step:
                 "a response is in several groups, and can have only one advantage: use copy.copy(response)"
             )
         with self._collector.clock("score"):
-            scores = self._collector.scores_of([response for group in nonempty_groups for response in group])
+            scores = self._collector.collect_scores([response for group in nonempty_groups for response in group])
             if self._audit:
                 self._audit.before_assign(nonempty_groups, algorithm, settings)
             penalties = kl_penalties(scores, algorithm)
@@ -342,7 +342,10 @@ class Step:
                 algorithm, random_reward=None
             )  # the responses have their random rewards already
             advantages = assign(
-                list(map(as_group, nonempty_groups)), without_random_reward, self._tally.seed("assign"), penalty_sums
+                list(map(as_group, nonempty_groups)),
+                without_random_reward,
+                self._tally.next_seed("assign"),
+                penalty_sums,
             )
             advantages = critique(advantages, scores.values or [], algorithm, penalties)
             advantages = weigh_zero_variance(advantages, scores.entropies, algorithm)
@@ -389,8 +392,8 @@ class Step:
         if (scale := finite(lr_scale, "lr_scale")) < 0:
             raise ConfigError(f"lr_scale={scale} must not be negative")
         if self._audit:
-            self._audit.planned(scale, is_usual=num_updates == default_updates and scale == 1)
-        shuffle_seed = tracker.seed("shuffle") if config.trainer.shuffle_responses else None
+            self._audit.record_update_options(scale, is_usual=num_updates == default_updates and scale == 1)
+        shuffle_seed = tracker.next_seed("shuffle") if config.trainer.shuffle_responses else None
         batches, scores = self._mini_batches(groups, algorithm, num_updates, shuffle_seed)
         if self._collector.scores_partially:
             with self._collector.clock("score"):
@@ -406,7 +409,7 @@ class Step:
                     if self._collector.scores_partially:
                         metrics = measured_only(metrics, mini_batch, scores, algorithm, num_updates)
                     update_metrics.append(metrics)
-                    tracker.trained(mini_batch, with_gradient(mini_batch.samples, algorithm), metrics)
+                    tracker.record_update(mini_batch, with_gradient(mini_batch.samples, algorithm), metrics)
         tracker.planned_updates += num_updates
         return over_updates(update_metrics)
 
@@ -441,10 +444,10 @@ class Step:
         trained = (sample.rollout for mini_batch in batches for sample in mini_batch.samples)
         if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
             raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
-        scores = self._collector.scores_of(responses)
+        scores = self._collector.collect_scores(responses)
         if self._audit:
-            self._audit.updating(groups, algorithm)
-        return list(map(self._tally.measured_first, batches)), scores
+            self._audit.before_update(groups, algorithm)
+        return list(map(self._tally.move_resampled_last, batches)), scores
 
     def reset_reference(self, mix: float = 1.0) -> None:
         """Makes the current policy the reference of the KL terms, for responses that are scored later.
@@ -460,7 +463,7 @@ class Step:
         if not 0 <= (share := finite(mix, "mix")) <= 1:
             raise ConfigError(f"mix={share} must be between 0 and 1")
         if self._audit:
-            self._audit.moved_reference()
+            self._audit.record_reference_reset()
         with self._collector.clock("update"):
             self._frozen.reset_reference(self._parts.engine.weights(), share)
 

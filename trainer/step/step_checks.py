@@ -50,38 +50,38 @@ class Audit:
 
     # --- what the function gets ---------------------------------------------------------------------------------------
 
-    def watch(self, response: Response) -> Response:
-        tracked = WatchedResponse.of(response, self._effects)
+    def track_response(self, response: Response) -> Response:
+        tracked = WatchedResponse.from_response(response, self._effects)
         if "parts" not in tracked.writes:
             tracked.parts = dict(response.parts)  # metrics read the original
         return tracked
 
-    def sampled(self, groups: Groups, is_greedy: bool) -> list[list[Response]]:
+    def track_sampled_groups(self, groups: Groups, is_greedy: bool) -> list[list[Response]]:
         if self._sampled:
-            self.chose()
+            self.mark_reads_as_used()
         if is_greedy and any(len(group) > 1 for group in groups):
             self._effects.warn(f"{calling_line()}: temperature=0 gives the same response each time. Use n=1")
-        self._sampled = [[self.watch(response) for response in group] for group in groups]
+        self._sampled = [[self.track_response(response) for response in group] for group in groups]
         return [list(group) for group in self._sampled]
 
-    def gave_problems(self, name: str, problems: list[Problem]) -> None:
+    def watch_problem_list(self, name: str, problems: list[Problem]) -> None:
         self._problem_lists[Action(calling_line(), name)] = problems, list(problems)
 
-    def gave_config(self, config: TrialConfig) -> None:
+    def watch_config(self, config: TrialConfig) -> None:
         self._configs.append(config)
 
     # --- what it calls ------------------------------------------------------------------------------------------------
 
-    def chose(self) -> None:
+    def mark_reads_as_used(self) -> None:
         """Marks all values that the function has read as used, because a call's arguments may depend on them."""
         self._has_chosen = True
-        self._effects.use(self._effects.seen)
+        self._effects.mark_used(self._effects.seen)
 
-    def scored_with(self, model: str) -> None:
-        self._effects.use([Action("", model)])
+    def mark_model_used(self, model: str) -> None:
+        self._effects.mark_used([Action("", model)])
 
-    def moved_reference(self) -> None:
-        self._effects.expect(
+    def record_reference_reset(self) -> None:
+        self._effects.expect_effect(
             REFERENCE,
             f"{calling_line()} resets the reference, but nothing has used it. Set algorithm.kl_loss_coef above 0",
         )
@@ -90,19 +90,19 @@ class Audit:
         self._record_call(groups, bool(settings))
         call = Action(calling_line(), "assign")
         names = _read_by_assign(algorithm)
-        self._effects.use([_ASSIGN])
+        self._effects.mark_used([_ASSIGN])
         if "ref_logprobs" in names:
-            self._effects.use([REFERENCE])
+            self._effects.mark_used([REFERENCE])
         for response in _flat(groups):
             _check_finite(response, names)
             read = written(response, names)
             if any(action.what in _GRADE for action in read):
                 read += written(response, _GRADE)
-            self._effects.feed(read, call)
+            self._effects.add_dependencies(read, call)
             for action in written(response, ["advantage"]):
-                self._effects.miss(action, is_certain=action not in self._effects.seen)
+                self._effects.mark_ignored(action, is_certain=action not in self._effects.seen)
         if algorithm.baseline is Baseline.critic:  # it learns from the returns, whatever becomes of the advantages
-            self._effects.use([call])
+            self._effects.mark_used([call])
         self._check_group_sizes(groups, algorithm, call.place)
 
     def after_assign(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
@@ -113,15 +113,15 @@ class Audit:
             for text in _reward_faults([response for response in group if response.advantage is not None], algorithm):
                 self._effects.warn(text)
 
-    def updating(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
+    def before_update(self, groups: Groups, algorithm: AlgorithmConfig) -> None:
         """Records which fields `Step.update` or `Step.gradient` reads, and which it ignores."""
         self._record_call(groups, has_arguments=algorithm is not self._parts.config.algorithm)
         effects = self._effects
         names = _read_by_update(algorithm)
         if "ref_logprobs" in names:
-            effects.use([REFERENCE])
+            effects.mark_used([REFERENCE])
         for response in _flat(groups):
-            effects.use(written(response, names))
+            effects.mark_used(written(response, names))
             if response.advantage is None:
                 continue
             self._has_trained = True
@@ -130,28 +130,28 @@ class Audit:
             for name, action in writes_of(response).items():
                 may_decide = action in effects.seen and name != "reward"
                 is_scheduled = name in _SCORES and self._has_chosen
-                effects.miss(action, is_certain=not (may_decide or is_scheduled))
+                effects.mark_ignored(action, is_certain=not (may_decide or is_scheduled))
         is_other_loss = algorithm.loss_params is not self._parts.config.algorithm.loss_params
         if is_other_loss and (fault := dependence_of(algorithm)):
             effects.warn(f"with the loss_params of {calling_line()}, {fault}")
 
-    def planned(self, lr_scale: float, is_usual: bool) -> None:
+    def record_update_options(self, lr_scale: float, is_usual: bool) -> None:
         if not is_usual:
-            self.chose()
+            self.mark_reads_as_used()
         self._expect_effect(
             Action("", "lr_scale"), lr_scale > 0, f"{calling_line()} has trained only with lr_scale=0. Raise it"
         )
 
     def _record_call(self, groups: Groups, has_arguments: bool) -> None:
-        self._effects.catch_up()
+        self._effects.run_deferred_check()
         self._effects.has_state |= bool(self._parts.state)
         if has_arguments or groups != self._sampled:
-            self.chose()
+            self.mark_reads_as_used()
 
     def _expect_effect(self, action: Action, has_effect: bool, text: str) -> None:
-        self._effects.expect(action, text)
+        self._effects.expect_effect(action, text)
         if has_effect:
-            self._effects.use([action])
+            self._effects.mark_used([action])
 
     def _check_group_sizes(self, groups: Groups, algorithm: AlgorithmConfig, location: str) -> None:
         is_dpo = algorithm.objective is Objective.dpo
@@ -164,13 +164,13 @@ class Audit:
             f"{location} gives step.assign only groups of one response, which have nothing to compare with. Use larger "
             "groups, or algorithm=reinforce",
         )
-        self._effects.miss(action, is_certain=groups == self._sampled)
+        self._effects.mark_ignored(action, is_certain=groups == self._sampled)
 
     # --- the end of the step ------------------------------------------------------------------------------------------
 
     def end(self) -> None:
         config, effects = self._parts.config, self._effects
-        effects.catch_up()
+        effects.run_deferred_check()
         for action, (current, original) in self._problem_lists.items():
             if current != original:
                 text = f"{action.place} gets a copy of step.{action.what}. Pass the changed list to step.sample"
@@ -182,16 +182,16 @@ class Audit:
             )
         for name in _needing_assign(config):
             action = Action("", f"algorithm.{name}")
-            effects.expect(
+            effects.expect_effect(
                 action, f"algorithm.{name} has had no effect, because only step.assign applies it. Call that"
             )
-            effects.feed([action], _ASSIGN)
+            effects.add_dependencies([action], _ASSIGN)
         for name in config.model.others:
             text = f"model.others.{name} has not been used. Call step.logprobs(responses, {name!r}), or remove it"
-            effects.expect(Action("", name), text)
+            effects.expect_effect(Action("", name), text)
         effects.has_state |= bool(self._parts.state)
         if effects.has_state or not self._has_trained:
-            self.chose()
+            self.mark_reads_as_used()
         effects.end_step(self._number, self._has_trained)
 
 

@@ -49,7 +49,7 @@ class Tally:
         self._logged: dict[str, list[float]] = defaultdict(list)
         self._seeds = Counter[str]()
 
-    def seed(self, purpose: str) -> int:
+    def next_seed(self, purpose: str) -> int:
         """Returns a new seed for `purpose` in each call. The first one is equal for all variants."""
         calls = self._seeds[purpose]
         self._seeds[purpose] += 1
@@ -64,13 +64,13 @@ class Tally:
             if math.isfinite(value):
                 values.append(value)
 
-    def trained(self, mini_batch: MiniBatch, gradient_rows: Iterable[int], metrics: Mapping[str, float]) -> None:
+    def record_update(self, mini_batch: MiniBatch, gradient_rows: Iterable[int], metrics: Mapping[str, float]) -> None:
         self._update_metrics.append(metrics)
         self._trained_samples |= {id(sample.rollout.response_ids): sample for sample in mini_batch.samples}
         self.trained_tokens += sum(len(mini_batch.samples[row].rollout.response_ids) for row in gradient_rows)
         self.collector.is_sampler_stale = self.collector.has_updated = True
 
-    def measured_first(self, mini_batch: MiniBatch) -> MiniBatch:
+    def move_resampled_last(self, mini_batch: MiniBatch) -> MiniBatch:
         """Puts the replacements of dynamic sampling last. The order changes only the rounding of the update."""
         if not self.collector.measurable or keys.BATCH_FURTHER_PROMPTS not in self.collector.metrics:
             return mini_batch
@@ -80,9 +80,9 @@ class Tally:
             samples=tuple(sorted(mini_batch.samples, key=lambda sample: id(sample.rollout) not in original_ids)),
         )
 
-    def metrics(self) -> dict[str, float]:
+    def compute_metrics(self) -> dict[str, float]:
         """All metrics except those of time and tokens."""
-        measured = self.collector.measured
+        measured = self.collector.measured_samples
         sample_metrics = self._compute_sample_metrics(measured) if measured else {}
         is_custom = self._config.algorithm.step is not None and keys.BATCH_FURTHER_PROMPTS not in self.collector.metrics
         if is_custom and self._trained_samples and not sample_metrics.get(keys.BATCH_KEPT):
@@ -126,7 +126,7 @@ class Tally:
 
     def _custom_step_metrics(self) -> dict[str, float]:
         """How a custom step differs from that of other variants, so that comparisons can report it."""
-        rollout, measured = self._config.rollout, self.collector.measured
+        rollout, measured = self._config.rollout, self.collector.measured_samples
         batch_by_id = {problem.id: problem for problem in self._parts.order.batch(self.collector.number)}
 
         trained = [sample.rollout.problem for sample in self._trained_samples.values()]

@@ -57,19 +57,19 @@ class WatchedResponse(Response):
                 self._set_field(name, value, is_own(caller))
 
     @classmethod
-    def of(cls, response: Response, effects: Effects) -> Self:
+    def from_response(cls, response: Response, effects: Effects) -> Self:
         tracked = cls.__new__(cls)
         tracked._copy_fields_from(response, effects)
         return tracked
 
     def _copy_fields_from(self, response: Response, effects: Effects) -> None:
-        effects.catch_up()
+        effects.run_deferred_check()
         self._effects, self.writes = effects, dict(writes_of(response))
         for name, value in _values(response).items():
             _SLOTS[name].__set__(self, value)
 
     def __copy__(self) -> Self:
-        return self.of(self, self._effects)
+        return self.from_response(self, self._effects)
 
     def __deepcopy__(self, memo: dict[int, Any]) -> Self:
         copied = memo[id(self)] = copy.copy(self)
@@ -79,7 +79,7 @@ class WatchedResponse(Response):
 
     def __reduce_ex__(self, protocol: object) -> tuple[Any, ...]:
         if not is_own(sys._getframe(1)):  # the copy cannot be followed
-            self._effects.use(self.writes.values())
+            self._effects.mark_used(self.writes.values())
         return Response, (None,) * len(_SLOTS), (None, _values(self))
 
     @property
@@ -93,7 +93,7 @@ class WatchedResponse(Response):
         self._set_field("verdict", Verdict.correct if value else Verdict.wrong, by_minrl=False)
 
     def _set_field(self, name: str, value: Any, by_minrl: bool) -> None:
-        self._effects.catch_up()
+        self._effects.run_deferred_check()
         if name == "verdict" and isinstance(value, str):
             value = Verdict.__members__.get(value, value)
         if by_minrl:
@@ -104,18 +104,18 @@ class WatchedResponse(Response):
 
     def _record_write(self, name: str, location: str, is_change: bool) -> None:
         action = self.writes[name] = Action(location, name)
-        self._effects.feed(self._effects.seen, action)
+        self._effects.add_dependencies(self._effects.seen, action)
         if is_change:
             public_name = "correct" if name == "verdict" else name
-            self._effects.expect(
+            self._effects.expect_effect(
                 action, f"{location} sets response.{public_name}, but no update has used it. {ADVICE[name]}"
             )
 
     def _record_read(self, name: str) -> None:
-        self._effects.catch_up()
+        self._effects.run_deferred_check()
         self._effects.seen.update(written(self, [name]))
         if name == "ref_logprobs":
-            self._effects.use([REFERENCE])
+            self._effects.mark_used([REFERENCE])
         value = getattr(self, name)
         if (before := _version(value)) is None:
             return

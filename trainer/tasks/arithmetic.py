@@ -57,7 +57,7 @@ class Level:
         if not isinstance(self.within_reach, bool):
             raise ValueError(f"a level's within_reach={self.within_reach} is neither true nor false")
 
-    def at_most(self, held_out: bool) -> float:
+    def max_distinct_sums(self, held_out: bool) -> float:
         """An upper limit for the number of different sums in a split: expected number plus six standard deviations."""
         sums: int = min((self.high - self.low + 1) ** self.operands, LARGEST**2)
         share = 1 / HELD_OUT_ONE_IN
@@ -99,7 +99,9 @@ class ArithmeticTask:
             if not 0 < count <= MOST_PROBLEMS:
                 raise ValueError(f"{split}_problems={count} must be above 0, and at most {MOST_PROBLEMS:,}")
             for name, level, wanted in self._shares(split, count):
-                if wanted > level.at_most(held_out=split == "heldout"):  # searching for them would take forever
+                if wanted > level.max_distinct_sums(
+                    held_out=split == "heldout"
+                ):  # searching for them would take forever
                     raise ValueError(_too_few(name, wanted, split))
 
     @cached_property

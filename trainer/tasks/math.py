@@ -167,8 +167,8 @@ class MathTask:
             if report := self._raw[path].report_columns() if path in self._raw else read_report(path):
                 lines.append(report.describe())
                 warnings += report.warnings
-            if path not in self._raw and settings.given and settings.given != _read_settings(path):
-                names = ", ".join(map(settings.name, settings.given))
+            if path not in self._raw and settings.explicit_values and settings.explicit_values != _read_settings(path):
+                names = ", ".join(map(settings.name, settings.explicit_values))
                 (lines if self._raw else warnings).append(f"{path} is already prepared, so it ignores {names}")
             rows = self._rows(path)
             if not is_rewarded:
@@ -274,7 +274,7 @@ class MathTask:
         return warnings
 
     def _has_choices(self, path: Path) -> bool:
-        return "choices" in (self._settings[path].given if path in self._raw else _read_settings(path))
+        return "choices" in (self._settings[path].explicit_values if path in self._raw else _read_settings(path))
 
     def _find_instruction(self, row: PreparedProblem) -> str:
         """The instruction to append to a row's prompt.

@@ -155,7 +155,7 @@ class WordProblemsTask:
         templates = [(formula, text) for formula, text in TEMPLATES if _steps(formula) in allowed]
         while True:
             formula, text = rng.choice(templates)
-            numbers, steps = _numbers(rng, formula, self.largest)
+            numbers, steps = _numbers(rng, formula, self.max_abs_per_use)
             name, other = rng.sample(NAMES, 2)
             prompt = text.format(name=name, other=other, things=rng.choice(THINGS), **numbers)
             if is_held_out(prompt) == held_out:

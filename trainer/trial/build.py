@@ -80,7 +80,7 @@ def _frozen_models(parts: Parts, base: Path, others: Mapping[str, Path]) -> Froz
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine  # only here, because it takes seconds
 
     assert isinstance(parts.engine, DeepSpeedEngine)
-    return parts.engine.frozen_models(base, others, device)
+    return parts.engine.build_frozen_models(base, others, device)
 
 
 def close_parts(parts: Parts) -> None:

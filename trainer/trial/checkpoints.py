@@ -36,15 +36,15 @@ class Saver:
         self._thread = ThreadPoolExecutor(1, "checkpoint")  # it ends with this object
         self._pending_write: Future[None] | None = None
 
-    def after_step(self, progress: TrialProgress) -> None:
+    def save_if_due(self, progress: TrialProgress) -> None:
         """Saves what is due after a step that is not the last."""
         step, trainer = progress.step, self._config.trainer
         if self._is_checkpoint_due(step, trainer.checkpoint_every):
-            self.checkpoint(progress)
+            self.save_checkpoint(progress)
         if trainer.keep_policy_every and step and step % trainer.keep_policy_every == 0:
-            self.policy(self._path / POLICIES / f"step_{step}")
+            self.save_policy(self._path / POLICIES / f"step_{step}")
 
-    def checkpoint(self, progress: TrialProgress) -> None:
+    def save_checkpoint(self, progress: TrialProgress) -> None:
         """Starts to save a checkpoint, except between two refreshes, because waiting samples would be lost."""
         self.wait()
         if progress.step % refresh_interval(self._config) or has_checkpoint(self._folder, progress.step):
@@ -60,14 +60,14 @@ class Saver:
         if pending is not None:
             pending.result()
 
-    def give_up(self) -> None:
+    def wait_ignoring_errors(self) -> None:
         """Waits for the last checkpoint, and only logs a failure, so that it does not hide the trial's own error."""
         try:
             self.wait()
         except (OSError, RuntimeError) as error:  # torch raises the second if it cannot close the file
             log.warning("%s: the last checkpoint could not be written: %s", self._path.name, error)
 
-    def policy(self, folder: Path) -> None:
+    def save_policy(self, folder: Path) -> None:
         """Saves the policy in Hugging Face format, with the tokenizer and the generation settings of its base."""
         for leftover in folder.parent.glob(f".{folder.name}*.tmp"):  # left by a process that was killed
             shutil.rmtree(leftover)

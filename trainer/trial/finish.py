@@ -57,9 +57,9 @@ def finish_policies(
     """
     size = final_size(parts.config)
     power = average.power if average.exists else None
-    if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.plain(), power):
+    if size is not None and (asked(record), final_metrics(record).get(keys.AVERAGE_POWER)) == (size.to_dict(), power):
         size = None
-    saver.policy(record.path / "policy")
+    saver.save_policy(record.path / "policy")
     seed = final_seed(parts.config.seed)
     groups, seconds = _evaluate(parts, size, tokenizer, seed)
     averaged = None
@@ -67,7 +67,7 @@ def finish_policies(
         shutil.rmtree(record.path / AVERAGED_POLICY, ignore_errors=True)  # from an earlier end of this trial
     else:
         _set_weights(parts, parts.engine.average())
-        saver.policy(record.path / AVERAGED_POLICY)
+        saver.save_policy(record.path / AVERAGED_POLICY)
         averaged_groups, averaged_seconds = _evaluate(parts, size, tokenizer, seed)
         averaged = Averaged(averaged_groups, power)
         seconds += averaged_seconds

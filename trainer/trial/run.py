@@ -221,7 +221,7 @@ class _Trial:
         memory.spare_if_tight(self._config)
         evaluation = parts.config.evaluation
         heldout = evaluated_in_training(parts.task, evaluation.problems, evaluation.tuning)
-        self._record.note_heldout(len(heldout))
+        self._record.write_heldout_count(len(heldout))
         if self._mirror is not None:
             self._mirror.log_names()
         resumed_step = self._progress.step
@@ -239,7 +239,7 @@ class _Trial:
             status = self._record_step(step, metrics)
             if early_stop is not None or step == last_step:
                 break
-            self._saver.after_step(self._progress)
+            self._saver.save_if_due(self._progress)
             yield status
         self._record_code_warnings()
         self._record_effect_warnings(is_over=until is None)
@@ -268,10 +268,10 @@ class _Trial:
         return trunks.policies
 
     def _finish_trunk(self) -> Status:
-        self._saver.checkpoint(self._progress)
+        self._saver.save_checkpoint(self._progress)
         self._saver.wait()
         drop_checkpoints(self._record.path / "checkpoints", keep=1)
-        self._saver.policy(self._record.path / "policy")
+        self._saver.save_policy(self._record.path / "policy")
         status = self.end(State.interrupted, None)
         self._has_ended = True
         return status
@@ -279,7 +279,7 @@ class _Trial:
     def _finish_trial(self, parts: Parts, early_stop: End | None) -> Status:
         """Writes what remains of the trial: its policies, and the state from which it can take more steps."""
         if self._config.trainer.keep_state:
-            self._saver.checkpoint(self._progress)
+            self._saver.save_checkpoint(self._progress)
         self._report_phase(self._progress.step, "saving and evaluating the final policy")
         seed_generators(self._config, "final")
         finish_policies(
@@ -294,7 +294,7 @@ class _Trial:
             self._base_evaluation,
         )
         self._saver.wait()
-        write_sums(self._record.path, self._record.kept_files())
+        write_sums(self._record.path, self._record.permanent_files())
         return self.end(State.done, None) if early_stop is None else self.end(early_stop.state, early_stop.reason)
 
     def _run_step(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> tuple[dict[str, float], End | None]:
@@ -436,7 +436,7 @@ class _Trial:
             seed = derive(self._config.seed, "evaluate", step)
             seed_generators(self._config, "evaluate", step)
             sampler = evaluating(parts.generator, self._config, self._tokenizer, to_score(heldout, parts.config))
-            are_episodes = isinstance(parts.generator, Episodes) and parts.generator.plays(heldout)
+            are_episodes = isinstance(parts.generator, Episodes) and parts.generator.needs_episodes(heldout)
             if step == 0 and not are_episodes:  # an episode has state, which no cache can hold
                 sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
             result = evaluate(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)
@@ -480,14 +480,14 @@ class _Trial:
         if self._has_ended:
             return
         if self._parts is not None and self._progress.step > 0:
-            self._saver.checkpoint(self._progress)
+            self._saver.save_checkpoint(self._progress)
             self._saver.wait()
         self.end(State.interrupted, None)
 
     def end(self, state: State, reason: str | None) -> Status:
         """Ends the trial. MLflow comes first: a trial is final only when everything that could be sent has been."""
         if self._parts is not None:
-            self._saver.give_up()
+            self._saver.wait_ignoring_errors()
         if not self._record.exists:  # its directory is gone, and must not be created again
             return self._update_status(state, reason, save=False)
         if self._mirror is not None:

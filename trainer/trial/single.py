@@ -157,7 +157,7 @@ def _train(
             record.path,
             runs_dir / ".bases",
             tracking,
-            on_phase=show.doing,
+            on_phase=show.show_phase,
             given=given,
             base=base,
         )

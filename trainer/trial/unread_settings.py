@@ -30,5 +30,5 @@ def unread_settings(config: TrialConfig) -> Iterator[str]:
             ):
                 expected.append((function, "optim", name))
     for function, section, name in expected:
-        if function.ignores(name):
-            yield f"{section}.{name} has no effect, because {function.place} reads no argument {name}. Use it there"
+        if function.ignores_argument(name):
+            yield f"{section}.{name} has no effect, because {function.location} reads no argument {name}. Use it there"

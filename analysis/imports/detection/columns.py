@@ -32,7 +32,7 @@ class Frame:
         self.names = [str(name) for name in self.table.columns]
         self._by_key = lists_by_key((name_key(name), name) for name in self.names)
         self._numbers: dict[str, Floats | None] = {}
-        self.in_words: list[str] = []  # the columns that `numbers` has read with `verdicts`
+        self.in_words: list[str] = []  # the columns that `parse_numbers` has read with `verdicts`
         self._cells: dict[str, TextColumn] = {}
 
     def __len__(self) -> int:
@@ -41,7 +41,7 @@ class Frame:
     def with_table(self, table: pd.DataFrame) -> Frame:
         return Frame(table, self.source, self.left_out)
 
-    def first(self, names: Iterable[str]) -> str | None:
+    def find_column(self, names: Iterable[str]) -> str | None:
         """The first column with one of these names. Raises `ConfigError` if several columns fit a name equally."""
         for name in names:
             if name in self.names:
@@ -55,14 +55,14 @@ class Frame:
                 return matching[0]
         return None
 
-    def listed(self) -> str:
+    def format_column_names(self) -> str:
         return few(self.names, MOST_LISTED)
 
-    def row(self, index: int) -> str:
+    def describe_row(self, index: int) -> str:
         """``row 12`` of the file, for messages."""
         return f"{self.source}: row {self.table.index[index]}"
 
-    def numbers(self, name: str) -> Floats | None:
+    def parse_numbers(self, name: str) -> Floats | None:
         """The column as numbers, with NaN for missing values; None if a cell is not a number."""
         if name not in self._numbers:
             self._numbers[name] = numbers(self.table[name])
@@ -74,41 +74,41 @@ class Frame:
 
     def holds_numbers(self, name: str) -> bool:
         """Whether the column has numbers, perhaps with a few other cells such as ``#DIV/0!``."""
-        if self.numbers(name) is not None:
+        if self.parse_numbers(name) is not None:
             return True
         cells = [str(cell) for cell in dict.fromkeys(self.table[name].to_numpy()[:5000]) if not is_missing(cell)][:100]
         are_numbers = list(map(is_number, cells))
         return sum(are_numbers) > (0 if names_measure(name) else 2) and 2 * sum(are_numbers) >= len(are_numbers)
 
-    def floats(self, name: str) -> Floats:
+    def coerce_to_floats(self, name: str) -> Floats:
         """The column as numbers, with NaN for cells that are missing or are no number."""
-        if (clean := self.numbers(name)) is not None:
+        if (clean := self.parse_numbers(name)) is not None:
             return clean
-        codes, cells = self.cells(name)
+        codes, cells = self.get_text_column(name)
         values = numbers(pd.Series([cell if is_number(cell) else None for cell in cells] + [None], dtype=object))
         if values is None:
-            raise ConfigError(f"{self.first_text(name)}: correct or empty it")
+            raise ConfigError(f"{self.describe_first_non_number(name)}: correct or empty it")
         return values[codes]
 
-    def first_text(self, name: str) -> str:
+    def describe_first_non_number(self, name: str) -> str:
         """Names the first cell that is not a number, in a column that has one."""
         cells = self.table[name].reset_index(drop=True).drop_duplicates()
         index = next((row for row in cells.index if numbers(cells.loc[[row]]) is None), cells.index[0])
         cause = "may have a thousands separator" if may_group_thousands(cells[index]) else "is not a number"
-        return f"{self.row(index)} has {name} {cells[index]!r}, which {cause}"
+        return f"{self.describe_row(index)} has {name} {cells[index]!r}, which {cause}"
 
     def has_unclear_thousands(self, name: str) -> bool:
         """Whether cells like ``6,000`` keep the column from being read. They may mean 6 or 6000."""
-        if self.numbers(name) is not None or not any(map(may_group_thousands, self.distinct(name))):
+        if self.parse_numbers(name) is not None or not any(map(may_group_thousands, self.list_unique_values(name))):
             return False
-        other_cells = [cell for cell in self.distinct(name) if not may_group_thousands(cell)]
+        other_cells = [cell for cell in self.list_unique_values(name) if not may_group_thousands(cell)]
         return numbers(pd.Series(other_cells, dtype=object)) is not None
 
     def has_values(self, name: str) -> bool:
         column = self.table[name]
-        return bool(column.notna().any() if pd.api.types.is_numeric_dtype(column) else self.distinct(name))
+        return bool(column.notna().any() if pd.api.types.is_numeric_dtype(column) else self.list_unique_values(name))
 
-    def cells(self, name: str) -> TextColumn:
+    def get_text_column(self, name: str) -> TextColumn:
         """The column as text. Words for a missing value count as empty cells, except ``none`` among names."""
         if name not in self._cells:
             codes, values = pd.factorize(self.table[name])
@@ -118,16 +118,16 @@ class Frame:
                 texts = [
                     str(value).strip() if _is_none(value) else text for value, text in zip(values, texts, strict=True)
                 ]
-            self._cells[name] = TextColumn.of(codes, texts)
+            self._cells[name] = TextColumn.from_codes(codes, texts)
         return self._cells[name]
 
-    def distinct(self, name: str) -> list[str]:
+    def list_unique_values(self, name: str) -> list[str]:
         """The different cells as text. Whole numbers lose their decimals, except as variants."""
-        return self.cells(name).texts
+        return self.get_text_column(name).texts
 
-    def groups(self, names: Iterable[str | None], start: Ints | None = None) -> Ints:
+    def group_rows_by(self, names: Iterable[str | None], start: Ints | None = None) -> Ints:
         """The `group_numbers` of the rows by these columns."""
-        columns = map(self.cells, filter(None, names))
+        columns = map(self.get_text_column, filter(None, names))
         return group_numbers(columns, np.zeros(len(self), np.int64) if start is None else start)
 
 

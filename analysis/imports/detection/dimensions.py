@@ -69,7 +69,7 @@ def count(groups: Ints) -> int:
 def _row_keys(frame: Frame, roles: Roles, extra_columns: Sequence[str] = ()) -> Ints:
     """An id for each row, [num_rows]. It is equal for the same run, step, problem and `extra_columns`."""
     steps = None if roles.steps is None else pd.factorize(roles.steps, use_na_sentinel=False)[0]
-    return frame.groups((*roles.identity, roles.key, roles.problem, *extra_columns), steps)
+    return frame.group_rows_by((*roles.identity, roles.key, roles.problem, *extra_columns), steps)
 
 
 def conflicts(frame: Frame, roles: Roles, extra_columns: Sequence[str] = ()) -> int:
@@ -77,21 +77,21 @@ def conflicts(frame: Frame, roles: Roles, extra_columns: Sequence[str] = ()) -> 
     keys = _row_keys(frame, roles, extra_columns)
     if count(keys) == len(frame):
         return 0
-    filled = (keys[~np.isnan(frame.floats(name))] for name in roles.metrics if name not in extra_columns)
+    filled = (keys[~np.isnan(frame.coerce_to_floats(name))] for name in roles.metrics if name not in extra_columns)
     return max((len(row_keys) - len(np.unique(row_keys)) for row_keys in filled), default=0)
 
 
 def is_benchmark(frame: Frame, roles: Roles, name: str) -> bool:
     """Whether a column such as `task` names held-out sets, and neither problems nor what a step has trained on."""
-    if roles.has_problems and len(frame.distinct(name)) > max(1, len(frame) / 3):
+    if roles.has_problems and len(frame.list_unique_values(name)) > max(1, len(frame) / 3):
         return False
     return roles.steps is None or roles.has_problems or _separates(frame, roles, name)
 
 
 def _separates(frame: Frame, roles: Roles, name: str) -> bool:
     """Whether rows of one run and step differ in this column, or each run has one of its values."""
-    runs = frame.groups(roles.identity)
-    is_fixed = count(frame.groups((name,), runs)) == count(runs)
+    runs = frame.group_rows_by(roles.identity)
+    is_fixed = count(frame.group_rows_by((name,), runs)) == count(runs)
     return is_fixed or count(_row_keys(frame, roles, (name,))) > count(_row_keys(frame, roles))
 
 
@@ -100,11 +100,11 @@ def find_dimensions(frame: Frame, roles: Roles) -> None:
     if (roles.has_problems and roles.problem is None) or not (initial_conflicts := conflicts(frame, roles)):
         return
     columns, num_conflicts = _fewest_columns(frame, roles, initial_conflicts)
-    is_certain = roles.has_problems or any(frame.numbers(name) is not None for name in columns)
+    is_certain = roles.has_problems or any(frame.parse_numbers(name) is not None for name in columns)
     if num_conflicts > (0 if is_certain else initial_conflicts / 2):
         return
     for name in columns:
-        values = frame.distinct(name)
+        values = frame.list_unique_values(name)
         if roles.benchmark is None and are_benchmarks(values):
             roles.benchmark = name
         elif roles.split is None and len(values) < 8 and are_splits(values):
@@ -137,7 +137,7 @@ def ask_about_switches(frame: Frame, roles: Roles) -> None:
 
 def _may_be_switch(frame: Frame, name: str, keys: Ints) -> bool:
     """Whether a column has a few numbers, and all of them occur wherever rows have the same key."""
-    numbers = frame.numbers(name)
+    numbers = frame.parse_numbers(name)
     if numbers is None or np.isnan(numbers).any() or is_accuracy(name):
         return False
     num_values = len(np.unique(numbers))
@@ -151,7 +151,13 @@ def _may_be_switch(frame: Frame, name: str, keys: Ints) -> bool:
 def _fewest_columns(frame: Frame, roles: Roles, num_conflicts: int) -> tuple[list[str], int]:
     """Chooses columns greedily while they reduce `num_conflicts`. Returns them, and the remaining number."""
     candidates = [name for name in frame.names if name not in roles.used and _may_be_dimension(frame, roles, name)]
-    candidates.sort(key=lambda name: (names_measure(name), frame.numbers(name) is not None, len(frame.distinct(name))))
+    candidates.sort(
+        key=lambda name: (
+            names_measure(name),
+            frame.parse_numbers(name) is not None,
+            len(frame.list_unique_values(name)),
+        )
+    )
     columns: list[str] = []
     while num_conflicts and candidates:
         conflicts_after = {name: conflicts(frame, roles, (*columns, name)) for name in candidates}
@@ -165,7 +171,7 @@ def _fewest_columns(frame: Frame, roles: Roles, num_conflicts: int) -> tuple[lis
 
 
 def _may_be_dimension(frame: Frame, roles: Roles, name: str) -> bool:
-    values, is_number = frame.distinct(name), frame.holds_numbers(name)
+    values, is_number = frame.list_unique_values(name), frame.holds_numbers(name)
     is_position = _POSITION.search(name_key(name)) and not SETTING.search(name)
     if not values or max(map(len, values[:100])) > 120 or is_position:
         return False
@@ -181,11 +187,11 @@ def _may_be_dimension(frame: Frame, roles: Roles, name: str) -> bool:
 
 def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) -> bool:
     """Whether a column of numbers may be a setting, and neither a metric nor the numbers of the rows."""
-    values, has_setting_name = frame.distinct(name), bool(SETTING.search(name))
+    values, has_setting_name = frame.list_unique_values(name), bool(SETTING.search(name))
     if len(values) > MOST_VALUES or (names_measure(name) and not has_setting_name):
         return False
     if roles.steps is not None:  # a setting has about as many steps with each value; a metric has not
-        value_counts = np.bincount(frame.cells(name).codes + 1)[1:]
+        value_counts = np.bincount(frame.get_text_column(name).codes + 1)[1:]
         return is_repeated and (has_setting_name or 5 * int(value_counts.min()) >= int(value_counts.max()) > 2)
     counts_rows = values[:3] in (["0", "1", "2"], ["1", "2", "3"]) and len(values) == len(frame)
     return is_repeated or (not counts_rows and (name == frame.names[0] or has_setting_name))
@@ -193,4 +199,6 @@ def _may_be_setting(frame: Frame, roles: Roles, name: str, is_repeated: bool) ->
 
 def _is_crossed(frame: Frame, roles: Roles, name: str) -> bool:
     """Whether nearly every problem has all values of this column. Then it is no property of a response."""
-    return count(_row_keys(frame, roles, (name,))) > 0.95 * count(_row_keys(frame, roles)) * len(frame.distinct(name))
+    return count(_row_keys(frame, roles, (name,))) > 0.95 * count(_row_keys(frame, roles)) * len(
+        frame.list_unique_values(name)
+    )

@@ -41,9 +41,9 @@ def long_form(frame: Frame, by_columns: bool = False) -> tuple[Frame, Moved]:
     if by_columns:
         numeric = [name for name in filter(frame.holds_numbers, frame.names) if name_key(name) not in (*STEPS, "epoch")]
         melted: Moved = {name: (name, VALUE) for name in numeric}
-    elif frame.first(("seed",)) is None and (melted := _of_seeds(frame)):
+    elif frame.find_column(("seed",)) is None and (melted := _of_seeds(frame)):
         return _melted(frame, "seed", melted), melted
-    elif frame.first((*VARIANTS, "name", "run", "run_name")) is None:
+    elif frame.find_column((*VARIANTS, "name", "run", "run_name")) is None:
         melted = _of_chart(frame) or _of_variants(frame)
     else:
         melted = {}
@@ -61,13 +61,13 @@ def _of_seeds(frame: Frame) -> Moved:
 
 def _of_chart(frame: Frame) -> Moved:
     """A chart exported from W&B, with columns ``<run> - <metric>`` and the minimum and maximum of each point."""
-    step = frame.first(STEPS)
+    step = frame.find_column(STEPS)
     is_export = " - " not in frame.names[0] and any(" - " in name and _EXTREMES.search(name) for name in frame.names)
     axis = step or (frame.names[0] if is_export else None)
     columns = [name for name in frame.names if name != axis and not _EXTREMES.search(name)]
     if axis is None or not any(map(_names_run, columns)):
         return {}
-    numeric = [name for name in columns if frame.numbers(name) is not None]
+    numeric = [name for name in columns if frame.parse_numbers(name) is not None]
     if not all(map(_names_run, numeric)):
         return {}
     _reject_grouped_runs(frame, columns)
@@ -93,7 +93,9 @@ def _reject_grouped_runs(frame: Frame, columns: Sequence[str]) -> None:
 
 
 def _spreads(frame: Frame, name: str) -> bool:
-    low, high = (frame.numbers(f"{name}__{end}") if f"{name}__{end}" in frame.names else None for end in ("MIN", "MAX"))
+    low, high = (
+        frame.parse_numbers(f"{name}__{end}") if f"{name}__{end}" in frame.names else None for end in ("MIN", "MAX")
+    )
     return low is not None and high is not None and bool((low < high).any())
 
 
@@ -113,13 +115,13 @@ def _of_variants(frame: Frame) -> Moved:
 def _is_transposed(frame: Frame, numeric: Sequence[str]) -> bool:
     """Whether each row is a metric or a benchmark, and each of these columns is a variant."""
     first = frame.names[0]
-    labels = [] if first in numeric or frame.numbers(first) is not None else frame.distinct(first)
+    labels = [] if first in numeric or frame.parse_numbers(first) is not None else frame.list_unique_values(first)
     if 2 * sum(map(names_measure, labels)) <= len(labels) and not are_benchmarks(labels):
         return False
     if len(numeric) < 2 or (name_key(first) != "metric" and any(map(names_measure, numeric))):
         return False
     are_variants = any(map(names_method, numeric)) or not are_benchmarks(labels)
-    return frame.first((VALUE,)) is None and max(map(len, labels)) < 100 and are_variants
+    return frame.find_column((VALUE,)) is None and max(map(len, labels)) < 100 and are_variants
 
 
 def _compare_methods(melted: Moved, numeric: Sequence[str]) -> bool:
@@ -150,17 +152,17 @@ def _variant_and_metric(column: str) -> tuple[str, str]:
 
 def _melted(frame: Frame, column: str, melted: Moved) -> Frame:
     remaining = [name for name in frame.names if name not in melted and not _EXTREMES.search(name)]
-    shared = [name for name in remaining if frame.numbers(name) is None or not _is_of_all(name)]
+    shared = [name for name in remaining if frame.parse_numbers(name) is None or not _is_of_all(name)]
     by_value: dict[str, dict[str, str]] = {}
-    has_steps = frame.first(STEPS) is not None  # otherwise each run may have its own column of steps
+    has_steps = frame.find_column(STEPS) is not None  # otherwise each run may have its own column of steps
     for name, (value, metric) in melted.items():
         if not has_steps or name_key(metric) not in map(name_key, STEPS):
             by_value.setdefault(value, {})[name] = metric
     tables = [_rows_of_run(frame, shared, names).assign(**{column: value}) for value, names in by_value.items()]
     table = pd.concat(tables)
     first = frame.names[0]
-    if column == "name" and first in shared and frame.numbers(first) is None and VALUE in table:
-        labels = frame.distinct(first)
+    if column == "name" and first in shared and frame.parse_numbers(first) is None and VALUE in table:
+        labels = frame.list_unique_values(first)
         if not are_benchmarks(labels) and any(map(names_measure, labels)):
             table = table.rename(columns={first: "metric"})
     return Frame(table, frame.source, left_out=[name for name in remaining if name not in shared])

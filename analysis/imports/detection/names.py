@@ -74,7 +74,7 @@ class Name:
     def text(self) -> str:
         return join_names(*self.parts)
 
-    def take(self, pattern: re.Pattern[str], separator: str | None = None) -> str | None:
+    def pop_match(self, pattern: re.Pattern[str], separator: str | None = None) -> str | None:
         """Removes the last match and those like it from the parts, and returns its number or its text."""
         matches = [(index, match) for index, part in enumerate(self.parts) for match in pattern.finditer(part)]
         values = [next(filter(None, match.groups()), match[0]) for _, match in matches]
@@ -97,14 +97,14 @@ def read_names(names: Sequence[Name], has_steps: bool, are_paths: bool) -> list[
     _without_content_steps(names)
     _without_stamps(names)
     for name in names:
-        if (seed := name.take(_SEED, "-")) is not None:
+        if (seed := name.pop_match(_SEED, "-")) is not None:
             name.seed = int(seed)
-        if not has_steps and (step := name.take(_STEP)) is not None:
+        if not has_steps and (step := name.pop_match(_STEP)) is not None:
             name.step = int(step)
     if any(name.step is not None for name in names):
         for name in names:
             if name.step is None:
-                name.take(_FINAL)
+                name.pop_match(_FINAL)
     notes += _short_numbers(names, has_steps)
     if not has_steps:
         _benchmarks(names)
@@ -121,7 +121,7 @@ def read_names(names: Sequence[Name], has_steps: bool, are_paths: bool) -> list[
 def _without_stamps(names: Sequence[Name]) -> None:
     """Removes start times. Dates stay if they separate groups of seeds that otherwise have the same names."""
     copies = [Name(list(name.parts)) for name in names]
-    stamps = [copy.take(STAMP) or "" for copy in copies]
+    stamps = [copy.pop_match(STAMP) or "" for copy in copies]
     are_dates = all(re.fullmatch(_DATE, stamp) and stamps.count(stamp) > 1 for stamp in stamps)
     has_seeds = all(_SEED.search(name.text) or _SHORT.search(name.text) for name in names)
     if not (are_dates and has_seeds and len({copy.text for copy in copies}) < len({name.text for name in names})):
@@ -149,7 +149,7 @@ def _without_content_steps(names: Sequence[Name]) -> None:
     for pattern in (_SHORT, _BARE_END):
         copies = [Name(list(name.parts)) for name in names]
         fits = [
-            name.step is not None and copy.take(pattern) == str(name.step)
+            name.step is not None and copy.pop_match(pattern) == str(name.step)
             for name, copy in zip(names, copies, strict=True)
         ]
         if 2 * sum(fits) > len(names):
@@ -176,13 +176,13 @@ def _short_numbers(names: Sequence[Name], has_steps: bool) -> list[Note]:
 
     def split(name: Name) -> tuple[str, int] | None:
         copy = Name(list(name.parts))
-        return (copy.text, int(number)) if (number := copy.take(_SHORT)) is not None else None
+        return (copy.text, int(number)) if (number := copy.pop_match(_SHORT)) is not None else None
 
     by_stem = _by_stem(names, split)
     as_steps = not has_steps and all(name.step is None for name in names) and _are_steps(by_stem, 4)
     for name in names:
         copy = Name(list(name.parts))
-        if (number := copy.take(_SHORT, "-")) is None:
+        if (number := copy.pop_match(_SHORT, "-")) is None:
             continue
         if as_steps:
             name.parts, name.step = copy.parts, int(number)
@@ -221,7 +221,7 @@ def _benchmarks(names: Sequence[Name]) -> None:
     copies = [Name(list(name.parts)) for name in names]
     for name, copy in zip(names, copies, strict=True):
         benchmark_regex = re.compile(START + f"({re.escape(name.benchmark)})" + END, re.I) if name.benchmark else None
-        in_name = (benchmark_regex and copy.take(benchmark_regex)) or copy.take(BENCHMARK)
+        in_name = (benchmark_regex and copy.pop_match(benchmark_regex)) or copy.pop_match(BENCHMARK)
         copy.benchmark = name.benchmark or (in_name or "").lower()
     runs = [(core_words(copy.text), name.seed) for name, copy in zip(names, copies, strict=True)]
     by_run = sets_by_key(zip(runs, (copy.benchmark for copy in copies), strict=True))

@@ -99,7 +99,7 @@ _NOT_OF_RESULTS = {*NUMBERED, *_PROBLEMS, *_RESPONSES}
 def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
     """The roles of the columns. Options for columns that the table lacks have no effect."""
     roles = Roles(has_problems=_has_problems(frame, options.axes))
-    if (key := frame.first(_KEYS)) and (value := frame.first(_VALUES)):
+    if (key := frame.find_column(_KEYS)) and (value := frame.find_column(_VALUES)):
         roles.key, roles.value = key, value
     _find_runs(frame, roles, options)
     _find_steps(frame, roles, options)
@@ -107,12 +107,12 @@ def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
     roles.split = roles.split or next((name for name in _present(frame, _FLAGS, roles) if _is_flag(frame, name)), None)
     if roles.has_problems:
         roles.problem = next(iter(_present(frame, (*_PROBLEMS, *NUMBERED), roles)), None)
-    roles.dimensions = [name for axis in options.axes if (name := frame.first((axis,)))]
+    roles.dimensions = [name for axis in options.axes if (name := frame.find_column((axis,)))]
     roles.metrics = _metrics(frame, roles, options, is_log)
     _leave_out_unclear_thousands(frame, roles, options)
     nested = [name for name in frame.names if name.partition("/")[2] in _BENCHMARKS and not SETTING.search(name)]
     for name in _present(frame, (*_BENCHMARKS, *nested), roles):
-        if frame.numbers(name) is None and is_benchmark(frame, roles, name):
+        if frame.parse_numbers(name) is None and is_benchmark(frame, roles, name):
             roles.benchmark = name
             break
     find_dimensions(frame, roles)
@@ -122,27 +122,27 @@ def roles_of(frame: Frame, options: ReadOptions, is_log: bool = False) -> Roles:
 
 
 def _present(frame: Frame, names: Sequence[str], roles: Roles) -> list[str]:
-    columns = [frame.first((name,)) for name in names]
+    columns = [frame.find_column((name,)) for name in names]
     return [name for name in columns if name and name not in roles.used and frame.has_values(name)]
 
 
 def _has_problems(frame: Frame, axes: Sequence[str]) -> bool:
     """Whether rows are problems or responses: they have such a text or id, or many results that are 0 or 1."""
-    columns = [name for alias in (*_PROBLEMS, *_RESPONSES) if (name := frame.first((alias,)))]
+    columns = [name for alias in (*_PROBLEMS, *_RESPONSES) if (name := frame.find_column((alias,)))]
     if any(_names_problems(frame, name) for name in columns):
         return True
-    if len(frame) < 10 or (frame.first(STEPS) and not frame.first(NUMBERED)):
+    if len(frame) < 10 or (frame.find_column(STEPS) and not frame.find_column(NUMBERED)):
         return False
-    if frame.first(STEPS) is None and _has_ids(frame):
+    if frame.find_column(STEPS) is None and _has_ids(frame):
         return True
     names = [name for name in frame.names if is_result(name) and name not in axes]
-    results = [numbers for name in names if (numbers := frame.numbers(name)) is not None]
+    results = [numbers for name in names if (numbers := frame.parse_numbers(name)) is not None]
     return any(np.isin(values[~np.isnan(values)], (0, 1)).all() and np.nansum(values) > 0 for values in results)
 
 
 def _names_problems(frame: Frame, name: str) -> bool:
     """Whether the column has ids or texts. A few short values, as in ``prompt`` = ``short``, are a setting."""
-    values = frame.distinct(name)
+    values = frame.list_unique_values(name)
     if name_key(name) in _RESPONSES and (len(frame) < 10 or not any(" " in value for value in values)):
         return False  # perhaps the path of an output file
     is_text = max(map(len, values), default=0) > 30 or any(" " in value for value in values)
@@ -151,9 +151,9 @@ def _names_problems(frame: Frame, name: str) -> bool:
 
 def _has_ids(frame: Frame) -> bool:
     """Whether a column numbers many rows of each run, and the others are not those of a training log."""
-    run_columns = [name for alias in (*VARIANTS, *SEEDS, *RUNS[:-1]) if (name := frame.first((alias,)))]
-    is_numbered = frame.first(NUMBERED) is not None
-    return is_numbered and not is_of_training(frame) and len(frame) >= 8 * count(frame.groups(run_columns))
+    run_columns = [name for alias in (*VARIANTS, *SEEDS, *RUNS[:-1]) if (name := frame.find_column((alias,)))]
+    is_numbered = frame.find_column(NUMBERED) is not None
+    return is_numbered and not is_of_training(frame) and len(frame) >= 8 * count(frame.group_rows_by(run_columns))
 
 
 def is_of_training(frame: Frame) -> bool:
@@ -166,24 +166,30 @@ def _find_runs(frame: Frame, roles: Roles, options: ReadOptions) -> None:
     can_name_runs = partial(_has_few_values, frame, roles)
 
     def select_varying(names: Sequence[str]) -> list[str]:
-        return [name for name in _present(frame, names, roles) if len(frame.distinct(name)) > 1 and can_name_runs(name)]
+        return [
+            name
+            for name in _present(frame, names, roles)
+            if len(frame.list_unique_values(name)) > 1 and can_name_runs(name)
+        ]
 
     roles.seed = (
-        frame.first((options.seed,))
+        frame.find_column((options.seed,))
         if options.seed
         else next(filter(can_name_runs, _present(frame, SEEDS, roles)), None)
     )
     roles.is_numbered = options.seed == ATTEMPT
     if options.variant:
-        roles.variant = frame.first((options.variant,))
+        roles.variant = frame.find_column((options.variant,))
     elif variants := select_varying(VARIANTS) or _present(frame, VARIANTS[:1], roles):
         roles.variant = variants[0]
     runs = select_varying(
         ("run_name", "run", "model", "model_name", "model_id", "name") if roles.has_problems else RUNS
     )
     if roles.seed is None and options.seed is None and (roles.variant or set(runs) - set(select_varying(_REPEATS))):
-        repeats = [name for name in select_varying(_REPEATS) if all(map(_REPEAT.fullmatch, frame.distinct(name)))]
-        if repeats and len(frame.distinct(repeats[0])) < len(frame):
+        repeats = [
+            name for name in select_varying(_REPEATS) if all(map(_REPEAT.fullmatch, frame.list_unique_values(name)))
+        ]
+        if repeats and len(frame.list_unique_values(repeats[0])) < len(frame):
             roles.seed, roles.is_numbered = repeats[0], True
             roles.notes.append(f"the column {roles.seed} numbers repeated runs without seeds")
     _find_run_names(frame, roles, options, [name for name in runs if name != roles.seed and _names_runs(frame, name)])
@@ -198,33 +204,33 @@ def _find_run_names(frame: Frame, roles: Roles, options: ReadOptions, columns: S
         methods = (name for name in frame.names if _names_methods(frame, name) and _has_few_values(frame, roles, name))
         roles.run = min(columns or methods, key=has_gaps, default=None)
     elif columns and not roles.has_problems:  # several attempts at one seed, or names with the seed
-        cell = frame.groups((roles.variant, roles.seed))
-        if count(frame.groups((columns[0],), cell)) == len(frame.distinct(columns[0])):
+        cell = frame.group_rows_by((roles.variant, roles.seed))
+        if count(frame.group_rows_by((columns[0],), cell)) == len(frame.list_unique_values(columns[0])):
             roles.run = columns[0]
 
 
 def _has_few_values(frame: Frame, roles: Roles, name: str) -> bool:
     """Whether a column has few enough values to name runs. In a table of problems, each needs several rows."""
-    return not roles.has_problems or len(frame.distinct(name)) <= max(1, len(frame) // 4)
+    return not roles.has_problems or len(frame.list_unique_values(name)) <= max(1, len(frame) // 4)
 
 
 def _has_gaps(frame: Frame, name: str) -> bool:
-    return bool((frame.cells(name).codes < 0).any())
+    return bool((frame.get_text_column(name).codes < 0).any())
 
 
 def _names_runs(frame: Frame, name: str) -> bool:
     """Whether a column can name runs. It cannot if it holds numeric ids, or labels for steps such as checkpoints."""
-    if (step := frame.first(STEPS)) and (as_steps := _steps(frame, name)) is not None:
-        steps = frame.numbers(step)
-        if steps is not None and np.array_equal(as_steps, steps) and len(frame.distinct(name)) < len(frame):
+    if (step := frame.find_column(STEPS)) and (as_steps := _steps(frame, name)) is not None:
+        steps = frame.parse_numbers(step)
+        if steps is not None and np.array_equal(as_steps, steps) and len(frame.list_unique_values(name)) < len(frame):
             return False
     if name_key(name) in ("checkpoint", "tag"):
         return _steps(frame, name) is None and not _is_one_log(frame)
-    return name_key(name) != "id" or frame.numbers(name) is None
+    return name_key(name) != "id" or frame.parse_numbers(name) is None
 
 
 def _names_methods(frame: Frame, name: str) -> bool:
-    if frame.numbers(name) is not None or not 1 < len(values := frame.distinct(name)) <= 100:
+    if frame.parse_numbers(name) is not None or not 1 < len(values := frame.list_unique_values(name)) <= 100:
         return False
     if set(words_of(name)) & _OF_TEXT or _is_one_log(frame):
         return False
@@ -233,21 +239,21 @@ def _names_methods(frame: Frame, name: str) -> bool:
 
 def _is_one_log(frame: Frame) -> bool:
     """Whether each row has a later step than the one before."""
-    steps = frame.numbers(step) if (step := frame.first(STEPS)) else None
+    steps = frame.parse_numbers(step) if (step := frame.find_column(STEPS)) else None
     return steps is not None and len(steps) > 3 and bool((np.diff(steps) > 0).all())
 
 
 def _is_flag(frame: Frame, name: str) -> bool:
-    return (values := frame.numbers(name)) is not None and set(values.tolist()) == {0, 1}
+    return (values := frame.parse_numbers(name)) is not None and set(values.tolist()) == {0, 1}
 
 
 def _is_split(frame: Frame, name: str) -> bool:
-    values = frame.distinct(name)
+    values = frame.list_unique_values(name)
     return len(values) < 8 and (are_splits(values) or values == ["train"] or name_key(name) == "split")
 
 
 def _find_steps(frame: Frame, roles: Roles, options: ReadOptions) -> None:
-    if options.step and (column := frame.first((options.step,))):
+    if options.step and (column := frame.find_column((options.step,))):
         roles.step, roles.steps = column, _steps(frame, column)
         if roles.steps is None:
             raise ConfigError(f"{frame.source}: steps must be whole numbers, and {column} has others. Use --step {ROW}")
@@ -265,13 +271,13 @@ def _find_other_counter(frame: Frame, roles: Roles) -> None:
     """Takes the steps from a column such as ``update`` or ``checkpoint``."""
     names = [name for name in frame.names if _COUNTER.fullmatch(name_key(name)) and name not in roles.used]
     names = [name for name in names if not _NO_COUNTER.search(name_key(name))]
-    runs = frame.groups(roles.identity)
+    runs = frame.group_rows_by(roles.identity)
     # An epoch is the coarsest counter, and a number that never changes within a run is a setting.
     for name in sorted(names, key=lambda name: "epoch" in name.lower()):
         is_counter = re.search("check|ckpt|step", name.lower()) or (
             not roles.has_problems and _rises(frame, name, runs)
         )
-        varies = count(frame.groups((name,), runs)) > count(runs)
+        varies = count(frame.group_rows_by((name,), runs)) > count(runs)
         if is_counter and varies and (steps := _steps(frame, name)) is not None:
             roles.step, roles.steps = name, steps
             roles.notes.append(f"steps are the column {name}")
@@ -280,7 +286,7 @@ def _find_other_counter(frame: Frame, roles: Roles) -> None:
 
 def _rises(frame: Frame, name: str, runs: Ints) -> bool:
     """Whether a number rises from row to row of each run, as a counter does and a batch size does not."""
-    values = frame.numbers(name)
+    values = frame.parse_numbers(name)
     changes = pd.Series(np.nan if values is None else values, index=range(len(frame))).groupby(runs).diff().dropna()
     return bool((changes >= 0).mean() > 0.95)
 
@@ -289,9 +295,9 @@ def _steps(frame: Frame, name: str) -> Floats | None:
     """The steps, also of ``checkpoint-100`` and ``base``. NaN for ``final``; None if the column has other values."""
     if _groups_thousands(frame, name):
         return None
-    steps = frame.numbers(name)
+    steps = frame.parse_numbers(name)
     if steps is None:
-        codes, texts = frame.cells(name)
+        codes, texts = frame.get_text_column(name)
         by_code = [_step_in(text) for text in texts]
         if by_code.count(None) > len(by_code) / 5:
             return None
@@ -316,7 +322,9 @@ def describe_unread_steps(frame: Frame, roles: Roles) -> str | None:
             continue
         for index, cell in enumerate(frame.table[name]):
             if may_group_thousands(cell):
-                return f"{frame.row(index)} has {name} {cell!r}: write whole steps, without a thousands separator"
+                return (
+                    f"{frame.describe_row(index)} has {name} {cell!r}: write whole steps, without a thousands separator"
+                )
     return None
 
 
@@ -346,7 +354,7 @@ def _metrics(frame: Frame, roles: Roles, options: ReadOptions, is_log: bool) -> 
             return False
         if roles.has_problems and (OF_ANSWER.match(name_key(name)) or name_key(name) in _NOT_OF_RESULTS):
             return False
-        if frame.numbers(name) is not None:
+        if frame.parse_numbers(name) is not None:
             return True
         return (not roles.has_problems or is_result(name)) and frame.holds_numbers(name)
 
@@ -357,14 +365,14 @@ def _leave_out_unclear_thousands(frame: Frame, roles: Roles, options: ReadOption
     """Leaves out whole columns, because their small values alone would mislead. A needed column raises an error."""
     for name in list(filter(frame.has_unclear_thousands, roles.metrics)):
         if is_result(name) or name in options.metrics or roles.metrics == [name]:
-            raise ConfigError(f"{frame.first_text(name)}: write the numbers like 6000 or 6.5")
+            raise ConfigError(f"{frame.describe_first_non_number(name)}: write the numbers like 6000 or 6.5")
         roles.metrics.remove(name)
         roles.notes.append(f"left out the column {name}, which may have thousands separators")
 
 
 def _changes(frame: Frame, roles: Roles, name: str, is_log: bool) -> bool:
     """Whether a column with the name of a setting is logged at each step, as a scheduled learning rate is."""
-    if roles.steps is None or frame.numbers(name) is None or name_key(name).endswith("seed"):
+    if roles.steps is None or frame.parse_numbers(name) is None or name_key(name).endswith("seed"):
         return False
-    runs = frame.groups(roles.identity)
-    return is_log or count(frame.groups((name,), runs)) > count(runs)
+    runs = frame.group_rows_by(roles.identity)
+    return is_log or count(frame.group_rows_by((name,), runs)) > count(runs)

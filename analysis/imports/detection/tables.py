@@ -59,15 +59,15 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
         raise NoNumbersError(f"{shown(sheet.file)} has no rows with values")
     edits = Edits()
     frame = Frame(_without_headers(table, edits), shown(sheet.file))
-    if not (options.variant and frame.first((options.variant,))):
+    if not (options.variant and frame.find_column((options.variant,))):
         frame, edits.moved = long_form(frame, by_columns=options.variant == COLUMNS)
-    if ATTEMPT in (options.variant, options.seed) and frame.first((ATTEMPT,)) is None:
+    if ATTEMPT in (options.variant, options.seed) and frame.find_column((ATTEMPT,)) is None:
         frame = _with_attempts(frame, roles_of(frame, options, sheet.is_log))
         _record_attempts(frame, options, edits)
     roles = roles_of(frame, replace(options, variant="name") if options.variant == COLUMNS else options, sheet.is_log)
     if not roles.metrics:
         raise NoNumbersError(
-            f"{shown(sheet.file)} has no column of numbers that could be a metric; it has {frame.listed()}"
+            f"{shown(sheet.file)} has no column of numbers that could be a metric; it has {frame.format_column_names()}"
         )
     roles.edits = edits
     _record_spellings(frame, roles)
@@ -91,12 +91,12 @@ def part_of(sheet: Sheet, kind: str, options: ReadOptions) -> Part:
 
 def _copies(frame: Frame, roles: Roles) -> list[str]:
     """A warning if several ids have the same text. They may still differ, for example in an image."""
-    text = frame.first(_TEXTS) if roles.problem else None
-    if text is None or text == roles.problem or not any(map(is_problem_text, frame.distinct(text))):
+    text = frame.find_column(_TEXTS) if roles.problem else None
+    if text is None or text == roles.problem or not any(map(is_problem_text, frame.list_unique_values(text))):
         return []
-    num_texts = count(frame.groups((roles.benchmark, text)))
-    num_ids = count(frame.groups((roles.benchmark, text, roles.problem)))
-    if not 1 < num_texts < min(num_ids, count(frame.groups((roles.benchmark, roles.problem)))):
+    num_texts = count(frame.group_rows_by((roles.benchmark, text)))
+    num_ids = count(frame.group_rows_by((roles.benchmark, text, roles.problem)))
+    if not 1 < num_texts < min(num_ids, count(frame.group_rows_by((roles.benchmark, roles.problem)))):
         return []
     return [
         f"{num_ids} problems have only {num_texts} different texts. If these are copies, intervals over problems are "
@@ -108,21 +108,21 @@ def _record_spellings(frame: Frame, roles: Roles) -> None:
     """Records the numbers for steps such as ``final``, and for results such as ``yes`` or ``40/100``."""
 
     def by_text(name: str, values: Floats) -> dict[str, str]:
-        codes, texts = frame.cells(name)
+        codes, texts = frame.get_text_column(name)
         pairs = {
             texts[code]: f"{values[row]:.12g}" for code, row in zip(*np.unique(codes, True), strict=True) if code >= 0
         }
         return {text: number for text, number in pairs.items() if text != number}
 
-    if roles.step and roles.steps is not None and frame.numbers(roles.step) is None:
+    if roles.step and roles.steps is not None and frame.parse_numbers(roles.step) is None:
         steps = np.unique(roles.steps[~np.isnan(roles.steps)])
         after_last = 2 * steps[-1] - steps[-2] if len(steps) > 1 else steps.sum() + 1
         roles.edits.add("rename", "step", by_text(roles.step, np.nan_to_num(roles.steps, nan=after_last)))
     for name in frame.in_words:
-        roles.edits.add("rename", name, by_text(name, frame.floats(name)))
+        roles.edits.add("rename", name, by_text(name, frame.coerce_to_floats(name)))
     for name in filter(is_result, roles.metrics):  # cells such as ``OOM`` give no value
-        if frame.numbers(name) is None or np.isinf(frame.floats(name)).any():
-            numbers = by_text(name, np.where(np.isfinite(frame.floats(name)), 0, np.nan))
+        if frame.parse_numbers(name) is None or np.isinf(frame.coerce_to_floats(name)).any():
+            numbers = by_text(name, np.where(np.isfinite(frame.coerce_to_floats(name)), 0, np.nan))
             roles.edits.add("rename", name, {text: number for text, number in numbers.items() if number == "nan"})
 
 
@@ -143,7 +143,7 @@ def _with_attempts(frame: Frame, roles: Roles) -> Frame:
     """Adds a column that numbers the runs which were written to one file, one after the other."""
     if roles.steps is None:
         return frame
-    steps, runs = pd.Series(roles.steps), frame.groups(roles.identity)
+    steps, runs = pd.Series(roles.steps), frame.group_rows_by(roles.identity)
     starts = steps.groupby(runs).ffill().groupby(runs).diff().lt(0) & steps.le(steps.groupby(runs).transform("max") / 4)
     numbers = starts.groupby(runs).cumsum().to_numpy() + 1
     return frame.with_table(frame.table.assign(**{ATTEMPT: [f"run{number}" for number in numbers]}))
@@ -155,7 +155,7 @@ def _record_attempts(frame: Frame, options: ReadOptions, edits: Edits) -> None:
         edits.keys["repeat"] = ROW
     elif ATTEMPT in frame.names:
         edits.keys["variant"] = ROW
-        edits.add("rename", "variant", {name.removeprefix("run"): name for name in frame.distinct(ATTEMPT)})
+        edits.add("rename", "variant", {name.removeprefix("run"): name for name in frame.list_unique_values(ATTEMPT)})
 
 
 def _without_headers(table: pd.DataFrame, edits: Edits) -> pd.DataFrame:
@@ -174,15 +174,17 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
     is_used, name_column = np.ones(len(frame), np.bool_), roles.variant or roles.run
     for name in filter(None, (name_column, roles.seed, roles.benchmark)):
         if totals := _totals(frame, roles, name):
-            is_used &= ~np.isin(frame.cells(name).codes, totals)
-            roles.notes.append(f"left out rows that sum up others: {name} {frame.distinct(name)[totals[0]]!r}")
-            roles.edits.add("exclude", name, [frame.distinct(name)[code] for code in totals])
-    if name_column and (unnamed := is_used & (frame.cells(name_column).codes < 0)).any():
-        filled = unnamed & np.any([~np.isnan(frame.floats(name)) for name in roles.metrics], axis=0)
+            is_used &= ~np.isin(frame.get_text_column(name).codes, totals)
+            roles.notes.append(
+                f"left out rows that sum up others: {name} {frame.list_unique_values(name)[totals[0]]!r}"
+            )
+            roles.edits.add("exclude", name, [frame.list_unique_values(name)[code] for code in totals])
+    if name_column and (unnamed := is_used & (frame.get_text_column(name_column).codes < 0)).any():
+        filled = unnamed & np.any([~np.isnan(frame.coerce_to_floats(name)) for name in roles.metrics], axis=0)
         if filled.any() and roles.variant is not None and roles.run is None:
-            raise ConfigError(f"{frame.row(int(filled.argmax()))} has no {name_column}: fill it in")
+            raise ConfigError(f"{frame.describe_row(int(filled.argmax()))} has no {name_column}: fill it in")
         is_used &= ~unnamed | filled
-    if roles.problem and 0 < (others := frame.cells(roles.problem).codes < 0).mean() < 0.5:
+    if roles.problem and 0 < (others := frame.get_text_column(roles.problem).codes < 0).mean() < 0.5:
         is_used &= ~others
         roles.notes.append(f"left out rows without {roles.problem}")
         roles.edits.add("exclude", roles.problem, None)
@@ -194,7 +196,7 @@ def _without_summaries(frame: Frame, roles: Roles) -> Frame:
 
 def _totals(frame: Frame, roles: Roles, name: str) -> list[int]:
     """The codes of those values of a column that sum up its other values."""
-    codes, texts = frame.cells(name)
+    codes, texts = frame.get_text_column(name)
     totals = [code for code, text in enumerate(texts) if name_key(text).partition("_±")[0] in _TOTALS]
     totals = [code for code in totals if name == roles.benchmark or name_key(texts[code]) != "overall"]
     if name in (roles.variant, roles.run):
@@ -204,10 +206,10 @@ def _totals(frame: Frame, roles: Roles, name: str) -> list[int]:
 
 def _sums_up(frame: Frame, roles: Roles, rows: Mask, others: Mask) -> bool:
     """Whether rows with a name such as "mean" are no variant: they have no seed, or are a statistic of the rest."""
-    if roles.seed is not None and (frame.cells(roles.seed).codes[rows] < 0).all():
+    if roles.seed is not None and (frame.get_text_column(roles.seed).codes[rows] < 0).all():
         return True
     for name in roles.metrics:
-        values = frame.floats(name)
+        values = frame.coerce_to_floats(name)
         rest, total = (column[~np.isnan(column)] for column in (values[others], values[rows]))
         if len(rest) > 1 and len(total):
             scale = len(rest) / len(total)
@@ -226,7 +228,9 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
     as_seeds = options.seed == ROW and roles.seed is None
     if not as_seeds and (roles.steps is not None or roles.has_problems or not conflicts(frame, roles)):
         return frame
-    runs = frame.groups((*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1)
+    runs = frame.group_rows_by(
+        (*roles.identity, roles.key), None if roles.steps is None else pd.factorize(roles.steps)[0] + 1
+    )
     position = positions_in_group(runs)
     if options.step != ROW and not (options.newest or as_seeds) and (problem := describe_unread_steps(frame, roles)):
         raise ConfigError(f"{problem}, or add `--step {ROW}`")
@@ -246,7 +250,7 @@ def _with_counted_rows(frame: Frame, roles: Roles, options: ReadOptions, is_plai
             return _with_numbered_names(frame, roles, name_column, position)
         if position.max() + 1 < _MANY:
             raise _ambiguous_rows(frame, roles, position)
-    if options.step != ROW and count(frame.groups((roles.variant, roles.seed, roles.run))) > 1:
+    if options.step != ROW and count(frame.group_rows_by((roles.variant, roles.seed, roles.run))) > 1:
         # Only in the log of a single run does the order of the rows mean time.
         rows = position.max() + 1
         roles.doubts.append(f"{frame.source} has {rows} rows for a run, and no steps. Are they steps (--step {ROW})?")
@@ -278,21 +282,25 @@ def _ambiguous_rows(frame: Frame, roles: Roles, position: Ints) -> ConfigError:
 def _are_repeats(frame: Frame, roles: Roles, position: Ints) -> bool:
     """Whether a few rows of a variant are its runs. A single second row among many variants may be a correction."""
     name_column = roles.variant or roles.run
-    if name_column is None or roles.seed or len(frame.distinct(name_column)) < 2 or is_of_training(frame):
+    if name_column is None or roles.seed or len(frame.list_unique_values(name_column)) < 2 or is_of_training(frame):
         return False
     return bool(position.max() + 1 < _MANY and (position.max() > 1 or (position > 0).mean() >= 0.2))
 
 
 def _count_through_epochs(frame: Frame, roles: Roles) -> None:
     """Adds the steps of earlier epochs to a counter that starts again in each."""
-    epoch = frame.first(("epoch",))
+    epoch = frame.find_column(("epoch",))
     if roles.steps is None or epoch is None or epoch == roles.step or np.isnan(roles.steps).any() or roles.has_problems:
         return
-    if len(frame.distinct(epoch)) > len(frame) / 2 or not conflicts(frame, roles) or conflicts(frame, roles, [epoch]):
+    if (
+        len(frame.list_unique_values(epoch)) > len(frame) / 2
+        or not conflicts(frame, roles)
+        or conflicts(frame, roles, [epoch])
+    ):
         return
     steps = roles.steps.copy()
-    epochs = frame.floats(epoch)
-    for rows in rows_by(frame.groups(roles.identity)):
+    epochs = frame.coerce_to_floats(epoch)
+    for rows in rows_by(frame.group_rows_by(roles.identity)):
         if (np.diff(epochs[rows]) < 0).any():  # several passes over the batch of one step
             return
         for index in np.flatnonzero((np.diff(epochs[rows]) > 0) & (np.diff(roles.steps[rows]) < 0)) + 1:
@@ -310,14 +318,14 @@ class _Splitter:
 
     def __init__(self, sheet: Sheet, frame: Frame, roles: Roles) -> None:
         self.sheet, self.frame, self.roles = sheet, frame, roles
-        self.values = {name: frame.floats(name) for name in roles.metrics}
+        self.values = {name: frame.coerce_to_floats(name) for name in roles.metrics}
         self.problems = _ProblemRows(frame, roles) if roles.has_problems else None
         empty = [name for name, column in self.values.items() if np.isnan(column).all()]
         empty = [name for name in empty if isinstance(sheet.rows, pd.DataFrame) or names_measure(name)]
         self.unused: dict[str, str] = dict.fromkeys(empty, Skip.EMPTY)
         for name in roles.metrics:
-            if frame.numbers(name) is None:
-                self.unused[name] = frame.first_text(name).replace(frame.source, sheet.file.name)
+            if frame.parse_numbers(name) is None:
+                self.unused[name] = frame.describe_first_non_number(name).replace(frame.source, sheet.file.name)
         skipped = {roles.step, roles.key, roles.value, roles.problem}
         self.settings = [name for name in frame.names if name not in skipped and name_key(name) not in NOT_LOGGED]
         self.settings = [name for name in self.settings if name not in self.values]
@@ -325,7 +333,7 @@ class _Splitter:
     def iter_pieces(self) -> Iterator[Piece]:
         frame, roles = self.frame, self.roles
         stepless = np.ones(len(frame), np.bool_) if roles.steps is None else np.isnan(roles.steps)
-        for rows in rows_by(frame.groups(roles.identity)):
+        for rows in rows_by(frame.group_rows_by(roles.identity)):
             stepped, final_rows = rows[~stepless[rows]], rows[stepless[rows]]
             curves = self._build_piece(stepped, True) if len(stepped) else None
             if curves is not None and len(final_rows):
@@ -340,7 +348,9 @@ class _Splitter:
         """Those rows without a step that are the final result of a run that has steps."""
         filled = [rows[~np.isnan(column[rows])] for column in self.values.values()]
         metrics, step = self._list_filled_metrics(rows), self.roles.step
-        has_step_name = step is not None and bool((self.frame.cells(step).codes[rows] >= 0).all())  # such as "final"
+        has_step_name = step is not None and bool(
+            (self.frame.get_text_column(step).codes[rows] >= 0).all()
+        )  # such as "final"
         is_new = curves.run.metrics.keys().isdisjoint(filter(is_result, metrics))
         is_final = max(map(len, filled)) <= 1 and (has_step_name or (is_new and any(map(is_result, metrics))))
         if self.roles.has_problems or is_final:
@@ -379,8 +389,8 @@ class _Splitter:
             )
         constants = {name: text for name in self.settings if (text := self._get_constant_value(name, rows)) is not None}
         split = constants.get(roles.split or "", "")
-        if roles.split is not None and self.frame.numbers(roles.split) is not None:  # such as is_eval
-            split = "eval" if self.frame.floats(roles.split)[rows[0]] == 1 else "train"
+        if roles.split is not None and self.frame.parse_numbers(roles.split) is not None:  # such as is_eval
+            split = "eval" if self.frame.coerce_to_floats(roles.split)[rows[0]] == 1 else "train"
         variant, seed = constants.get(roles.variant or ""), constants.get(roles.seed or "")
         dimensions = {name: constants[name] for name in roles.dimensions if name in constants}
         piece = Piece(
@@ -409,7 +419,7 @@ class _Splitter:
         """In a table with a row for each value, the positions of each metric among these rows."""
         if self.roles.key is None or self.roles.value is None:
             return {}
-        codes, names = self.frame.cells(self.roles.key)
+        codes, names = self.frame.get_text_column(self.roles.key)
         coded = [(codes[rows[indices[0]]], indices) for indices in rows_by(codes[rows])]
         return {names[code] if code >= 0 else self.roles.value: indices for code, indices in coded}
 
@@ -447,7 +457,7 @@ class _Splitter:
 
     def _get_constant_value(self, name: str, rows: Ints) -> str | None:
         """The value of a column if it is the same in all rows of a piece; otherwise None."""
-        codes, texts = self.frame.cells(name)
+        codes, texts = self.frame.get_text_column(name)
         filled = codes[rows]
         filled = filled[filled >= 0]
         if is_status(name) and name not in self.roles.used and self.problems is None:
@@ -489,8 +499,8 @@ class _ProblemRows:
         forms = (_OTHER_TEXTS, _OTHER_IDS)
         others = (name for form in forms for name in frame.names if _can_name_problems(frame, name, form))
         column = roles.problem or next(others, None)
-        self._codes: Ints = frame.cells(column).codes if column else np.full(len(frame), -1)
-        texts = frame.distinct(column) if column else []
+        self._codes: Ints = frame.get_text_column(column).codes if column else np.full(len(frame), -1)
+        texts = frame.list_unique_values(column) if column else []
         is_text = name_key(column or "") in _TEXTS or any(map(is_problem_text, texts))
         self._ids = np.array(list(map(text_id, texts)) if is_text else texts, object)
         self._other_ids = _other_ids(frame, self._codes) if is_text else None
@@ -526,7 +536,7 @@ class _ProblemRows:
         last = rows[steps == steps.max()]
         if self._roles.problem is None:
             return frozenset(map(str, range(len(last))))
-        codes, texts = self._frame.cells(self._roles.problem)
+        codes, texts = self._frame.get_text_column(self._roles.problem)
         return frozenset(texts[code][-LONGEST:] for code in np.unique(codes[last]) if code >= 0)
 
     def _compute_problem_scores(self, rows: Ints, steps: Ints, values: Floats) -> ByStep:
@@ -553,15 +563,15 @@ def _can_name_problems(frame: Frame, name: str, form: re.Pattern[str]) -> bool:
     """Whether the column has such a name, and enough different values to name problems."""
     if not form.fullmatch(name_key(name.rpartition("/")[2])) or (form is _OTHER_TEXTS and frame.holds_numbers(name)):
         return False
-    return len(frame.distinct(name)) >= max(_FEWEST, len(frame) / _MOST_RESPONSES)
+    return len(frame.list_unique_values(name)) >= max(_FEWEST, len(frame) / _MOST_RESPONSES)
 
 
 def _other_ids(frame: Frame, problems: Ints) -> Ids | None:
     """The id of each problem, if a column has exactly one for each."""
-    for name in filter(None, (frame.first((alias,)) for alias in NUMBERED)):
-        codes, texts = frame.cells(name)
+    for name in filter(None, (frame.find_column((alias,)) for alias in NUMBERED)):
+        codes, texts = frame.get_text_column(name)
         is_complete = min(codes.min(), problems.min()) >= 0
-        if is_complete and len(texts) == count(problems) == count(frame.groups([name], problems)):
+        if is_complete and len(texts) == count(problems) == count(frame.group_rows_by([name], problems)):
             ids = np.empty(len(texts), object)
             ids[problems] = np.array(texts, object)[codes]
             return ids

@@ -80,7 +80,7 @@ def read_server(uri: str, experiment: str | None) -> list[LoggedRun]:
         store = ServerStore(uri)
         store.experiment = _experiment(store.experiments(), experiment, public(uri))
         stored, runs = store.all_runs(), {}
-        for run, history in zip(stored, store.histories(stored, ("*",)), strict=True):
+        for run, history in zip(stored, store.read_histories(stored, ("*",)), strict=True):
             name = run.tags.get(_RUN_NAME) or run.run_id
             started = int(run.started_ms or 0)
             runs[run.run_id] = LoggedRun(name, public(uri), dict(run.params), _series(history), started, tags=run.tags)
@@ -121,7 +121,7 @@ def _run(
     log = Log()
     for key, step, value in rows:
         log.add(key, step, np.nan if value is None else value)
-    metrics, repeated = log.metrics()
+    metrics, repeated = log.build_metrics()
     return LoggedRun(tags.get(_RUN_NAME) or name, source, dict(params), metrics, int(started or 0), repeated, tags)
 
 

@@ -49,7 +49,7 @@ def read_events(files: Sequence[Path], name: str, root: Path) -> LoggedRun:
         log.add_columns([*columns, *_numbers(events)])
         settings |= _arguments(events)
         started = started or next((record.wall_time for record in events.values()), 0.0)
-    metrics, repeated = log.metrics()
+    metrics, repeated = log.build_metrics()
     return LoggedRun(name, str(root), settings, metrics, round(1000 * started), repeated)
 
 

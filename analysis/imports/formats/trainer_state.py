@@ -38,7 +38,7 @@ def read_state(file: Path) -> LoggedRun:
     log = Log()
     for row in state["log_history"]:
         log.add_row(int(row["step"]), {key: value for key, value in row.items() if key not in _NO_METRICS})
-    metrics, repeated = log.metrics()
+    metrics, repeated = log.build_metrics()
     settings = {key: str(state[key]) for key in _SETTINGS if state.get(key) is not None}
     return LoggedRun("", str(file), settings, metrics, round(1000 * file.stat().st_mtime), repeated)
 

@@ -57,7 +57,7 @@ def read_wandb(file: Path, step: str | None = None) -> LoggedRun:
                 rows.append({_WANDB_STEP: record.history.step.num} | _items(record.history.item))
     except (ConfigError, DecodeError, ValueError) as error:
         raise ConfigError(f"{file} cannot be read as a run file of W&B: {error}") from error
-    metrics, repeated = log_of(rows, step, str(file)).metrics()
+    metrics, repeated = log_of(rows, step, str(file)).build_metrics()
     config.pop("_wandb", None)
     tags = {"group": group, "run_id": run_id}
     return LoggedRun(name, str(file), flat(config), metrics, started, repeated, tags)

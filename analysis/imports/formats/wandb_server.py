@@ -78,7 +78,7 @@ def _reason(error: Exception) -> str:
 
 def read_run(run: Any, source: str, step: str | None = None) -> LoggedRun:
     """Converts a run from W&B's client."""
-    metrics, repeated = log_of(list(run.scan_history()), step, f"the run {run.name!r} of {source}").metrics()
+    metrics, repeated = log_of(list(run.scan_history()), step, f"the run {run.name!r} of {source}").build_metrics()
     started = datetime.fromisoformat(run.created_at.replace("Z", "+00:00"))
     tags = {"group": run.group or "", "run_id": run.id}
     return LoggedRun(run.name, source, flat(run.config), metrics, round(1000 * started.timestamp()), repeated, tags)

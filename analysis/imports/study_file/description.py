@@ -231,7 +231,7 @@ class Source:
     repeats: str | None = None
 
     @property
-    def named(self) -> list[str]:
+    def referenced_columns(self) -> list[str]:
         """The columns that the source refers to, including the defaults of `BY_NAME`."""
         roles = list(filter(None, ({name: name for name in BY_NAME} | dict(self.roles)).values()))
         columns = [name for text in (*roles, *self.axes, *self.conditions) for name in columns_of(text)]

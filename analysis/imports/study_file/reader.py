@@ -93,7 +93,7 @@ def load(description: Description, is_setting: Callable[[str], bool], progress: 
 class _Numbering(dict[Any, int]):
     """Numbers values from 0, in the same way for all sources."""
 
-    def of(self, codes: Ints, values: Sequence[Hashable]) -> Ints:
+    def encode(self, codes: Ints, values: Sequence[Hashable]) -> Ints:
         """The number of each row, from its code: a position in `values`. The code -1 of empty cells stays -1."""
         return np.array([*(self.setdefault(value, len(self)) for value in values), -1], np.int64)[codes]
 
@@ -112,18 +112,18 @@ class _Reader:
         counts.rows += len(rows)
         rows = _filtered(source, rows, counts)
         roles = _roles(source, rows)
-        steps = rows.whole_numbers(roles["step"], "step") if "step" in roles else np.full(len(rows), NO_STEP)
+        steps = rows.parse_integers(roles["step"], "step") if "step" in roles else np.full(len(rows), NO_STEP)
         runs = self._encode_runs(source, rows, roles, steps)
         if self._until is not None:
             is_early = steps <= self._until
             counts.exclude("until", int((~is_early).sum()))
             self._truncated_runs |= set(runs[~is_early].tolist())
-            rows = rows.only(is_early)
-            roles = {role: cells.only(is_early) for role, cells in roles.items()}
+            rows = rows.select_rows(is_early)
+            roles = {role: cells.select_rows(is_early) for role, cells in roles.items()}
             runs, steps = runs[is_early], steps[is_early]
         keys = {"run": runs, "part": self._encode_parts(source, rows, roles)}
         for role, numbers in (("problem", self._problems), ("response", self._responses)):
-            keys[role] = numbers.of(*roles[role]) if role in roles else np.full(len(rows), -1)
+            keys[role] = numbers.encode(*roles[role]) if role in roles else np.full(len(rows), -1)
         placed = pd.DataFrame(keys | {"step": steps, "source": len(self._sources), "row": np.arange(len(rows))})
         for metric in self._expand_metrics(source, rows):
             values = _values(metric, rows)
@@ -133,7 +133,7 @@ class _Reader:
                     continue
                 lacking = with_value["row"][roles[role].codes[with_value["row"]] < 0]
                 if len(lacking):
-                    raise rows.lacks(int(lacking.iloc[0]), role)
+                    raise rows.make_empty_cell_error(int(lacking.iloc[0]), role)
             self._values[metric.name].append(with_value)
             if source.roles.get("problem") == ROW and ROW not in rows:
                 self._by_position.add(metric.name)
@@ -143,41 +143,41 @@ class _Reader:
         """The number of each row's run. Also creates the runs, with the settings of their last step."""
         for role in ("variant", *source.axes):
             if (roles[role].codes < 0).any():
-                raise rows.lacks(int(roles[role].codes.argmin()), role)
-        seeds = rows.whole_numbers(roles["seed"], "seed") if "seed" in roles else np.full(len(rows), -1)
+                raise rows.make_empty_cell_error(int(roles[role].codes.argmin()), role)
+        seeds = rows.parse_integers(roles["seed"], "seed") if "seed" in roles else np.full(len(rows), -1)
         columns = [roles[role] for role in ("variant", "repeat", *source.axes) if role in roles]
-        groups, first_rows = rows.groups(columns, pd.factorize(seeds)[0])
+        groups, first_rows = rows.group_rows_by(columns, pd.factorize(seeds)[0])
         keys = [
             RunKey(
-                str(roles["variant"].at(row)),
+                str(roles["variant"].get_text(row)),
                 None if seeds[row] < 0 else int(seeds[row]),
-                roles["repeat"].at(row) if "repeat" in roles else None,
-                tuple((axis, str(roles[axis].at(row))) for axis in source.axes),
+                roles["repeat"].get_text(row) if "repeat" in roles else None,
+                tuple((axis, str(roles[axis].get_text(row))) for axis in source.axes),
             )
             for row in first_rows
         ]
         setting_columns = list(filter(self._is_setting, _unused_columns(source, rows, roles)))
         is_last = steps == pd.Series(steps).groupby(groups).transform("max").to_numpy()
-        constants = rows.only(is_last).constant(setting_columns, groups[is_last], len(keys))
+        constants = rows.select_rows(is_last).find_group_constants(setting_columns, groups[is_last], len(keys))
         for key, row, settings in zip(keys, first_rows, constants, strict=True):
-            run = self.loaded.runs.setdefault(key, ReadRun(rows.file(row)))
+            run = self.loaded.runs.setdefault(key, ReadRun(rows.get_file(row)))
             run.settings = settings | run.settings
-        return self._runs.of(groups, keys)
+        return self._runs.encode(groups, keys)
 
     def _encode_parts(self, source: Source, rows: Rows, roles: Mapping[str, TextColumn]) -> Ints:
         part_roles = [role for role in ("split", "benchmark", *source.conditions) if role in roles]
-        groups, first_rows = rows.groups([roles[role] for role in part_roles])
+        groups, first_rows = rows.group_rows_by([roles[role] for role in part_roles])
         if "split" in roles and source.held_out not in roles["split"].texts:
             raise ConfigError(
                 f"held_out: no row has the split {source.held_out!r}, only {few(roles['split'].texts, 8)}"
             )
         keys = []
         for row in first_rows:
-            texts = {role: str(roles[role].at(row)) for role in part_roles}
+            texts = {role: str(roles[role].get_text(row)) for role in part_roles}
             split = texts.pop("split", "")
             part = " ".join(text if role == "benchmark" else f"{role}={text}" for role, text in texts.items())
             keys.append(("" if split == source.held_out else split, part))
-        return self._parts.of(groups, keys)
+        return self._parts.encode(groups, keys)
 
     def _expand_metrics(self, source: Source, rows: Rows) -> list[Metric]:
         metrics = [metric for metric in source.metrics if not metric.is_pattern]
@@ -187,7 +187,7 @@ class _Reader:
                 raise ConfigError(
                     f"the metric {metric.name} has two units or directions: state the same in each source"
                 )
-        taken = {*source.named, *(metric.name for metric in metrics)}
+        taken = {*source.referenced_columns, *(metric.name for metric in metrics)}
         for metric in source.metrics:
             if metric.is_pattern:
                 names = [
@@ -247,19 +247,25 @@ class _Reader:
             key += f", seed {run.seed}"
         if step >= 0:
             key += f" at step {step}"
-        conflict = f"{first[1].where(first_row)} and {second[1].where(second_row)} both have {name} of {key}"
+        conflict = (
+            f"{first[1].describe_row(first_row)} and {second[1].describe_row(second_row)} both have {name} of {key}"
+        )
         if first is not second:
             return ConfigError(f"{conflict}: give the metric another name in one of the sources")
         rows = first[1]
         values = {column for metric in first[0].metrics for column in operands(metric.formula)}
-        if differing := [column for column in rows.differing(first_row, second_row) if column not in values]:
-            cells = " and ".join(repr(rows.cells(differing[0]).at(row)) for row in (first_row, second_row))
+        if differing := [
+            column for column in rows.list_differing_columns(first_row, second_row) if column not in values
+        ]:
+            cells = " and ".join(
+                repr(rows.get_text_column(differing[0]).get_text(row)) for row in (first_row, second_row)
+            )
             more = f", and in {few(differing[1:], 4)}" if len(differing) > 1 else ""
             return ConfigError(
                 f"{conflict}. They differ in {differing[0]} ({cells}){more}: choose rows with `where`, or name the "
                 "column as variant, seed, step, axis, condition or problem"
             )
-        if rows.file(first_row) != rows.file(second_row):
+        if rows.get_file(first_row) != rows.get_file(second_row):
             return ConfigError(f"{conflict}. They differ in their paths: add a placeholder to `files`, or `ignore` one")
         return ConfigError(
             f"{conflict}, and no other column differs: number such rows with `repeat`, `step`, `problem` or "
@@ -326,14 +332,14 @@ def _filtered(source: Source, rows: Rows, counts: Ledger) -> Rows:
     """Applies `rename` to columns, then `parse`, `where` and `exclude`."""
     for name, values in source.rename.items():
         if name not in ROLES:
-            rows = rows.with_column(name, rows.cells(name, "rename").renamed(values))
+            rows = rows.with_column(name, rows.get_text_column(name, "rename").replace_texts(values))
     unparsed = {}
     for name, template in source.parse.items():
-        rows, unparsed[name] = rows.parsed(name, template)
+        rows, unparsed[name] = rows.parse_column(name, template)
     is_kept = np.ones(len(rows), np.bool_)
     for key, filters in (("where", source.where), ("exclude", source.exclude)):
         for name, filter_values in filters.items():
-            fits = rows.having(name, filter_values, key) == (key == "where")
+            fits = rows.mask_matching_rows(name, filter_values, key) == (key == "where")
             counts.exclude(f"{key}: {name}", int((is_kept & ~fits).sum()))
             is_kept &= fits
     if not is_kept.any():
@@ -342,10 +348,10 @@ def _filtered(source: Source, rows: Rows, counts: Ledger) -> Rows:
         if (failed & is_kept).any():
             row = int((failed & is_kept).argmax())
             raise ConfigError(
-                f"{rows.where(row)} has {name} {rows.cells(name).at(row)!r}, which is not like {source.parse[name]!r}: "
+                f"{rows.describe_row(row)} has {name} {rows.get_text_column(name).get_text(row)!r}, which is not like {source.parse[name]!r}: "
                 "change `parse`, or `exclude` such rows"
             )
-    return rows.only(is_kept)
+    return rows.select_rows(is_kept)
 
 
 def _columns_by_role(source: Source, rows: Rows) -> dict[str, str]:
@@ -371,16 +377,16 @@ def _roles(source: Source, rows: Rows) -> dict[str, TextColumn]:
             f"only one of repeat, step, problem and response can be {ROW}: name a column for {row_number_roles[0]}"
         )
     by_role = {
-        role: rows.filled(text, role).renamed(source.rename.get(role, {}))
+        role: rows.build_template_column(text, role).replace_texts(source.rename.get(role, {}))
         for role, text in columns.items()
         if role not in row_number_roles
     }
     for role in row_number_roles:
-        filters = [rows.cells(name, "where") for metric in source.metrics for name in metric.where]
-        groups, _ = rows.groups([*by_role.values(), *filters])
+        filters = [rows.get_text_column(name, "where") for metric in source.metrics for name in metric.where]
+        groups, _ = rows.group_rows_by([*by_role.values(), *filters])
         numbers = positions_in_group(groups)
         texts = [str(index + 1) for index in range(int(numbers.max()) + 1)]
-        by_role[role] = TextColumn(numbers, texts).renamed(source.rename.get(role, {}))
+        by_role[role] = TextColumn(numbers, texts).replace_texts(source.rename.get(role, {}))
     return by_role
 
 
@@ -388,14 +394,14 @@ def _values(metric: Metric, rows: Rows) -> Floats:
     """The metric's value in each row, [num_rows], with NaN for rows without one. Percentages become shares."""
     is_selected = np.ones(len(rows), np.bool_)
     for name, filter_values in metric.where.items():
-        is_selected &= rows.having(name, filter_values, f"where of {metric.name}")
+        is_selected &= rows.mask_matching_rows(name, filter_values, f"where of {metric.name}")
     is_percent = metric.unit == PERCENT
-    values = calculated(metric.formula, lambda name: rows.numbers(name, metric.name, is_selected, is_percent))
+    values = calculated(metric.formula, lambda name: rows.parse_numbers(name, metric.name, is_selected, is_percent))
     values = values / 100 if is_percent else values
     if metric.unit in (SHARE, PERCENT) and (is_outside := (values < 0) | (values > 1 + 1e-9)).any():
         row, max_value = int(is_outside.argmax()), 100 if is_percent else 1
         raise ConfigError(
-            f"{rows.where(row)} has {metric.name} {max_value * values[row]:g}, which is not between 0 and "
+            f"{rows.describe_row(row)} has {metric.name} {max_value * values[row]:g}, which is not between 0 and "
             f"{max_value}: state its unit, as in `{metric.name}: {{from: COLUMN, unit: percent}}`"
         )
     return values

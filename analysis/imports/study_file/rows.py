@@ -148,7 +148,7 @@ def _of_file(file: Path, source: Source, counts: Ledger) -> list[pd.DataFrame]:
     is_json = file.name.lower().removesuffix(".gz").endswith(JSON_ENDINGS) or bool(source.rows)
     if source.format in ("json", "jsonl") or (is_json and source.format is None):
         return [_of_json(file, source, counts)]
-    tables = tables_in(file, source.named)
+    tables = tables_in(file, source.referenced_columns)
     return [rows.assign(part=name) if len(tables) > 1 else rows for name, rows in tables.items()]
 
 
@@ -172,7 +172,7 @@ def _of_lines(file: Path, template: str | None, counts: Ledger) -> pd.DataFrame:
 
 
 def _of_json(file: Path, source: Source, counts: Ledger) -> pd.DataFrame:
-    documents, used_columns = documents_in(file), set(map(name_key, source.named))
+    documents, used_columns = documents_in(file), set(map(name_key, source.referenced_columns))
     path = [part.removesuffix("[]") for part in source.rows if part != "[]"]
     by_document = [list(_walk(document, path, {}, {})) for document in documents]
     if not any(by_document) and path:
@@ -260,18 +260,20 @@ def _of_run(run: LoggedRun) -> pd.DataFrame:
 def _shaped(table: Table, source: Source) -> Table:
     """Spells the columns as the study file does, and applies `columns`."""
     rows = table.rows.rename(columns=str)
-    spellings = {name_key(name): name for name in source.named}
+    spellings = {name_key(name): name for name in source.referenced_columns}
     key_counts = Counter(map(name_key, rows.columns))
     rows = rows.rename(
         columns={
             column: spellings[key]
             for column in rows.columns
-            if (key := name_key(column)) in spellings and key_counts[key] == 1 and column not in source.named
+            if (key := name_key(column)) in spellings
+            and key_counts[key] == 1
+            and column not in source.referenced_columns
         }
     )
     if source.columns is not None:
         matcher = pattern(source.columns)
-        matches = {name: matcher.match(name) for name in rows.columns if name not in source.named}
+        matches = {name: matcher.match(name) for name in rows.columns if name not in source.referenced_columns}
         melted = {name: fields for name, fields in matches.items() if fields is not None}
         if not melted:
             raise ConfigError(

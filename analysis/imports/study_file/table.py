@@ -47,22 +47,22 @@ class Rows:
     def names(self) -> list[str]:
         return list(dict.fromkeys([*self.logged, *self._settings, *self._cells]))
 
-    def file(self, row: int) -> Path:
+    def get_file(self, row: int) -> Path:
         return self._tables[int(self._table_of[row])].file
 
-    def where(self, row: int) -> str:
-        return f"{shown(self.file(row))} (row {self._frame.index[row]})"
+    def describe_row(self, row: int) -> str:
+        return f"{shown(self.get_file(row))} (row {self._frame.index[row]})"
 
-    def lacks(self, row: int, role: str) -> ConfigError:
+    def make_empty_cell_error(self, row: int, role: str) -> ConfigError:
         alternative = f", or write `{role}: null`" if role in ("step", "benchmark") else ""
         return ConfigError(
-            f"{self.where(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null{alternative}"
+            f"{self.describe_row(row)} has no {role}: fill it in, or leave such rows out with `exclude` and null{alternative}"
         )
 
-    def only(self, rows: Mask) -> Rows:
+    def select_rows(self, rows: Mask) -> Rows:
         selected = copy(self)
         selected._frame, selected._table_of = self._frame[rows], self._table_of[rows]
-        selected._cells = {name: cells.only(rows) for name, cells in self._cells.items()}
+        selected._cells = {name: cells.select_rows(rows) for name, cells in self._cells.items()}
         return selected
 
     def with_column(self, name: str, cells: TextColumn) -> Rows:
@@ -71,7 +71,7 @@ class Rows:
         extended._cells = self._cells | {name: cells}
         return extended
 
-    def cells(self, name: str, key: str = "") -> TextColumn:
+    def get_text_column(self, name: str, key: str = "") -> TextColumn:
         """A column as text. A setting or a placeholder replaces a column of its name. Errors begin with `key`."""
         if name not in self:
             raise ConfigError(
@@ -85,38 +85,38 @@ class Rows:
                 is_set = np.array([name in table.settings for table in self._tables])[self._table_of]
                 codes = np.where(is_set, len(texts) + self._table_of, codes)
                 texts += [_text(table.settings.get(name)) for table in self._tables]
-            self._cells[name] = TextColumn.of(codes, texts)
+            self._cells[name] = TextColumn.from_codes(codes, texts)
         return self._cells[name]
 
-    def groups(self, columns: Sequence[TextColumn], start: Ints | None = None) -> tuple[Ints, list[int]]:
+    def group_rows_by(self, columns: Sequence[TextColumn], start: Ints | None = None) -> tuple[Ints, list[int]]:
         """The `group_numbers` of the rows, and the first row of each group."""
         groups = group_numbers(columns, np.zeros(len(self), np.int64) if start is None else start)
         return groups, np.unique(groups, return_index=True)[1].tolist()
 
-    def filled(self, text: str, key: str) -> TextColumn:
+    def build_template_column(self, text: str, key: str) -> TextColumn:
         """A column, or a template with the values of its columns. It is empty where one of them is."""
         if not (fields := fields_of(text)) or text in self:
-            return self.cells(text, key)
-        columns = {name: self.cells(name, key) for name in fields}
-        groups, first_rows = self.groups(list(columns.values()))
+            return self.get_text_column(text, key)
+        columns = {name: self.get_text_column(name, key) for name in fields}
+        groups, first_rows = self.group_rows_by(list(columns.values()))
         values = [
-            {name: cell for name, column in columns.items() if (cell := column.at(index)) is not None}
+            {name: cell for name, column in columns.items() if (cell := column.get_text(index)) is not None}
             for index in first_rows
         ]
-        return TextColumn.of(groups, [filled(text, row) if len(row) == len(fields) else None for row in values])
+        return TextColumn.from_codes(groups, [filled(text, row) if len(row) == len(fields) else None for row in values])
 
-    def parsed(self, name: str, template: str) -> tuple[Rows, Mask]:
+    def parse_column(self, name: str, template: str) -> tuple[Rows, Mask]:
         """Adds a column for each placeholder. Also returns a mask of the rows that do not match the template."""
-        cells, matcher, rows = self.cells(name, "parse"), pattern(template), self
+        cells, matcher, rows = self.get_text_column(name, "parse"), pattern(template), self
         matches = list(map(matcher.match, cells.texts))
         for field in matcher.fields:
             values = [(match and match[field]) or None for match in matches]
-            rows = rows.with_column(field, TextColumn.of(cells.codes, values))
+            rows = rows.with_column(field, TextColumn.from_codes(cells.codes, values))
         return rows, np.array([*(match is None for match in matches), True])[cells.codes]
 
-    def having(self, name: str, values: Sequence[str | None], key: str) -> Mask:
+    def mask_matching_rows(self, name: str, values: Sequence[str | None], key: str) -> Mask:
         """The rows with one of these values. Raises `ConfigError` for a value that no row has, as after a typo."""
-        cells = self.cells(name, key)
+        cells = self.get_text_column(name, key)
         codes_by_value = lists_by_key((_meaning(text), code) for code, text in enumerate(cells.texts))
         used = set(pd.unique(cells.codes).tolist())
         matching_codes: list[int] = []
@@ -136,7 +136,7 @@ class Rows:
             matching_codes += codes
         return np.isin(cells.codes, matching_codes)
 
-    def whole_numbers(self, cells: TextColumn, role: str) -> Ints:
+    def parse_integers(self, cells: TextColumn, role: str) -> Ints:
         """Parses a column as integers, [num_rows], with -1 for empty cells."""
         by_code = np.full(len(cells.texts) + 1, -1, np.int64)
         for code in pd.unique(cells.codes):
@@ -147,7 +147,7 @@ class Rows:
                         "name the column as `repeat`" if role == "seed" else f"count the rows with `{role}: row`"
                     )
                     raise ConfigError(
-                        f"{self.where(int((cells.codes == code).argmax()))} has the {role} {cells.texts[code]!r}, "
+                        f"{self.describe_row(int((cells.codes == code).argmax()))} has the {role} {cells.texts[code]!r}, "
                         "which is "
                         f"no whole number: use `parse` or `rename`, or {alternative}"
                     )
@@ -157,14 +157,14 @@ class Rows:
     def holds_numbers(self, name: str) -> bool:
         return name in self._frame.columns and numbers(self._frame[name]) is not None
 
-    def numbers(self, name: str, metric: str, rows: Mask, is_percent: bool) -> Floats:
+    def parse_numbers(self, name: str, metric: str, rows: Mask, is_percent: bool) -> Floats:
         """The column in these rows, and NaN in others. is_percent: ``52%`` stays 52."""
         column = np.full(len(self), np.nan)
         is_plain = name in self._frame.columns and name not in self._settings
         if is_plain and not is_percent and (values := numbers(self._frame[name][rows])) is not None:
             column[rows] = values
             return column
-        cells = self.cells(name, f"the metric {metric}")
+        cells = self.get_text_column(name, f"the metric {metric}")
         codes, used_codes = pd.factorize(cells.codes[rows])
         suffix = "%" if is_percent else ""
         texts = pd.Series(
@@ -176,27 +176,31 @@ class Rows:
             ]
             invalid_row = int((rows & (cells.codes == invalid_code)).argmax())
             raise ConfigError(
-                f"{self.where(invalid_row)} has {name} {cells.texts[invalid_code][:60]!r}, "
+                f"{self.describe_row(invalid_row)} has {name} {cells.texts[invalid_code][:60]!r}, "
                 "which is not a number: correct it, or use `parse`, `rename` or `exclude`"
             )
         column[rows] = values[codes]
         return column
 
-    def constant(self, names: Sequence[str], groups: Ints, count: int) -> list[dict[str, str]]:
+    def find_group_constants(self, names: Sequence[str], groups: Ints, count: int) -> list[dict[str, str]]:
         """For each group of rows, those of the columns that have one value in it."""
         constants: list[dict[str, str]] = [{} for _ in range(count)]
         for name in names:
-            cells = self.cells(name)
+            cells = self.get_text_column(name)
             code_ranges = pd.Series(cells.codes[cells.codes >= 0]).groupby(groups[cells.codes >= 0]).agg(["min", "max"])
             for group, low, high in zip(code_ranges.index, code_ranges["min"], code_ranges["max"], strict=True):
                 if low == high:
                     constants[group][name] = cells.texts[low]
         return constants
 
-    def differing(self, first_row: int, second_row: int) -> list[str]:
+    def list_differing_columns(self, first_row: int, second_row: int) -> list[str]:
         """The columns in which two rows differ. Those with few values come first, because they tell runs apart."""
-        columns = [name for name in self.names if self.cells(name).at(first_row) != self.cells(name).at(second_row)]
-        return sorted(columns, key=lambda name: min(len(self.cells(name).texts), _MOST_DIFFERENT))
+        columns = [
+            name
+            for name in self.names
+            if self.get_text_column(name).get_text(first_row) != self.get_text_column(name).get_text(second_row)
+        ]
+        return sorted(columns, key=lambda name: min(len(self.get_text_column(name).texts), _MOST_DIFFERENT))
 
 
 def _text(value: Any) -> str | None:

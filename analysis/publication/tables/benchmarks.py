@@ -54,7 +54,7 @@ def benchmark_differences(comparisons: Comparisons, against: str) -> Differences
     endpoints = {mean_name(sets): MEAN, **sets} if sets else {}
     points = runs.runs[runs.runs["variant"] != against].drop_duplicates("point").to_dict("records")
     differences = {
-        (str(row["point"]), name): comparisons.attempt(
+        (str(row["point"]), name): comparisons.try_compare(
             str(row["variant"]), against, endpoint, {axis: row[axis] for axis in runs.axes}
         )
         for name, endpoint in endpoints.items()

@@ -37,7 +37,7 @@ def late_means(runs: Runs, key: str) -> pd.DataFrame:
     cells = runs.runs[["point", "seed"]].assign(base=runs.runs[BASE_SEED] if has_shared_bases else 0)
     cells["value"] = late_by_run(runs, key).to_numpy()
     table: pd.DataFrame = cells.groupby(["point", "base", "seed"])["value"].mean().unstack(["base", "seed"])
-    table = table.reindex(index=runs.drawn).sort_index(axis=1)
+    table = table.reindex(index=runs.selected_cells).sort_index(axis=1)
     names = zip(table.columns.get_level_values("base"), table.columns.get_level_values("seed"), strict=True)
     table.columns = [f"base {base}, seed {seed}" if has_shared_bases else f"seed {seed}" for base, seed in names]
     values = table.to_numpy()

@@ -76,9 +76,9 @@ def _complete(comparisons: Comparisons, **values: np.ndarray) -> pd.DataFrame:
 
 def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.ndarray]:
     """The endpoint that has a curve, its steps, and its values [runs, steps]."""
-    name = comparisons.endpoint(metric)
+    name = comparisons.resolve_endpoint(metric)
     name = "score" if name in (*ENDS, "final_score", "averaged_score") else name
-    logged = comparisons.histories.logged(comparisons.measured(name).key, whole=True)
+    logged = comparisons.histories.logged(comparisons.get_endpoint_definition(name).key, whole=True)
     if len(logged.steps) < 2:
         raise ConfigError(f"this view needs a curve, and {metric} has values at fewer than two steps")
     return name, logged.steps, logged.values
@@ -87,10 +87,10 @@ def _curves(comparisons: Comparisons, metric: str) -> tuple[str, np.ndarray, np.
 def _ends(comparisons: Comparisons, endpoint: str) -> np.ndarray:
     """Returns the late mean of each run over the steps of its variant, [runs]."""
     histories = comparisons.histories
-    measured = comparisons.measured(endpoint)
+    measured = comparisons.get_endpoint_definition(endpoint)
     by_run = dict[str, float]()
     for _, run_ids in comparisons.runs.runs.groupby("variant")["run_id"]:
-        variant_histories = histories.among(run_ids.tolist())
+        variant_histories = histories.select_runs(run_ids.tolist())
         by_run |= dict(zip(variant_histories.run_ids, variant_histories.values(measured), strict=True))
     return np.array([by_run[run] for run in histories.run_ids])
 
@@ -98,12 +98,12 @@ def _ends(comparisons: Comparisons, endpoint: str) -> np.ndarray:
 def _text(comparisons: Comparisons, endpoint: str, value: float, sign: str = "") -> str:
     if not np.isfinite(value):
         return "-"
-    is_share = comparisons.measured(endpoint).is_share
-    return f"{100 * value:{sign}.1f}" if is_share else number(value, comparisons.scale(endpoint), 3, sign)
+    is_share = comparisons.get_endpoint_definition(endpoint).is_share
+    return f"{100 * value:{sign}.1f}" if is_share else number(value, comparisons.display_scale(endpoint), 3, sign)
 
 
 def _title(comparisons: Comparisons, endpoint: str, of_curve: bool = False) -> str:
-    measured = comparisons.measured(endpoint)
+    measured = comparisons.get_endpoint_definition(endpoint)
     description = measured.curve_words if of_curve else measured.words
     if measured.is_share:
         return f"{description}, in points"
@@ -140,7 +140,7 @@ def _gain(comparisons: Comparisons, metric: str) -> View:
 
 def _best(comparisons: Comparisons, metric: str) -> View:
     name, steps, values = _curves(comparisons, metric)
-    measured = comparisons.measured(name)
+    measured = comparisons.get_endpoint_definition(name)
     if not (sign := direction(measured)):
         raise ConfigError(f"it is not known whether higher or lower {metric} is better: state it in a study file")
     best_indices = np.where(np.isnan(values), -np.inf, sign * values).argmax(axis=1)
@@ -164,7 +164,7 @@ def _best(comparisons: Comparisons, metric: str) -> View:
 
 def _conditions(comparisons: Comparisons, metric: str) -> View:
     """A column for each benchmark or condition, or else for each value of the axes."""
-    name, axes = comparisons.endpoint(metric), comparisons.runs.axes
+    name, axes = comparisons.resolve_endpoint(metric), comparisons.runs.axes
     if name == MEAN:
         endpoints = comparisons.benchmarks | {mean_name(comparisons.benchmarks): MEAN}
         values = {f"_{index}": _ends(comparisons, endpoint) for index, endpoint in enumerate(endpoints.values())}

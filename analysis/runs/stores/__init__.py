@@ -19,19 +19,19 @@ class Store(Protocol):
 
     identity: str
 
-    def sweeps(self) -> list[str]:
+    def list_sweeps(self) -> list[str]:
         """The names of all sweeps, sorted."""
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         """The sweep's runs of this kind ("trial" or "sweep"), newest first."""
 
-    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         """The logged values of each run, in the given order."""
 
-    def files(self, run: StoredRun, folder: str) -> list[str]:
+    def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`; empty if there are none or they cannot be reached."""
 
-    def content(self, run: StoredRun, path: str) -> bytes | None:
+    def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
         """An artifact of a run; None if it cannot be read."""
 
 
@@ -53,7 +53,7 @@ class StoredRun:
     stamp: str | None = None
 
     @property
-    def counts(self) -> bool:
+    def is_current(self) -> bool:
         """Whether no other run has replaced it, and the sweep file still includes it."""
         # Not part of a query: MLflow's != also drops runs without the tag.
         return self.tags.get(TAG_SUPERSEDED) != "true" and self.tags.get(TAG_PLANNED) != "false"

@@ -15,7 +15,7 @@ log = logging.getLogger(__name__)
 
 def json_artifact(store: Store, run: StoredRun, path: str) -> dict[str, Any] | None:
     """A JSON object from a run's artifacts. None, with a warning, if it cannot be read or is not an object."""
-    content = store.content(run, path)
+    content = store.read_artifact(run, path)
     if content is None:
         return None
     try:

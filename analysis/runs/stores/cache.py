@@ -39,14 +39,14 @@ class Cache:
         self._loading = reader.submit(_load, self._file)
         reader.shutdown(wait=False)
 
-    def points(self, runs: Sequence[StoredRun], read: Read) -> Points:
+    def get_history(self, runs: Sequence[StoredRun], read: Read) -> Points:
         """The points of `runs`. Those that are missing or outdated in the cache come from `read`, and update it."""
         cached, stamps = self._loading.result()
         history, current_stamps = _completed(cached, stamps, runs, read)
         if current_stamps.keys() != stamps.keys() or any(
             stamps[run_id] != stamp for run_id, stamp in current_stamps.items()
         ):
-            _save(self._file, history.of(current_stamps), current_stamps)
+            _save(self._file, history.select_runs(current_stamps), current_stamps)
         return history
 
 
@@ -57,7 +57,7 @@ class Memory:
         self._history: Points | None = None
         self._stamps: Mapping[str, str] = {}
 
-    def points(self, runs: Sequence[StoredRun], read: Read) -> Points:
+    def get_history(self, runs: Sequence[StoredRun], read: Read) -> Points:
         """The points of `runs`. Only runs with new points are read again."""
         self._history, self._stamps = _completed(self._history, self._stamps, runs, read)
         return self._history
@@ -74,7 +74,7 @@ def _completed(
         return read(missing), current_stamps
     if not missing:
         return cached, current_stamps
-    return join([cached.of(run.run_id for run in runs if run.run_id in fresh), read(missing)]), current_stamps
+    return join([cached.select_runs(run.run_id for run in runs if run.run_id in fresh), read(missing)]), current_stamps
 
 
 def _load(file: Path) -> tuple[Points | None, Mapping[str, str]]:

@@ -43,7 +43,7 @@ class ClientStore:
             reason = without_secrets(str(error), uri).partition("\n")[0]
             raise ConfigError(f"{public(uri)!r} is not a store that MLflow knows: {reason}") from None
 
-    def sweeps(self) -> list[str]:
+    def list_sweeps(self) -> list[str]:
         return sorted(
             {run.data.tags[keys.TAG_SWEEP] for run in self._search_runs("") if keys.TAG_SWEEP in run.data.tags}
         )
@@ -53,12 +53,12 @@ class ClientStore:
         matching = self._search_runs(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
         return [_stored(run) for run in matching]
 
-    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         for run in runs:
             rows = [row for key in run.keys if matches(key, patterns) for row in self._read_history(run.run_id, key)]
             yield from points_by_run([run.run_id], rows)
 
-    def files(self, run: StoredRun, folder: str) -> list[str]:
+    def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`. Empty, with a warning, if they cannot be reached."""
         try:
             return sorted(
@@ -68,7 +68,7 @@ class ClientStore:
             self._warn_unreadable(f"{folder}/", run, error)
             return []
 
-    def content(self, run: StoredRun, path: str) -> bytes | None:
+    def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
         """An artifact of a run. None, with a warning, if it cannot be read."""
         try:
             with tempfile.TemporaryDirectory() as folder:

@@ -28,13 +28,13 @@ def open_sweep(sweep: str, runs_dir: Path, uri: str) -> Store:
     The address in MLFLOW_TRACKING_URI is not such a choice, because it is usually set for all projects.
     """
     folders = FolderStore(runs_dir)
-    planned = folders.planned(sweep)
+    planned = folders.list_trial_folders(sweep)
     if planned is None:
         return open_store(uri)
     if uri in (default_uri(runs_dir), os.environ.get("MLFLOW_TRACKING_URI")):
         return CombinedStore(folders, sweep, uri)
     store = open_store(uri)
-    in_store = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.counts}
+    in_store = {run.tags.get(keys.TAG_TRIAL_ID) for run in store.runs(sweep, "trial") if run.is_current}
     if unsent := [run for run in folders.runs(sweep, "trial") if run.tags[keys.TAG_TRIAL_ID] not in in_store]:
         warn_once(f"{public(uri)} lacks {_listed(unsent)}: leave out --tracking-uri to read {runs_dir / sweep}")
     return store
@@ -64,21 +64,21 @@ class CombinedStore:
         self._trials = sorted([*local, *remote], key=newest_first)
         self.local = {run.run_id: Path(run.artifact_uri) for run in local}
 
-    def sweeps(self) -> list[str]:
+    def list_sweeps(self) -> list[str]:
         return [self._sweep]
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         return list(self._trials) if kind == "trial" else self._folders.runs(sweep, kind)
 
-    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         for store, group in groupby(runs, self._get_store_for):
-            yield from store.histories(list(group), patterns)
+            yield from store.read_histories(list(group), patterns)
 
-    def files(self, run: StoredRun, folder: str) -> list[str]:
-        return self._get_store_for(run).files(run, folder)
+    def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
+        return self._get_store_for(run).list_artifacts(run, folder)
 
-    def content(self, run: StoredRun, path: str) -> bytes | None:
-        return self._get_store_for(run).content(run, path)
+    def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
+        return self._get_store_for(run).read_artifact(run, path)
 
     def _get_store_for(self, run: StoredRun) -> Store:
         is_local = run.run_id in self.local or run.tags[keys.TAG_KIND] == "sweep"
@@ -111,7 +111,7 @@ class CombinedStore:
         for run in current:
             trial = _trial(run)
             if planned is not None and trial not in planned:
-                if run.counts:
+                if run.is_current:
                     unplanned.append(run)
             elif trial not in by_trial or _is_outdated(by_trial[trial], copies.get(by_trial[trial].run_id)):
                 remote.append(replace(run, tags={k: v for k, v in run.tags.items() if k != keys.TAG_PLANNED}))

@@ -44,11 +44,11 @@ class FolderStore:
         self._runs_dir = runs_dir.resolve()
         self.identity = str(self._runs_dir)
 
-    def sweeps(self) -> list[str]:
+    def list_sweeps(self) -> list[str]:
         names = [plan.parent.name for plan in self._runs_dir.glob(f"*/{PLAN_FILE}")]
-        return sorted(name for name in {*names, keys.SINGLE} if self.planned(name) is not None)
+        return sorted(name for name in {*names, keys.SINGLE} if self.list_trial_folders(name) is not None)
 
-    def planned(self, sweep: str) -> list[Path] | None:
+    def list_trial_folders(self, sweep: str) -> list[Path] | None:
         """The folders of the sweep's trials, which need not exist. None if the runs folder has no such sweep."""
         folder = self._runs_dir / sweep
         if sweep == keys.SINGLE and not (folder / PLAN_FILE).exists():  # `minrl train` writes no plan
@@ -70,19 +70,21 @@ class FolderStore:
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
         if kind == "trial":
-            return read_trials(self.planned(sweep) or ())
+            return read_trials(self.list_trial_folders(sweep) or ())
         tags = {keys.TAG_KIND: kind, keys.TAG_SWEEP: sweep}
         return [StoredRun(sweep, tags, {}, None, str(self._runs_dir / sweep))] if self.plan(sweep) else []
 
-    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         for run in runs:
-            yield _points(run.run_id, reevaluation.all_lines(TrialRecord(Path(run.artifact_uri)))).matching(patterns)
+            yield _points(run.run_id, reevaluation.all_lines(TrialRecord(Path(run.artifact_uri)))).select_metrics(
+                patterns
+            )
 
-    def files(self, run: StoredRun, folder: str) -> list[str]:
+    def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's files in `folder`; empty if there are none."""
         return files_in(Path(run.artifact_uri), folder)
 
-    def content(self, run: StoredRun, path: str) -> bytes | None:
+    def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
         """A file of a run; None if it does not exist."""
         if run.tags.get(keys.TAG_KIND) == "sweep" and path == PLAN_FILE:
             return json.dumps(self.plan(run.run_id)).encode()
@@ -160,7 +162,7 @@ def _run(record: TrialRecord) -> StoredRun | None:
     if fault := next(faults(record), None):
         raise fault
     end = end_of(record)
-    if end is not None and end.state is not State.done and (lost := record.broken_lines()):
+    if end is not None and end.state is not State.done and (lost := record.count_corrupted_lines()):
         warn_once(f"{record.path / _METRICS} has lines that are cut off or corrupted: {lost} left out")
     identity = replace(record.identity(), sweep=record.path.parent.name)  # the folder may have been renamed
     environment = record.environment()

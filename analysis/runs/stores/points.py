@@ -43,16 +43,16 @@ class Points:
     def __len__(self) -> int:
         return len(self.value)
 
-    def matching(self, patterns: Sequence[str]) -> Points:
+    def select_metrics(self, patterns: Sequence[str]) -> Points:
         """Keeps only metrics whose names match one of these shell patterns."""
         wanted = np.array([matches(key, patterns) for key in self.keys], dtype=bool)
         return self if wanted.all() else self._take_rows(wanted[self.key])
 
-    def other_than(self, patterns: Sequence[str]) -> tuple[str, ...]:
-        """The names of the metrics that `matching` removes."""
+    def list_unmatched_keys(self, patterns: Sequence[str]) -> tuple[str, ...]:
+        """The names of the metrics that `select_metrics` removes."""
         return tuple(sorted(key for key in self.keys if not matches(key, patterns)))
 
-    def renamed(self) -> Points:
+    def upgrade_metric_names(self) -> Points:
         """Replaces metric names of earlier versions by today's."""
         names = tuple(dict.fromkeys(FORMER.get(key, key) for key in self.keys))
         if names == self.keys:
@@ -63,7 +63,7 @@ class Points:
         order = np.lexsort((self.step, key, self.run))
         return replace(self, keys=names, key=key)._take_rows(order)
 
-    def of(self, run_ids: Iterable[str]) -> Points:
+    def select_runs(self, run_ids: Iterable[str]) -> Points:
         """Keeps only these runs, in the given order. Runs without points are allowed."""
         order = tuple(run_ids)
         if order == self.run_ids:

@@ -51,7 +51,7 @@ class ServerStore:
         self.experiment = keys.EXPERIMENT
         self._send = _sender(uri)
 
-    def sweeps(self) -> list[str]:
+    def list_sweeps(self) -> list[str]:
         by_run = (_as_dict(run["data"].get("tags", ())) for run in self._search_runs(""))
         return sorted({tags[keys.TAG_SWEEP] for tags in by_run if keys.TAG_SWEEP in tags})
 
@@ -75,24 +75,24 @@ class ServerStore:
         matching = self._search_runs(f"tags.`{keys.TAG_KIND}` = '{kind}' and tags.`{keys.TAG_SWEEP}` = '{quoted}'")
         return [_stored(run["info"], run["data"]) for run in matching]
 
-    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         """The points of each run, in the given order, read for a hundred runs at a time."""
         for start in range(0, len(runs), RUNS_A_REQUEST):
             batch = runs[start : start + RUNS_A_REQUEST]
             yield from points_by_run([run.run_id for run in batch], self._fetch_history_rows(batch, patterns))
 
-    def files(self, run: StoredRun, folder: str) -> list[str]:
+    def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`; empty if there are none or they cannot be reached."""
         address = urlparse(run.artifact_uri)
         if address.scheme in ("", "file"):
             return files_in(folder_of(run.artifact_uri), folder)
         if address.scheme != "mlflow-artifacts":
-            return _client(self.identity).files(run, folder)
+            return _client(self.identity).list_artifacts(run, folder)
         response = self._send("GET", _ARTIFACTS, params={"path": f"{address.path.strip('/')}/{folder}"})
         entries = _parsed(response).get("files", ()) if response.status_code == HTTPStatus.OK else ()
         return sorted(f"{folder}/{file['path'].rpartition('/')[2]}" for file in entries if not file["is_dir"])
 
-    def content(self, run: StoredRun, path: str) -> bytes | None:
+    def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
         """An artifact of a run. None, with a warning, if it cannot be read."""
         address = urlparse(run.artifact_uri)
         if address.scheme in ("", "file"):  # on this machine, or on another one and then not readable
@@ -101,7 +101,7 @@ class ServerStore:
             response = self._send("GET", f"{_ARTIFACTS}/{quote(address.path.strip('/'))}/{quote(path)}")
             content = response.content if response.status_code == HTTPStatus.OK else None
         else:
-            return _client(self.identity).content(run, path)
+            return _client(self.identity).read_artifact(run, path)
         if content is None:
             log.warning("%s of run %s cannot be read from %s", path, run.run_id, run.artifact_uri)
         return content

@@ -73,7 +73,7 @@ class SqliteStore:
         self.identity = str(file.resolve())
         self._file, self._database = file, database
 
-    def sweeps(self) -> list[str]:
+    def list_sweeps(self) -> list[str]:
         return sorted(name for (name,) in self._database.execute(_SWEEPS, (keys.TAG_SWEEP, keys.EXPERIMENT)))
 
     def runs(self, sweep: str, kind: str) -> list[StoredRun]:
@@ -99,18 +99,18 @@ class SqliteStore:
             for run_id, started_ms, artifact_uri in rows
         ]
 
-    def histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
+    def read_histories(self, runs: Sequence[StoredRun], patterns: Sequence[str]) -> Iterator[Points]:
         """The points of each run, in the given order, read as columns to avoid a Python object for each value."""
         with dbapi.connect(_read_only(self._file)) as database, database.cursor() as cursor:
             cursor.execute(f"PRAGMA busy_timeout = {round(1000 * BUSY_S)}")
             for run in runs:
-                yield self._read_history(run, cursor).matching(patterns)
+                yield self._read_history(run, cursor).select_metrics(patterns)
 
-    def files(self, run: StoredRun, folder: str) -> list[str]:
+    def list_artifacts(self, run: StoredRun, folder: str) -> list[str]:
         """The sorted paths of a run's artifacts in `folder`; empty if there are none."""
         return files_in(self._find_artifact_dir(run), folder)
 
-    def content(self, run: StoredRun, path: str) -> bytes | None:
+    def read_artifact(self, run: StoredRun, path: str) -> bytes | None:
         """An artifact of a run; None if it does not exist."""
         return content_in(self._find_artifact_dir(run), path)
 

@@ -62,8 +62,8 @@ def print_estimates(needs: Mapping[TrialEstimate, Sequence[str]], console: Conso
     for need, labels in needs.items():
         subject = "every trial" if len(needs) == 1 else ", ".join(labels)
         console.print(estimate_table(need, f"estimate of {subject}"))
-        if need.seconds is not None:
-            console.print(f"a trial takes about {duration(need.seconds.trial)}, with its evaluations")
+        if need.estimate_seconds is not None:
+            console.print(f"a trial takes about {duration(need.estimate_seconds.trial)}, with its evaluations")
 
 
 def print_disk(
@@ -88,7 +88,7 @@ def duration_here(trials: Sequence[Trial], runs_dir: Path, concurrency: int | No
     speed = measured(trials[0].config.scale, runs_dir) if is_built_in else None
     if speed is None:
         return None
-    return in_turn((speed.seconds(trial.config) for trial in trials), at_once(trials[0].config, concurrency))
+    return in_turn((speed.estimate_seconds(trial.config) for trial in trials), at_once(trials[0].config, concurrency))
 
 
 def count_heldout(config: TrialConfig) -> int | None:

@@ -99,7 +99,7 @@ class MeasuredPace:
     rest: float
     sweep: str
 
-    def seconds(self, config: TrialConfig) -> float:
+    def estimate_seconds(self, config: TrialConfig) -> float:
         """The time of a complete trial."""
         training, evaluating = _flops(config)
         return self.training * training + self.evaluating * evaluating + self.rest

@@ -47,7 +47,7 @@ class Totals:
         if _format_hours(low) == _format_hours(high):
             return _describe_hours(self.gpu_hours, price)
         hours = f"{_format_hours(low)} to {_format_hours(high)} GPU-hours ({_format_hours(self.gpu_hours)} expected)"
-        return f"{hours}, {price.of(low)} to {price.of(high)}" if price else hours
+        return f"{hours}, {price.format_cost(low)} to {price.format_cost(high)}" if price else hours
 
 
 def forecast_totals(trials: Sequence[Trial], needs: Needs | None = None) -> Totals:
@@ -107,7 +107,7 @@ def describe_price(trials: Sequence[Trial], needs: Needs, runs_dir: Path, price:
         return None
     pace = measured(trials[0].config.scale, runs_dir)
     if pace is not None:
-        hours = sum_gpu_hours(trials, [pace.seconds(trial.config) for trial in trials])
+        hours = sum_gpu_hours(trials, [pace.estimate_seconds(trial.config) for trial in trials])
         return f"about {_describe_hours(hours, price)}, at the speed of the sweep {pace.sweep}"
     totals = forecast_totals(trials, needs)
     if totals.seconds is None:
@@ -146,7 +146,7 @@ def _estimate_variants(trials: Sequence[Trial]) -> dict[str, TrialEstimate]:
 
 
 def _describe_hours(hours: float, price: Price | None) -> str:
-    cost = f", {price.of(hours)}" if price else ""
+    cost = f", {price.format_cost(hours)}" if price else ""
     return f"{_format_hours(hours)} GPU-hours{cost}"
 
 

@@ -106,7 +106,7 @@ def _pool_sd(comparisons: Comparisons, endpoint: str) -> tuple[float, float]:
     if len(variants) < 2:
         return 0.0, 0.0
     pairs = [(variant, variants[index - 1]) for index, variant in enumerate(variants)]
-    differences = [comparisons.attempt(variant, baseline, endpoint) for variant, baseline in pairs]
+    differences = [comparisons.try_compare(variant, baseline, endpoint) for variant, baseline in pairs]
     estimates = [difference.estimate for difference in differences if difference.estimate and not difference.failure]
     df = sum(estimate.df for estimate in estimates)
     if not df:

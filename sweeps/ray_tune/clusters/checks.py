@@ -43,7 +43,7 @@ def check_cluster(address: str, runs_dir: Path, trials: Sequence[Trial], storage
     """
     check_reachable(address)
     path = str(runs_dir.resolve()) if storage is None else storage.uri
-    with _marker_in(runs_dir) if storage is None else storage.marker() as marker:
+    with _marker_in(runs_dir) if storage is None else storage.temporary_marker() as marker:
         nodes = _ask(address, marker)
     local = environment()
     for node in nodes:

@@ -57,20 +57,20 @@ class Leases:
         self._shared, self._worker_name = shared, worker_name
         self._monitor = Others(shared)
         self._released: dict[str, Lease] = {}  # which no longer change
-        newest = self.newest()
+        newest = self.read_newest()
         self._failed_before = {
             row.path.name: _number(newest.get(row.path.name)) for row in rows if row.standing is TrialState.failed
         }
 
-    def newest(self) -> dict[str, Lease]:
+    def read_newest(self) -> dict[str, Lease]:
         """The lease that counts, for each trial that has had one."""
         numbers: dict[str, int] = {}
-        for name in self._shared.names(LEASES):
+        for name in self._shared.list_subfolders(LEASES):
             trial, _, number = name.rpartition(".")
             numbers[trial] = max(int(number), numbers.get(trial, 0))
         return {trial: self._read_lease(trial, number) for trial, number in numbers.items()}
 
-    def claim(self, row: TrialRow, lease: Lease | None) -> Claim:
+    def check_availability(self, row: TrialRow, lease: Lease | None) -> Claim:
         """Whether this worker can take the trial. `lease` is the newest one."""
         if row.standing in FINISHED:
             return Claim.over
@@ -79,12 +79,12 @@ class Leases:
                 return Claim.free if self._failed_before.get(row.path.name) == _number(lease) else Claim.over
             return Claim.unclear if row.standing is TrialState.running else Claim.free
         if lease.worker != self._worker_name:  # this worker asks only while it trains nothing
-            liveness = self._monitor.life(lease.worker)
+            liveness = self._monitor.check_liveness(lease.worker)
             if liveness is not Life.gone:
                 return Claim.taken if liveness is Life.alive else Claim.unclear
         return Claim.unclear if _ends_now(row) else Claim.free
 
-    def take(self, row: TrialRow, previous: Lease | None) -> Lease | None:
+    def acquire(self, row: TrialRow, previous: Lease | None) -> Lease | None:
         """The lease of a free trial; None if another worker was faster. `previous` is the newest one.
 
         Afterwards, this machine sees all files of the trial's earlier workers.
@@ -95,11 +95,11 @@ class Leases:
         if not self._shared.create(_place(lease.trial, lease.number), asdict(lease)):
             return None
         if previous is not None and previous.worker not in (None, self._worker_name):
-            self._monitor.dismiss(str(previous.worker))
+            self._monitor.evict(str(previous.worker))
         self._shared.refresh()
         return lease
 
-    def give_back(self, lease: Lease) -> None:
+    def release(self, lease: Lease) -> None:
         """Releases the lease of a trial that has ended."""
         self._shared.write(_place(lease.trial, lease.number), asdict(replace(lease, worker=None)))
 

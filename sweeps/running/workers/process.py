@@ -42,7 +42,7 @@ class TrialProcess:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self.kill()
 
-    def begin(self, job: Job) -> None:
+    def start_job(self, job: Job) -> None:
         """Sends the job to the process. If a new process dies before it has the job, `wait` reports that."""
         self._is_reusable = not job.needs_new_process
         if self._running is not None and not self._send_job(

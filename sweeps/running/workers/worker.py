@@ -72,12 +72,12 @@ def work(submission: Submission, console: Console) -> int:
     """Trains free trials until none is left. Returns the exit code, as `sweeps.ray_tune.submission.submit`."""
     spec, sweep_dir = submission.spec, submission.sweep_dir
     missing: list[str] = []
-    trials = submission.trials(missing)
+    trials = submission.plan_trials(missing)
     shared = _shared(submission)
     if submission.storage is not None:
         missing.clear()
-        trials = submission.trials(missing)  # includes seeds that were added elsewhere
-    if all(row.standing in FINISHED for row in submission.rows(trials)):
+        trials = submission.plan_trials(missing)  # includes seeds that were added elsewhere
+    if all(row.standing in FINISHED for row in submission.read_rows(trials)):
         console.print(f"{spec.name}: all {len(trials)} trials have ended, so nothing is left to train")
         return 0
     check_machine(replace(submission, concurrency=1), trials, console, missing)  # a worker trains one at a time
@@ -85,14 +85,14 @@ def work(submission: Submission, console: Console) -> int:
     description = ""
     with warn_on_error("the description of the sweep"):
         description = of_what(trials)
-    with joined(sweep_dir), shared.followed():
+    with joined(sweep_dir), shared.keep_refreshed():
         tracking = _announce(submission, shared, trials, description)
         stop = None
         try:
             with Presence(shared) as presence:
                 stop = StopRequest(presence.folder, spec.budget_s, spec.grace_s)
                 worker = Worker(submission, trials, description, shared, presence, tracking, stop, console)
-                with stop.cleared():
+                with stop.fresh_stop_file():
                     stop.install()
                     try:
                         worker.run()
@@ -120,7 +120,7 @@ def _leave(
 ) -> int:
     """Concludes the sweep if this worker is the last. Returns the exit code."""
     shared.refresh()
-    rows = submission.rows(trials)
+    rows = submission.read_rows(trials)
     if num_others := len(workers(shared)):
         num_left = sum(row.standing not in FINISHED for row in rows)
         others_text = "another" if num_others == 1 else f"{num_others} others"
@@ -134,10 +134,10 @@ def _shared(submission: Submission) -> SharedFolder:
     """The sweep's folder. Of a sweep in object storage, this machine then has the records of all trials."""
     if submission.storage is None:
         return SharedFolder(submission.sweep_dir)
-    submission.storage.check_exclusive()
+    submission.storage.require_conditional_writes()
     submission.storage.remove(f"{submission.spec.name}/{STOP_OBJECT}")  # has stopped an earlier `minrl sweep`
     shared = StoredFolder(submission.sweep_dir, submission.storage)
-    shared.fetch()
+    shared.download_records()
     return shared
 
 
@@ -190,12 +190,12 @@ class Worker:
             )
             for trial in trials
         }
-        self._leases = Leases(shared, presence.name, submission.rows(trials))
+        self._leases = Leases(shared, presence.name, submission.read_rows(trials))
         ledger = CachedLedger(submission.sweep_dir, entries(trials))
         self._progress = SweepProgress(ledger, submission.spec.name, description, since=time.time())
         if workers(shared) == [presence.name]:
             with warn_on_error(PROGRESS_DISPLAY):
-                self._progress.note(submission.sweep_dir)
+                self._progress.save_timing(submission.sweep_dir)
 
     def run(self) -> None:
         """Trains trials until others train all that are left, or until this worker is to stop."""
@@ -205,32 +205,32 @@ class Worker:
                 if outcome is Claim.over:
                     return
                 if outcome is Claim.unclear:
-                    view.tick("waiting for a free GPU, or for trials whose workers may be gone")
+                    view.refresh("waiting for a free GPU, or for trials whose workers may be gone")
                     time.sleep(WAIT_S)
 
     def _should_stop(self) -> bool:
         """Whether this worker is to stop: by a signal, its budget, or `minrl stop`."""
-        return self._stop.requested() or stop_requested(self._stop.file)
+        return self._stop.is_requested() or stop_requested(self._stop.file)
 
     def _train_next(self, process: TrialProcess, view: NonfatalView) -> Claim:
         """Trains the first free trial. Otherwise returns `unclear` if one may become free soon, or else `over`."""
         # Leases come first: if a trial can then be taken, nobody has trained it since, and its row is up to date.
-        newest = self._leases.newest()
+        newest = self._leases.read_newest()
         outcome = Claim.over
         self._shared.refresh()
-        rows = {row.trial_id: row for row in self._submission.rows(self._trials)}
+        rows = {row.trial_id: row for row in self._submission.read_rows(self._trials)}
         for trial in self._trials:
             row = rows[trial.identity.trial_id]
             job = self._jobs[trial.identity.trial_id]
             previous_lease = newest.get(row.path.name)
-            availability = self._leases.claim(row, previous_lease)
+            availability = self._leases.check_availability(row, previous_lease)
             if availability is Claim.free:
                 with reserved(job.gpus or 0.0, job.config.engine.ranks) as has_gpus:
-                    lease = self._leases.take(row, previous_lease) if has_gpus else None
+                    lease = self._leases.acquire(row, previous_lease) if has_gpus else None
                     if lease is not None:
-                        (row,) = self._submission.rows([trial])  # it may show more now (`LeaseManager.acquire`)
+                        (row,) = self._submission.read_rows([trial])  # it may show more now (`LeaseManager.acquire`)
                         if row.standing in FINISHED:
-                            self._leases.give_back(lease)
+                            self._leases.release(lease)
                         else:
                             self._train_leased_trial(trial, row, lease, process, view)
                         return availability
@@ -242,17 +242,17 @@ class Worker:
         self, trial: Trial, row: TrialRow, lease: Lease, process: TrialProcess, view: NonfatalView
     ) -> None:
         """Trains a trial to its end. If its process dies, the trial stays leased, and the next look counts this."""
-        with self._shared.changing(row.path, with_models=bool(row.other_code)):
+        with self._shared.edit_trial_folder(row.path, with_models=bool(row.other_code)):
             should_train = self._prepare_trial(trial, row, lease, view)
         if should_train:
             result = self._run_in_process(trial, process, view)
             if result.again:
-                view.notice(f"{row.name}: {result.error}")
+                view.print_line(f"{row.name}: {result.error}")
                 return
             if result.error is not None:
-                with self._shared.changing(row.path):
+                with self._shared.edit_trial_folder(row.path):
                     self._report_failure(trial, row, result.error)
-        self._leases.give_back(lease)
+        self._leases.release(lease)
         if self._sqlite_tracking is not None:
             self._shared.refresh()
             with turn(self._submission.uri):
@@ -268,12 +268,12 @@ class Worker:
             )
             return False
         if reused := take_over([trial], submission.sweep_dir):
-            view.notice(f"{row.name} is done in {reused[row.trial_id]}, and is taken over from there")
+            view.print_line(f"{row.name} is done in {reused[row.trial_id]}, and is taken over from there")
             return False
         if row.other_code:
             with turn(submission.uri):
                 settle_changed([row], submission, self._console)
-        view.notice(f"training {row.name}" + (f" from step {row.step}" if row.step else ""))
+        view.print_line(f"training {row.name}" + (f" from step {row.step}" if row.step else ""))
         return True
 
     def _report_failure(self, trial: Trial, row: TrialRow, error: str) -> None:
@@ -291,13 +291,13 @@ class Worker:
         job = self._jobs[trial.identity.trial_id]
         self._stop.trials_run = True
         try:
-            process.begin(job)
+            process.start_job(job)
             with sent_from_here([job.path], self._sqlite_tracking, partial(turn, self._submission.uri)):
                 while (result := process.wait(POLL_S)) is None:
-                    view.tick(STOPPING if self._should_stop() else "")
-                    if self._presence.dismissed():
+                    view.refresh(STOPPING if self._should_stop() else "")
+                    if self._presence.is_evicted():
                         raise MachineError(SILENT)
-                    if self._presence.unheard():
+                    if self._presence.is_disconnected():
                         process.kill()
                         return ProcessEnd(UNHEARD, again=True)
             return result
@@ -308,7 +308,7 @@ class Worker:
         """Trains the trial's base model if this runs folder lacks it. Returns False if this worker is to stop first."""
         with BaseTraining(bases_of([trial]), self._submission.bases_dir) as bases:
             while (share := bases.progress()) is not None:
-                view.tick(f"training the base model: {share:.0%}")
+                view.refresh(f"training the base model: {share:.0%}")
                 if self._should_stop():
                     return False
                 time.sleep(POLL_S)
@@ -325,18 +325,18 @@ class Worker:
         for name in bases_of([trial]):
             row = TrialRow("base model", trial.config.seed, {}, name, bases_dir / name, TrialState.planned, 0, 0)
             while not has_base(storage, name):
-                previous_lease = self._leases.newest().get(name)
-                is_free = self._leases.claim(row, previous_lease) is Claim.free
-                lease = self._leases.take(row, previous_lease) if is_free else None
+                previous_lease = self._leases.read_newest().get(name)
+                is_free = self._leases.check_availability(row, previous_lease) is Claim.free
+                lease = self._leases.acquire(row, previous_lease) if is_free else None
                 if lease is not None:
                     if not self._train_base(trial, view):
                         return False
                     send_base(storage, name, bases_dir)
-                    self._leases.give_back(lease)
+                    self._leases.release(lease)
                 elif self._should_stop():
                     return False
                 else:
-                    view.tick("waiting for the base model, which another worker trains")
+                    view.refresh("waiting for the base model, which another worker trains")
                     time.sleep(WAIT_S)
         return True
 

@@ -86,17 +86,17 @@ class Candidates:
 
     # --- responses and tokens -----------------------------------------------------------------------------------------
 
-    def selections(self) -> list[Selection]:
+    def list_selections(self) -> list[Selection]:
         return [Selection(name, sign) for sign, name in product(SIGNS, FILTERS)]
 
     def _compute_kept_mask(self, selection: Selection) -> ResponseMask:
         """For each sampled response, whether it is trained on."""
-        return self._assign_advantages(selecting(selection), self._evidence.of_sampled("reward"))[1]
+        return self._assign_advantages(selecting(selection), self._evidence.get_response_column("reward"))[1]
 
     @cached_property
     def is_left_out(self) -> ResponseMask:
         """For each sampled response, whether it is in no backward pass. The probe may have cut the last batch short."""
-        is_unused: ResponseMask = self._evidence.of_sampled("uses") == 0
+        is_unused: ResponseMask = self._evidence.get_response_column("uses") == 0
         return is_unused & (self._batch_ids < int(self._batch_ids.max()))
 
     @cached_property
@@ -108,7 +108,7 @@ class Candidates:
     def masks(self) -> dict[str, TokenMask]:
         """For each token, whether it is trained on. Only masks that hide some tokens, and none with a weight."""
         evidence = self._evidence
-        is_cut_off = evidence.of_sampled("is_cut_off")[evidence.source][evidence.use]
+        is_cut_off = evidence.get_response_column("is_cut_off")[evidence.source][evidence.use]
         is_last = evidence.place == evidence.lengths[evidence.use] - 1
         hidden = {"cut_off": is_cut_off, "end": is_last & ~is_cut_off, "last": is_last, "first": evidence.place == 0}
         if not is_cut_off.any():
@@ -161,7 +161,7 @@ class Candidates:
         values = {response.is_correct: response.reward for response in self._sampled}
         return Advantage(right=values.get(True, 1.0), wrong=values.get(False, 0.0))
 
-    def kl_penalties(self, is_mean: bool) -> ResponseFloats:
+    def compute_kl_penalties(self, is_mean: bool) -> ResponseFloats:
         """For each sampled response, the log-ratio of its sampler to the reference."""
         sums = self._evidence.log_ratios
         return sums / np.array([len(response.tokens) for response in self._sampled]) if is_mean else sums
@@ -177,8 +177,8 @@ class Candidates:
 
     def _apply_each_normalization(self, form: Advantage, selection: Selection) -> Iterator[Advantages]:
         evidence = self._evidence
-        rewards = np.where(evidence.of_sampled("is_correct"), form.right, form.wrong)
-        rewards = rewards - form.kl_reward * self.kl_penalties(form.kl_reward_is_mean)
+        rewards = np.where(evidence.get_response_column("is_correct"), form.right, form.wrong)
+        rewards = rewards - form.kl_reward * self.compute_kl_penalties(form.kl_reward_is_mean)
         algorithm = replace(selecting(selection), baseline=Baseline(form.baseline))
         for normalize in Normalize:
             centred, _, spread = self._assign_advantages(replace(algorithm, normalize=normalize), rewards)
@@ -190,7 +190,7 @@ class Candidates:
             else:
                 yield Advantages(normalized_form, centred, spread)
             if normalize in (Normalize.group_std, Normalize.reward_std):
-                members = evidence.of_sampled("group" if normalize is Normalize.group_std else "batch")
+                members = evidence.get_response_column("group" if normalize is Normalize.group_std else "batch")
                 size = np.bincount(members)[members][evidence.source]
                 yield Advantages(
                     replace(form, normalize=f"{normalize}_biased"), centred, spread * np.sqrt(1 - 1 / size)
@@ -256,7 +256,7 @@ class Candidates:
         """The number of tokens that a loss aggregation counts for each use, and for each sampled response."""
         evidence = self._evidence
         full_lengths = np.array([len(response.tokens) for response in self._sampled])
-        is_cut_off = evidence.of_sampled("is_cut_off")
+        is_cut_off = evidence.get_response_column("is_cut_off")
         hidden = {
             "none": 0,
             "cut_off": np.where(is_cut_off, full_lengths, 0),
@@ -313,7 +313,7 @@ class Candidates:
 
     @cached_property
     def _batch_ids(self) -> ResponseInts:
-        return self._evidence.of_sampled("batch")
+        return self._evidence.get_response_column("batch")
 
     @cached_property
     def updates_per_batch(self) -> int:
@@ -334,7 +334,7 @@ class Candidates:
         """
         evidence = self._evidence
         absent = []
-        is_absent = (evidence.of_sampled("uses") == 0) & (self.updates_per_batch == 1)
+        is_absent = (evidence.get_response_column("uses") == 0) & (self.updates_per_batch == 1)
         for version in range(len(evidence.recording.updates)):
             batches = self._batch_ids[evidence.source[evidence.version == version]]
             absent.append(np.flatnonzero(is_absent & np.isin(self._batch_ids, batches)))
@@ -352,7 +352,7 @@ class Candidates:
             if old != "current"
         }
         to_sampler = log_ratios["sampler"]
-        sums = evidence.sums(to_sampler)
+        sums = evidence.sum_per_use(to_sampler)
         by_form = {
             Ratio("token"): to_sampler,
             Ratio("none"): np.zeros_like(to_sampler),
@@ -382,7 +382,7 @@ class Candidates:
             k3 = terms["k3"].detach().numpy()
             slopes["k3_ratio"] = ratio * (slopes["k3"] - k3)
             slopes["k3_sequence_ratio"] = sequence_ratio * (
-                slopes["k3"] - (evidence.sums(k3) / evidence.lengths)[evidence.use]
+                slopes["k3"] - (evidence.sum_per_use(k3) / evidence.lengths)[evidence.use]
             )
             slopes["absolute"] = np.where(abs(slopes["k2"]) > 1e-5, np.sign(slopes["k2"]), 0.0)
             if name != "reference":  # its slope is the same for all references

@@ -59,7 +59,7 @@ def clues(evidence: Evidence, search: Search, fit: Fit | None, expected: Expecte
 
 def _matches_first_update(search: Search, expected: Expected) -> bool:
     return any(
-        set(expected.compare_formula(fit.formula, fit.edges)) <= {"KL loss"} for fit in search.fit_first_update()
+        set(expected.list_differing_parts(fit.formula, fit.edges)) <= {"KL loss"} for fit in search.fit_first_update()
     )
 
 
@@ -72,7 +72,7 @@ def _of_remainder(share: float) -> str:
 def _of_tokens(evidence: Evidence) -> Iterator[str]:
     """How the weights vary within the responses of the first update, where no ratio or KL term can cause it."""
     has_weight = abs(evidence.weight) > evidence.floor
-    is_first = (evidence.version == 0) & (evidence.sums(has_weight) > 0)
+    is_first = (evidence.version == 0) & (evidence.sum_per_use(has_weight) > 0)
     tokens = is_first[evidence.use]
     weighted = tokens & has_weight
     unweighted = tokens & ~has_weight
@@ -114,14 +114,14 @@ def _kind_of(evidence: Evidence, weighted: TokenMask, unweighted: TokenMask) -> 
 def _of_advantages(
     evidence: Evidence, search: Search, fit: Fit, weight: UseFloats, expected: Expected | None
 ) -> Iterator[str]:
-    is_correct = evidence.of_sampled("is_correct")[evidence.source]
+    is_correct = evidence.get_response_column("is_correct")[evidence.source]
     is_clear = abs(weight) > CLEAR * np.median(abs(weight[weight != 0]))
     has_wrong_sign = is_clear & ((weight > 0) != is_correct)
     is_odd = has_wrong_sign
     expected_advantage = None if expected is None else expected.formula.advantage
     if expected_advantage is not None and expected_advantage.baseline in ("group_mean", "leave_one_out"):
         is_odd = has_wrong_sign | (is_clear & search.candidates.has_zero_variance[evidence.source])
-    is_first_batch = evidence.of_sampled("version")[evidence.source] == 0
+    is_first_batch = evidence.get_response_column("version")[evidence.source] == 0
     if is_odd.any() and not is_odd[is_first_batch].any() and is_odd[~is_first_batch].sum() >= 10:
         yield "After the first batch, advantages depend on more than the rewards, as with a KL penalty in them."
         return
@@ -146,7 +146,7 @@ def _of_advantages(
 
 def _table(evidence: Evidence, advantages: UseFloats, is_correct: UseMask) -> Iterator[str]:
     """The advantages in each kind of group, as the new samples of the first batch that has it show them."""
-    groups = evidence.of_sampled("group")
+    groups = evidence.get_response_column("group")
     counts = evidence.correct_in_group[evidence.source]
     sizes = np.bincount(groups)[groups][evidence.source]
     values = defaultdict[tuple[int, int], dict[str, list[float]]](dict)
@@ -186,7 +186,7 @@ def list_unseen(evidence: Evidence, search: Search, checks: PartFields) -> Itera
         yield "cut-off responses, because none was cut off; allow about 10 new tokens to see them"
     if not search.candidates.has_zero_variance.any():
         yield "zero-variance groups, because none was sampled"
-    if not evidence.has_policy_changed or not evidence.of_sampled("version").any():
+    if not evidence.has_policy_changed or not evidence.get_response_column("version").any():
         yield "a stale sampler and KL in the reward, because nothing was sampled after the policy changed"
     elif checks["sampler"] is None:
         yield "a stale sampler: it runs in another process, or reads other input than training does, such as padding"

@@ -98,7 +98,7 @@ class Evidence:
     @cached_property
     def is_off_policy(self) -> UseMask:
         """For each use, whether the policy has changed since it sampled the response."""
-        is_later: UseMask = self.version > self.of_sampled("version")[self.source]
+        is_later: UseMask = self.version > self.get_response_column("version")[self.source]
         return is_later & self.has_policy_changed
 
     @cached_property
@@ -110,20 +110,20 @@ class Evidence:
     @cached_property
     def correct_in_group(self) -> ResponseInts:
         """For each sampled response, the number of correct responses in its group."""
-        groups: ResponseInts = self.of_sampled("group")
-        return np.bincount(groups, self.of_sampled("is_correct")).astype(int)[groups]
+        groups: ResponseInts = self.get_response_column("group")
+        return np.bincount(groups, self.get_response_column("is_correct")).astype(int)[groups]
 
-    def of_sampled(self, name: str) -> NDArray[Any]:
+    def get_response_column(self, name: str) -> NDArray[Any]:
         """The attribute `name` of all sampled responses, as an array [responses]."""
         if name not in self._columns:
             self._columns[name] = np.array([getattr(response, name) for response in self.recording.sampled])
         return self._columns[name]
 
-    def sums(self, values: TokenFloats | TokenMask) -> UseFloats:
+    def sum_per_use(self, values: TokenFloats | TokenMask) -> UseFloats:
         """For each use, the sum of its tokens' values."""
         return np.bincount(self.use, values, len(self.recording.uses)).astype(float, copy=False)
 
-    def largest(self, values: TokenFloats) -> UseFloats:
+    def max_abs_per_use(self, values: TokenFloats) -> UseFloats:
         """For each use, the largest absolute value of its tokens."""
         return np.maximum.reduceat(abs(values), np.flatnonzero(self.place == 0))
 
@@ -171,8 +171,8 @@ def evidence_of(recording: Recording) -> Evidence:
         weight=decomposition.weight.numpy(),
         entropy_weight=decomposition.entropy_weight.numpy(),
         entropy=decomposition.entropy.numpy(),
-        logprobs=scorer.logprobs(),
-        log_ratios=scorer.log_ratios(),
+        logprobs=scorer.compute_logprobs(),
+        log_ratios=scorer.compute_log_ratios(),
         temperature=decomposition.temperature,
         sampling_temperature=_sampling_temperature(uses, notes),
         remainder=decomposition.remainder,
@@ -366,7 +366,7 @@ class _Scorer:
         computed = self._compute_use_states([use.row.backward.version for use in self._recording.uses])
         return bool(((computed - self._states)[self._is_trained].abs() < 1e-3).all())
 
-    def logprobs(self) -> dict[str, TokenFloats]:
+    def compute_logprobs(self) -> dict[str, TokenFloats]:
         uses = self._recording.uses
         versions = sorted({response.version for response in self._recording.sampled})
         earlier = dict(zip(versions, [0, *versions], strict=False))
@@ -388,7 +388,7 @@ class _Scorer:
     def _score_targets(self, states: Tensor, temperature: float) -> TokenFloats:
         return _logprobs(states, self._targets, temperature)
 
-    def log_ratios(self) -> ResponseFloats:
+    def compute_log_ratios(self) -> ResponseFloats:
         """Each response's log-ratio of its sampler to the reference. An untrained one gets its group's prompt."""
         sampled, uses = self._recording.sampled, self._recording.uses
         group_contexts = {use.sampled.group: self._contexts[index] for index, use in enumerate(uses)}

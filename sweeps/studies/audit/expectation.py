@@ -38,7 +38,7 @@ class Expected:
             fields["rewards"] = {}  # with a baseline, a preset allows 1 and 0 as well as 1 and -1
         return fields
 
-    def compare_formula(self, formula: Formula, edges: Edges) -> list[str]:
+    def list_differing_parts(self, formula: Formula, edges: Edges) -> list[str]:
         """The parts in which `formula` is shown to differ."""
         return find_differences(formula.fields(edges), self.fields)
 
@@ -53,7 +53,7 @@ class Expected:
             return self
         return replace(self, formula=replace(self.formula, average=replace(average, length=limit)))
 
-    def adopt_bounds(self, formula: Formula, edges: Edges) -> Formula:
+    def adopt_clip_bounds(self, formula: Formula, edges: Edges) -> Formula:
         """`formula` with each expected bound of the clip that the run allows. Only minrl's settings use this."""
         measured_ranges = formula.fields(edges)["clip"]
         expected_ranges = self.fields["clip"]
@@ -71,7 +71,7 @@ class Expected:
 
     def list_uncompared(self, formula: Formula, edges: Edges) -> Iterator[str]:
         """What the comparison leaves open, as items of "This run could not see"."""
-        adopted = self.adopt_bounds(formula, edges)
+        adopted = self.adopt_clip_bounds(formula, edges)
         if adopted.ratio is not None and adopted != formula:
             yield f'whether the clip is "{adopted.ratio.clip}", as in {self.name}; the ratios of this run allow that'
         if formula.average is not None and formula.average.length is not None:
@@ -88,7 +88,7 @@ class Expected:
         expected = self.formula.advantage
         if measured is None or expected is None:
             return
-        differences = self.compare_formula(formula, {})
+        differences = self.list_differing_parts(formula, {})
         if "rewards" in find_differences(formula.fields(), self.formula.fields()) and "rewards" not in differences:
             yield (
                 f"Your rewards are {measured.right:g} and {measured.wrong:g}, and those of {self.name} are "

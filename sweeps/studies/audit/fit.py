@@ -130,7 +130,7 @@ class Search:
     def _fit_ratio(self, stages: Stages, policy: PolicyWeights, included: UseMask) -> Iterator[TokenFit]:
         for fitted in stages.fit_ratios(policy, included):
             if fitted.weight.any():
-                noise = self._evidence.largest(np.where(policy.has_gradient, policy.noise / fitted.factor, 0.0))
+                noise = self._evidence.max_abs_per_use(np.where(policy.has_gradient, policy.noise / fitted.factor, 0.0))
                 yield TokenFit(stages, policy, fitted.ratio, fitted.factor, fitted.weight, noise, included)
 
     # --- stages 3 and 4: whole formulas -------------------------------------------------------------------------------
@@ -169,8 +169,8 @@ class Search:
         If other uses lack only some tokens, the cause may be an unknown token mask, and the candidate stays.
         """
         evidence = self._evidence
-        tokens_with_gradient = evidence.sums(token_fit.policy.has_gradient)
-        lengths = evidence.sums(token_fit.stages.is_trained)
+        tokens_with_gradient = evidence.sum_per_use(token_fit.policy.has_gradient)
+        lengths = evidence.sum_per_use(token_fit.stages.is_trained)
         needs_gradient = (
             token_fit.included & ~evidence.is_off_policy & (abs(predicted) > 30 * evidence.floor) & (lengths > 0)
         )
@@ -242,13 +242,15 @@ class Search:
         is_missing: ResponseMask = self.candidates.is_left_out & self.candidates.get_kept_mask(formula.selection)
         is_missing &= ~self._find_skippable_responses(formula)
         if formula.mask == "cut_off":
-            is_missing &= ~evidence.of_sampled("is_cut_off")
-        groups: ResponseInts = evidence.of_sampled("group")
-        is_group_unused: ResponseMask = np.bincount(groups, evidence.of_sampled("uses"))[groups] == 0
+            is_missing &= ~evidence.get_response_column("is_cut_off")
+        groups: ResponseInts = evidence.get_response_column("group")
+        is_group_unused: ResponseMask = np.bincount(groups, evidence.get_response_column("uses"))[groups] == 0
         if formula.selection.filter != "none":  # dynamic sampling discards spare groups, of kinds that it also trains
-            kinds = np.where(has_zero_variance, evidence.of_sampled("is_correct"), 2)  # all wrong, all correct, mixed
+            kinds = np.where(
+                has_zero_variance, evidence.get_response_column("is_correct"), 2
+            )  # all wrong, all correct, mixed
             is_missing &= ~(is_group_unused & np.isin(kinds, kinds[~is_group_unused]))
-        batches: ResponseInts = evidence.of_sampled("batch")
+        batches: ResponseInts = evidence.get_response_column("batch")
         is_evaluation = is_group_unused & (batches == batches.min()) & ~has_zero_variance
         return bool((is_missing & ~is_evaluation).any())
 
@@ -256,13 +258,13 @@ class Search:
         """The responses that need no backward pass: they have no gradient, and the aggregation counts them anyway."""
         assert formula.advantage is not None
         assert formula.average is not None
-        rewards: ResponseFloats = self._evidence.of_sampled("reward")
+        rewards: ResponseFloats = self._evidence.get_response_column("reward")
         has_other_terms = any(term is not None and term.coefficient for term in (formula.kl, formula.entropy))
         scope = formula.average.scope
         counts_skipped = scope == "batch" or (scope == "update" and self.candidates.updates_per_batch == 1)
         if counts_skipped and not has_other_terms:
             if formula.advantage.baseline in ("group_mean", "leave_one_out"):
-                return np.isclose(subtract_means(rewards, self._evidence.of_sampled("group")), 0)
+                return np.isclose(subtract_means(rewards, self._evidence.get_response_column("group")), 0)
             if formula.advantage.baseline == "none" and formula.advantage.wrong == 0:
                 return np.isclose(rewards, 0)
         return np.zeros(len(rewards), dtype=bool)
@@ -299,12 +301,16 @@ class Search:
         """The aggregations under which equal rewards, in equally good groups of one batch, get equal advantages."""
         evidence = self._evidence
         is_nonzero: UseMask = token_fit.weight != 0
-        columns = [evidence.of_sampled("batch"), evidence.correct_in_group, evidence.of_sampled("is_correct")]
+        columns = [
+            evidence.get_response_column("batch"),
+            evidence.correct_in_group,
+            evidence.get_response_column("is_correct"),
+        ]
         labels = np.unique(np.stack(columns, 1)[evidence.source[is_nonzero]], axis=0, return_inverse=True)[1].ravel()
         if is_nonzero.sum() - labels.max() < MIN_SPARE_USES:
             return []
         aggregations = []
-        for aggregation, shares in token_fit.stages.find_averages(Selection(), is_nonzero).items():
+        for aggregation, shares in token_fit.stages.find_aggregations(Selection(), is_nonzero).items():
             advantages = token_fit.weight[is_nonzero] / shares[is_nonzero]
             if np.allclose(subtract_means(advantages, labels) / advantages, 0, atol=5 * EXACT):
                 aggregations.append(aggregation)
@@ -317,7 +323,7 @@ class Search:
         """
         is_nonzero: UseMask = token_fit.weight != 0
         counts = {}
-        for aggregation, shares in token_fit.stages.find_averages(Selection(), is_nonzero).items():
+        for aggregation, shares in token_fit.stages.find_aggregations(Selection(), is_nonzero).items():
             log_advantages = np.sort(np.log(abs(token_fit.weight[is_nonzero] / shares[is_nonzero])))
             counts[aggregation] = 1 + np.count_nonzero(np.diff(log_advantages) > 5 * EXACT)
         fewest = min(counts.values())
@@ -334,7 +340,7 @@ class Search:
         labels = np.array([pass_numbers[use.row.backward] for use in evidence.recording.uses])[is_nonzero]
         if len(weight) - len(set(labels)) < MIN_SPARE_USES:  # tiny micro-batches would fit anything
             labels = evidence.version[is_nonzero]
-        log_lengths = subtract_means(np.log(evidence.sums(token_fit.stages.is_trained)[is_nonzero]), labels)
+        log_lengths = subtract_means(np.log(evidence.sum_per_use(token_fit.stages.is_trained)[is_nonzero]), labels)
         fitting = []
         for advantages in self.candidates.get_advantages(Selection(), NO_KL_REWARD):
             values = advantages.compute_values()

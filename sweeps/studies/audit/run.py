@@ -115,7 +115,7 @@ def _sort_nearest_first(fits: Sequence[Fit], expected: Expected) -> list[Fit]:
 
     Otherwise a contrived formula could hide one difference in a part that differs anyway.
     """
-    nearest = sorted(fits, key=lambda fit: len(expected.compare_formula(fit.formula, fit.edges)))
+    nearest = sorted(fits, key=lambda fit: len(expected.list_differing_parts(fit.formula, fit.edges)))
     counts = [expected.count_changed_fields(fit.formula, fit.edges) for fit in (nearest[0], fits[0])]
     return nearest if counts[0] < counts[1] else list(fits)
 
@@ -159,7 +159,7 @@ def _describe_run(evidence: Evidence) -> dict[str, object]:
 def _add_settings(audit: Audit, fits: Sequence[Fit], expected: Expected | None) -> Audit:
     """Adds minrl's settings, for the equivalent formula that minrl can express best."""
     fit = min(fits, key=lambda fit: fit.formula.count_unsupported_forms())
-    formula = fit.formula if expected is None else expected.adopt_bounds(fit.formula, fit.edges)
+    formula = fit.formula if expected is None else expected.adopt_clip_bounds(fit.formula, fit.edges)
     translation = translate(formula, _start(formula, expected), audit.run["temperature"])
     faults = [part for part in SOUND_CHECKS if has_finding(audit.checks[part])]
     lacking = list(dict.fromkeys([*translation.lacking, *faults]))
@@ -205,10 +205,10 @@ def _equivalent(expected: Expected, fits: Sequence[Fit]) -> list[str]:
     """Lines for formulas that are as near to the expected one as the best, but differ from it in other parts."""
     if not fits or fits[0].unknown:
         return []
-    best = expected.compare_formula(fits[0].formula, fits[0].edges)
+    best = expected.list_differing_parts(fits[0].formula, fits[0].edges)
     lines: dict[tuple[str, ...], str] = {}
     for fit in fits[1:]:
-        differing = expected.compare_formula(fit.formula, fit.edges)
+        differing = expected.list_differing_parts(fit.formula, fit.edges)
         parts = fit.formula.parts()
         is_as_simple = fit.formula.has_several_averages <= fits[0].formula.has_several_averages
         if len(differing) == len(best) and differing != best and is_as_simple:
@@ -268,6 +268,6 @@ def _with_rewards_of(expected: Expected, audited: Formula) -> Formula:
         return formula
     for changes in ({"right": measured.right, "wrong": measured.wrong}, {"epsilon": measured.epsilon}):
         changed = replace(advantage, **changes)  # type: ignore[arg-type]
-        if not expected.compare_formula(replace(formula, advantage=changed), expected.edges):
+        if not expected.list_differing_parts(replace(formula, advantage=changed), expected.edges):
             advantage = changed
     return replace(formula, advantage=advantage)

@@ -131,7 +131,7 @@ class Stages:
         responses = self._evidence.source[must_keep]
         return [
             selection
-            for selection in self._candidates.selections()
+            for selection in self._candidates.list_selections()
             if self._candidates.get_kept_mask(selection)[responses].all()
         ]
 
@@ -156,7 +156,7 @@ class Stages:
         """Like `subtract_kl_terms`, for any aggregation. Each result holds only for the on-policy uses in its mask."""
         evidence = self._evidence
         is_first_update: UseMask = evidence.version == 0
-        is_testable = ~evidence.is_off_policy & ~is_first_update & (evidence.sums(self.is_trained) >= 4)
+        is_testable = ~evidence.is_off_policy & ~is_first_update & (evidence.sum_per_use(self.is_trained) >= 4)
         for unmasked_slope in self._candidates.kl_slopes.values():
             slope = unmasked_slope * self.is_trained
             measured = self._regress_on_slope(slope, self.is_trained.astype(float))
@@ -191,16 +191,16 @@ class Stages:
         evidence = self._evidence
 
         def regress(values: TokenFloats, predictor: TokenFloats) -> UseFloats:
-            squares: UseFloats = np.maximum(evidence.sums(predictor * predictor), 1e-30)
-            return evidence.sums(values * predictor) / squares
+            squares: UseFloats = np.maximum(evidence.sum_per_use(predictor * predictor), 1e-30)
+            return evidence.sum_per_use(values * predictor) / squares
 
         slope_residual = slope - regress(slope, policy_pattern)[evidence.use] * policy_pattern
         weight_residual = evidence.weight - regress(evidence.weight, policy_pattern)[evidence.use] * policy_pattern
         sizes = regress(weight_residual, slope_residual)
-        noise: UseFloats = EXACT * evidence.largest(evidence.weight) + evidence.floor
-        spread = evidence.largest(slope_residual)
-        is_exact = evidence.largest(weight_residual - sizes[evidence.use] * slope_residual) <= noise
-        has_spare_token = evidence.sums(self.is_trained) >= 3  # any two tokens fit two unknowns
+        noise: UseFloats = EXACT * evidence.max_abs_per_use(evidence.weight) + evidence.floor
+        spread = evidence.max_abs_per_use(slope_residual)
+        is_exact = evidence.max_abs_per_use(weight_residual - sizes[evidence.use] * slope_residual) <= noise
+        has_spare_token = evidence.sum_per_use(self.is_trained) >= 3  # any two tokens fit two unknowns
         is_measured = is_exact & has_spare_token & (spread > MIN_SLOPE_SPREAD)
         return TermSizes(sizes, np.where(is_measured, 3 * noise / np.maximum(spread, MIN_SLOPE_SPREAD), np.inf))
 
@@ -212,7 +212,7 @@ class Stages:
         if is_nonzero.sum() < 3:
             return
         for selection in self._find_selections(is_nonzero):
-            for aggregation, shares in self.find_averages(selection, is_nonzero).items():
+            for aggregation, shares in self.find_aggregations(selection, is_nonzero).items():
                 coefficient = np.median(sizes[is_nonzero] / shares[is_nonzero])
                 agrees = is_measured & (abs(sizes - coefficient * shares) <= measured.errors + 1e-3 * abs(sizes))
                 if agrees.sum() >= min_agreement * is_measured.sum() and agrees[is_nonzero].mean() >= min_agreement:
@@ -220,7 +220,7 @@ class Stages:
                     refined = float(weighted_shares @ sizes[agrees] / (weighted_shares @ shares[agrees]))
                     yield TermFit(refined, selection, aggregation), refined * shares
 
-    def find_averages(self, selection: Selection, must_count: UseMask) -> dict[Average, UseFloats]:
+    def find_aggregations(self, selection: Selection, must_count: UseMask) -> dict[Average, UseFloats]:
         """The aggregations that count all of these uses, each with the share of the loss that it gives a token."""
         aggregations = self._candidates.get_aggregations(selection, self.mask)
         return {aggregation: shares for aggregation, shares in aggregations.items() if shares[must_count].all()}
@@ -230,10 +230,10 @@ class Stages:
         evidence = self._evidence
         if not evidence.entropy_weight.any():
             return []
-        lengths = evidence.sums(self.is_trained)
-        sizes: UseFloats = evidence.sums(evidence.entropy_weight) / np.maximum(lengths, 1)
-        errors = 10 * (EXACT * evidence.largest(evidence.weight) + evidence.floor) + 1e-3 * abs(sizes)
-        if (evidence.largest(evidence.entropy_weight - sizes[evidence.use] * self.is_trained) > errors).any():
+        lengths = evidence.sum_per_use(self.is_trained)
+        sizes: UseFloats = evidence.sum_per_use(evidence.entropy_weight) / np.maximum(lengths, 1)
+        errors = 10 * (EXACT * evidence.max_abs_per_use(evidence.weight) + evidence.floor) + 1e-3 * abs(sizes)
+        if (evidence.max_abs_per_use(evidence.entropy_weight - sizes[evidence.use] * self.is_trained) > errors).any():
             return None
         measured = TermSizes(sizes, np.where(lengths > 0, errors, np.inf))
         return [term for term, _ in self._fit_coefficients(measured, min_agreement=1.0)] or None
@@ -246,7 +246,9 @@ class Stages:
         is_tested: TokenMask = policy.has_gradient & included[evidence.use]
         for ratio, factor in (self._candidates.ratios | self._propose_truncated_ratio(policy, is_tested)).items():
             tested_factor = np.where(is_tested, factor, 0.0)
-            weight = evidence.sums(policy.weight * tested_factor) / np.maximum(evidence.sums(tested_factor**2), 1e-300)
+            weight = evidence.sum_per_use(policy.weight * tested_factor) / np.maximum(
+                evidence.sum_per_use(tested_factor**2), 1e-300
+            )
             if (abs(policy.weight - weight[evidence.use] * factor) <= 2 * policy.noise)[is_tested].all():
                 yield RatioFit(ratio, factor, weight)
 
@@ -255,8 +257,8 @@ class Stages:
         evidence = self._evidence
         ratio = self._candidates.ratios[Ratio()]
         is_near_one = is_tested & (abs(np.log(ratio)) < 0.03)  # no bound acts here, so these show their use's weight
-        sums = evidence.sums(np.where(is_near_one, policy.weight / ratio, 0.0))
-        use_weight: TokenFloats = (sums / np.maximum(evidence.sums(is_near_one), 1))[evidence.use]
+        sums = evidence.sum_per_use(np.where(is_near_one, policy.weight / ratio, 0.0))
+        use_weight: TokenFloats = (sums / np.maximum(evidence.sum_per_use(is_near_one), 1))[evidence.use]
         is_measured = is_tested & (use_weight != 0)
         if not is_measured.any():
             return {}
@@ -278,7 +280,7 @@ class Stages:
         """Each scale, aggregation and advantage whose product is `weight`, in all uses where that is not 0."""
         is_nonzero: UseMask = weight != 0
         for selection in self._find_selections(is_nonzero):
-            aggregations = self.find_averages(selection, is_nonzero)
+            aggregations = self.find_aggregations(selection, is_nonzero)
             if not aggregations:
                 continue
             # A quick test comes first. It compares centred logarithms, which do not depend on the scale.
@@ -305,12 +307,12 @@ class Stages:
     def propose_kl_rewards(self, weight: UseFloats) -> list[KlReward]:
         """The KL penalties in the reward that would explain why responses with the same reward differ in `weight`."""
         evidence = self._evidence
-        rewards: ResponseFloats = evidence.of_sampled("reward")
-        groups = evidence.of_sampled("group")
+        rewards: ResponseFloats = evidence.get_response_column("reward")
+        groups = evidence.get_response_column("group")
         group_in_update: UseInts = groups[evidence.source] * len(evidence.recording.updates) + evidence.version
         proposals = []
         for is_mean, length_power in product((False, True), (0, 1)):
-            penalties = self._candidates.kl_penalties(is_mean)
+            penalties = self._candidates.compute_kl_penalties(is_mean)
             advantages: UseFloats = weight * evidence.lengths**length_power
             # Each group may have its own baseline and std. Small groups show the coefficient only together.
             estimates = self._estimate_kl_reward(

@@ -68,7 +68,7 @@ def print_asked(claims_file: str, sweeps: Sequence[str], runs_dir: Path, console
 
 def asked(catalogue: Catalogue, sources: Sequence[Runs], error_prefix: str) -> list[ClaimTrials]:
     """What each claim needs from planned runs, including its secondary tests."""
-    catalogue = catalogue.allowing(studied(sources))
+    catalogue = catalogue.with_allowed_differences(studied(sources))
     runs = with_untrained(pool(sources), catalogue.roles.values())
     return [_asked(claim, runs, catalogue, f"{error_prefix}: claim {claim.id}") for claim in catalogue.claims]
 

@@ -38,7 +38,7 @@ def confirmation(submission: Submission, claim_list: str, file: str | None) -> S
     name = confirmation_name(spec.name, seeds)
     if len(name) > LONGEST_LABEL:
         raise ConfigError(f"the name {name} has more than {LONGEST_LABEL} characters: shorten the sweep's name")
-    needed = spec.with_named(compared_variants(claims, catalogue, spec))
+    needed = spec.list_needed_variants(compared_variants(claims, catalogue, spec))
     plan = read_plan(submission.runs_dir / name)
     resumes = plan is not None and (declared_in(plan), set(plan["seeds"])) == (declared, set(seeds))
     if not resumes and (used := _used(submission) & set(seeds)):

@@ -113,7 +113,7 @@ def _chosen(submission: Submission) -> tuple[Size | None, bool]:
     for record in done:
         size = evaluated_as(record)
         configured = final_size(record.config())
-        if size is not None and (configured is None or size != configured.plain()):
+        if size is not None and (configured is None or size != configured.to_dict()):
             return Size(size["k"], size["problems"], tuple(size["overrides"])), False
     return None, not rows or len(done) < len(initial_rows) == len(rows)
 

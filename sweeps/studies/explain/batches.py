@@ -105,7 +105,7 @@ def measure(
         slopes = torch.stack(
             [torch.cat([rows[row].get(index, zeros[index]) for index in indices], dim=1) for row in used_rows]
         )
-        gradients[used_rows, kind] += sketch.gradients([rollouts[index] for index in indices], slopes)
+        gradients[used_rows, kind] += sketch.compute_gradients([rollouts[index] for index in indices], slopes)
     probe_gradients, *variant_gradients = gradients.split([len(probes), *map(len, losses.values())])
     return BatchGradients(
         {
@@ -129,7 +129,7 @@ def _blocks(groups: Sequence[Group], kinds: Sequence[int], updates: int) -> dict
 
 def _clipped(by_update: Tensor, variant: Variant, sketch: Sketch) -> Gradients:
     """Clips each update in `by_update` [updates, kinds, width] like `torch.nn.utils.clip_grad_norm_`, and sums them."""
-    factors = (variant.config.optim.grad_clip / (sketch.norms(by_update.sum(1)) + 1e-6)).clamp(max=1)
+    factors = (variant.config.optim.grad_clip / (sketch.estimate_norms(by_update.sum(1)) + 1e-6)).clamp(max=1)
     clipped = by_update[..., : sketch.size] * factors[:, None, None]
     scaled = clipped * clipped.new_tensor(variant.lr_scales)[:, None, None]
     return Gradients(scaled.sum(0), clipped.sum(1).square().sum(0), len(by_update), fmean(variant.lr_scales or [1.0]))

@@ -84,7 +84,7 @@ class Updates:
         """The update on each batch, from all kinds of response: [batches, weights]."""
         return self.gradients * self._factors
 
-    def of_kind(self, kind: int) -> Tensor:
+    def select_kind(self, kind: int) -> Tensor:
         return torch.stack([batch.by_kind[kind] for batch in self._batch_gradients]) * self._factors
 
 
@@ -110,11 +110,11 @@ def described(
         yield ALL, name, push(probe, variant.whole)
         yield ALL, name + GAP, push(probe, variant.whole - baseline.whole)
     for index, kind in enumerate(kinds):
-        part = variant.of_kind(index)
+        part = variant.select_kind(index)
         yield kind, SHARE, jackknife(lambda a, b: within(a) / within(b), _products(part, variant.whole), variant_gram)
         for name, probe in probes.items():
             yield kind, name, push(probe, part)
-            yield kind, name + GAP, push(probe, part - baseline.of_kind(index))
+            yield kind, name + GAP, push(probe, part - baseline.select_kind(index))
 
 
 def push(probe: Tensor, updates: Tensor) -> Estimate:

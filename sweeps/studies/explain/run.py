@@ -87,26 +87,26 @@ class Laboratory:
                 variant, FrozenModels(replace(config, model=variant.model), base, others, device)
             )
 
-    def batch(self, number: int) -> Batch:
+    def make_batch(self, number: int) -> Batch:
         """Makes a batch with its own problems and seed. It has the checkpoint's step, for methods with a schedule."""
         config = replace(self.parts.config, seed=derive(self.parts.config.seed, "explain", number))
         order = ProblemOrder(self.parts.order.problems, config.rollout.prompts_per_step, config.seed)
         return Batch(replace(self.parts, config=config, order=order), self.source.step or 1)
 
-    def measure(self, batch: Batch) -> BatchGradients:
+    def measure_gradients(self, batch: Batch) -> BatchGradients:
         losses: dict[str, list[Loss]] = {}
         for name, variant in self._variants.items():
             try:
                 if name not in self.left_out:
                     seed_generators(replace(variant.config, seed=batch.parts.config.seed), "explain")
-                    losses[name] = variant.losses(batch, self._passes)
+                    losses[name] = variant.record_losses(batch, self._passes)
             except NotExplainedError as error:
                 self.left_out[name] = str(error)
             except ConfigError as error:
                 raise ConfigError(f"variant {name}: {error}") from error
         return measure(batch, losses, self._variants, self.sketch)
 
-    def warn(self) -> None:
+    def warn_about_ineffective_code(self) -> None:
         """Reports the lines of step functions that have had no effect."""
         for name, variant in self._variants.items():
             if name not in self.left_out:
@@ -161,13 +161,13 @@ def explain(request: Request, on_batch: Callable[[int, int], None] = lambda done
     try:
         while len(batches) < num_batches and baseline not in lab.left_out:
             on_batch(len(batches), num_batches)
-            batches.append(lab.measure(lab.batch(len(batches))))
+            batches.append(lab.measure_gradients(lab.make_batch(len(batches))))
     finally:
         lab.close()
     if baseline in lab.left_out:
         raise ConfigError(f"{baseline} cannot be the baseline, because {lab.left_out[baseline]}: use --against")
     on_batch(num_batches, num_batches)
-    lab.warn()
+    lab.warn_about_ineffective_code()
     return _saved(
         explanation_of(spec.name, baseline, lab, batches), request.out or request.runs_dir / spec.name / FOLDER
     )

@@ -49,12 +49,12 @@ class Sketch:
         self.width = self.size + FOLD if self.scale > 1 else self.size
         self._target = torch.zeros(0, device=device)
 
-    def norms(self, vectors: Tensor) -> Tensor:
+    def estimate_norms(self, vectors: Tensor) -> Tensor:
         """The norm of the whole gradient behind each vector [..., width]."""
         norms: Tensor = vectors[..., self.size if self.scale > 1 else 0 :].norm(dim=-1)
         return norms
 
-    def gradients(self, rollouts: Sequence[Rollout], slopes: Tensor) -> Tensor:
+    def compute_gradients(self, rollouts: Sequence[Rollout], slopes: Tensor) -> Tensor:
         """The vectors [rows, width] for rows of slopes [rows, 2, tokens of all rollouts] (`Passes.slopes`).
 
         Most methods weigh the responses in similar ways. So only a basis of the rows needs backward passes.
@@ -69,7 +69,7 @@ class Sketch:
         ]
         try:
             if weights:
-                for number, total in self._passes.weighted_sums(self._policy, rollouts, weights):
+                for number, total in self._passes.iter_weighted_output_sums(self._policy, rollouts, weights):
                     self._target = vectors[number]
                     total.backward(retain_graph=True)
         finally:

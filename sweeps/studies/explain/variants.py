@@ -106,7 +106,7 @@ class Batch:
         key = tuple(problem.id for problem in problems), n, sampling
         if key not in self.drawn:
             collector = Collector(self.number, self.parts, TrialProgress(), Clock(lambda doing: None))
-            self.drawn[key] = collector.draw(problems, [n] * len(problems), seed, sampling)
+            self.drawn[key] = collector.sample_and_grade(problems, [n] * len(problems), seed, sampling)
         return self.drawn[key]
 
     @property
@@ -135,7 +135,7 @@ class Variant:
     effects: Effects = field(default_factory=Effects)
     lr_scales: list[float] = field(default_factory=list)
 
-    def losses(self, batch: Batch, passes: Passes) -> list[Loss]:
+    def record_losses(self, batch: Batch, passes: Passes) -> list[Loss]:
         """The loss of each update of its step. Raises `NotExplainedError`, and `ConfigError` for a mistake."""
         shared, algorithm = batch.parts.config, self.config.algorithm
         if algorithm.rejected is Rejected.resample:
@@ -200,7 +200,7 @@ class _SharedSamples(Collector):
         super().__init__(batch.number, parts, TrialProgress(), Clock(lambda doing: None))
         self._batch, self._has_shared = batch, False
 
-    def draw(
+    def sample_and_grade(
         self, problems: Sequence[Problem], sizes: Sequence[int], seed: int, sampling: Sampling | None
     ) -> list[Group]:
         groups = self._batch.groups
@@ -246,7 +246,9 @@ class _Recorder:
         indices = [self._find_rollout_index(sample.rollout) for sample in mini.samples]
         current = self._batch.score(self.rollouts).of_rows(indices)
         loss: Loss = {}
-        for index, slopes in zip(indices, self._passes.slopes(mini, scores, algorithm, current), strict=True):
+        for index, slopes in zip(
+            indices, self._passes.compute_output_gradients(mini, scores, algorithm, current), strict=True
+        ):
             if not slopes.isfinite().all():
                 raise ConfigError("its loss has a gradient that is not finite")
             loss[index] = loss.get(index, 0) + slopes

@@ -74,9 +74,9 @@ class Shortener:
         self._stand_ins: dict[str, str] = {}
         self.not_checked: list[str] = []
 
-    def short(self, config: TrialConfig) -> TrialConfig:
+    def shorten(self, config: TrialConfig) -> TrialConfig:
         """The trial with one step before a checkpoint and one after it. Variants that it names are as short."""
-        trunks = {trunk.label: self.short(trunk.config) for trunk in trunks_of(config).values()}
+        trunks = {trunk.label: self.shorten(trunk.config) for trunk in trunks_of(config).values()}
 
         def refer_to_last_step(value: str | None) -> str | None:
             reference = at_step(value)

@@ -60,7 +60,7 @@ def rehearse(submission: Submission, console: Console) -> Rehearsal:
     started_at = time.monotonic()
     if spec.program is not None:
         raise ConfigError(f"{spec.source} runs a custom trainer, which minrl cannot shorten: try it with --seeds 0")
-    trials = submission.trials(missing=[])
+    trials = submission.plan_trials(missing=[])
     groups = by_path(trials)
     configs = [next(iter(group.values())) for group in groups]
     check_machine(submission, [trial for trial in trials if not lacks_gpus(trial.config)], console)
@@ -111,7 +111,7 @@ def _job(
     submission: Submission, variants: Mapping[str, TrialConfig], shortener: Shortener, folder: Path
 ) -> RehearsalJob:
     label, real_config = next(iter(variants.items()))
-    config = shortener.short(real_config)
+    config = shortener.shorten(real_config)
     check_trial_machine(config, submission.runs_dir)
     for check in checks(submission.runs_dir):
         check(config)
@@ -192,7 +192,9 @@ def _concluded(
         unchecked.append("the object storage")
     if failures:
         unchecked.append("all that comes after a failed check")
-    to_run = [trial for trial, row in zip(trials, submission.rows(trials), strict=True) if submission.has_to_run(row)]
+    to_run = [
+        trial for trial, row in zip(trials, submission.read_rows(trials), strict=True) if submission.has_to_run(row)
+    ]
     is_measured = not any(trial.is_shrunk for trial in rehearsed)
     totals = None
     if to_run and not failures:

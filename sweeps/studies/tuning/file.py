@@ -42,7 +42,7 @@ def write_tuned(spec: SweepSpec, file: Path, chosen: Mapping[str, Sequence[str]]
     if spec.program is not None and spec.overrides:  # as text, so that they keep their spelling
         content["overrides"] = list(map(str, spec.overrides))
     content.pop("axes", None)
-    content["tuned"] = tuned.plain()
+    content["tuned"] = tuned.to_dict()
     comment = f"# {spec.about}\n" if spec.about else ""
     text = yaml.safe_dump(content, sort_keys=False, allow_unicode=True, width=120, default_flow_style=None)
     for module in built_in_modules(spec):

@@ -26,15 +26,15 @@ class Values:
     given: tuple[Scalar, ...]
     tried: tuple[Scalar, ...]
 
-    def distance(self, value: Scalar) -> float:
+    def distance_from_middle(self, value: Scalar) -> float:
         """The number of steps from `value` to the middle of the given values."""
         return abs(self.tried.index(value) - (self.tried.index(self.given[0]) + self.tried.index(self.given[-1])) / 2)
 
-    def is_end(self, value: Scalar) -> bool:
+    def is_at_edge(self, value: Scalar) -> bool:
         """Whether no value was tried on one side of this number."""
         return len(_numbers(self.tried)) > 1 and value in (self.tried[0], self.tried[-1])
 
-    def widened(self, chosen: Collection[Scalar]) -> Values:
+    def widen(self, chosen: Collection[Scalar]) -> Values:
         """Adds the next value at each end that is in `chosen`, in equal ratios, up to `MOST_ADDED` at each end.
 
         Only numbers above 0 have a next value.
@@ -68,7 +68,7 @@ def best(means: Mapping[Point, float], grid: Grid) -> Point:
     """The grid cell with the highest mean. A tie goes to the cell closest to the middle of the given values."""
 
     def sort_key(cell: Point) -> tuple[float, float]:
-        steps = (values.distance(value) for values, value in zip(grid.values(), cell, strict=True))
+        steps = (values.distance_from_middle(value) for values, value in zip(grid.values(), cell, strict=True))
         return round(means[cell], 9), -sum(steps)
 
     return max(means, key=sort_key)
@@ -77,7 +77,7 @@ def best(means: Mapping[Point, float], grid: Grid) -> Point:
 def widened(grid: Grid, chosen: Collection[Point]) -> Grid:
     """Adds the next value at each end of the grid on which one of the `chosen` cells lies."""
     columns = zip(*chosen, strict=True)
-    return {key: values.widened(column) for (key, values), column in zip(grid.items(), columns, strict=True)}
+    return {key: values.widen(column) for (key, values), column in zip(grid.items(), columns, strict=True)}
 
 
 def read_over(options: Sequence[str]) -> dict[str, tuple[Scalar, ...]]:

@@ -63,7 +63,7 @@ def tuning_sweep(spec: SweepSpec, grid: Grid, seeds: Sequence[int]) -> SweepSpec
         )
     if used := set(spec.seeds) & set(seeds):
         raise ConfigError(f"{spec.source} has seed {min(used)}: tune with other seeds, e.g. --seeds 1000-1001")
-    middle = {key: min(values.tried, key=values.distance) for key, values in grid.items()}
+    middle = {key: min(values.tried, key=values.distance_from_middle) for key, values in grid.items()}
     overrides = list(spec.overrides)
     if spec.program is None:
         overrides.append("evaluation.tuning=true")
@@ -98,7 +98,7 @@ def tune(submission: Submission, grid: Grid, seeds: Sequence[int], file: Path, c
             later = ", ".join(variant for variant in tuning.spec.variants if variant not in chosen)
             console.print(f"\ntuning {later}, with trunks and teachers at their best values", soft_wrap=True)
         exit_code = submit(tuning, console)
-        if exit_code or any(row.standing not in FINISHED for row in tuning.rows(tuning.trials())):
+        if exit_code or any(row.standing not in FINISHED for row in tuning.read_rows(tuning.plan_trials())):
             return exit_code
         runs = open_source(
             tuning.spec.name, submission.runs_dir, submission.uri, METRICS if spec.program is None else ALL_KEYS
@@ -147,7 +147,7 @@ def _print_chosen(
     console.print()
     console.print(TextTable(["variant", *(f"best {key}" for key in grid), "accuracy"], rows, "lr"))
     for index, (key, values) in enumerate(grid.items()):
-        if at_edge := [variant for variant, cell in chosen.items() if values.is_end(cell[index])]:
+        if at_edge := [variant for variant, cell in chosen.items() if values.is_at_edge(cell[index])]:
             message = f"{key} of {', '.join(at_edge)} is still at an end of the grid: a better value may be beyond it"
             console.print(message, soft_wrap=True)
 
@@ -180,7 +180,7 @@ def mean_accuracies(runs: Runs, grid: Grid) -> dict[str, dict[Point, float]]:
     """
     histories = Histories(runs, after_stop="zero")
     table = runs.runs
-    measured = histories.measure(endpoint_of(Ends(histories).endpoint(_main(runs), list(table["run_id"]))))
+    measured = histories.measure(endpoint_of(Ends(histories).resolve(_main(runs), list(table["run_id"]))))
     has_failed = measured.isna() & histories.ended_early & is_custom(runs)
     values = measured.mask(has_failed, min(0.0, measured.min())).to_numpy()
     if (missing := table[values != values]).size:

@@ -99,7 +99,7 @@ def test_claims_that_were_not_tested_count_in_the_correction() -> None:
     assert status((fine, D), family=1) is ClaimStatus.supported
     assert status((fine, D), family=2) is ClaimStatus.undecided
     decision = decide([[(fine, estimate(D))]], 2)
-    assert float(decision.p[0]) == pytest.approx(4 * float(estimate(D).above()))
+    assert float(decision.p[0]) == pytest.approx(4 * float(estimate(D).p_value_above()))
 
 
 def test_many_studies_are_decided_like_each_by_itself() -> None:

@@ -38,7 +38,7 @@ def runs(planted: Planted, monkeypatch: pytest.MonkeyPatch) -> Runs:
         variance = float(np.var(pairs.values, ddof=1)) / len(pairs.values)
         return Width(Components(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96) if endpoint == "score" else None
 
-    monkeypatch.setattr(Widths, "of", of)
+    monkeypatch.setattr(Widths, "decompose", of)
     monkeypatch.setattr(
         "minrl.sweeps.studies.claims.power.cost_of", lambda _: Cost(training=100, response=1, problems=96)
     )

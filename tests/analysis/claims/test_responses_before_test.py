@@ -40,5 +40,7 @@ def test_the_choice_does_not_depend_on_the_difference(
     assert units_for_noise(verdicts[0].findings, 0.025, [RELEVANT**2]) == pytest.approx(10.5, rel=0.01)
     monkeypatch.setattr("minrl.analysis.claims.study_size.cost_of", lambda _: COST)
     for share, responses in ((0.8, 16), (0.02, 0)):
-        monkeypatch.setattr(Widths, "sampled", lambda *_, share=share: Sampled(share * RELEVANT**2, 4 * 96))
+        monkeypatch.setattr(
+            Widths, "estimate_response_noise", lambda *_, share=share: Sampled(share * RELEVANT**2, 4 * 96)
+        )
         assert responses_before_test(verdicts, runs) == responses

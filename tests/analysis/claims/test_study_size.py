@@ -59,7 +59,7 @@ def noisy(monkeypatch: pytest.MonkeyPatch) -> None:
         variance = float(np.var(pairs.values, ddof=1)) / len(pairs.values)
         return Width(Components(0.9 * variance, 0.0, 0.1 * variance, 0.0), 4, 96)
 
-    monkeypatch.setattr(Widths, "of", of)
+    monkeypatch.setattr(Widths, "decompose", of)
 
 
 def test_a_claim_that_needs_many_seeds_gets_no_command(runs: Runs) -> None:
@@ -114,7 +114,7 @@ def test_a_new_evaluation_uses_all_held_out_problems(runs: Runs, monkeypatch: py
     """With 64 responses to 192 problems, not 4 to 96, 1/32 of the responses' variance is left, 1/2 of the problems'."""
     variance = 1e-4
     parts = Components(0.6 * variance, 0.3 * variance, 0.1 * variance, 0.0)
-    monkeypatch.setattr(Widths, "of", lambda *_: Width(parts, 4, 96))
+    monkeypatch.setattr(Widths, "decompose", lambda *_: Width(parts, 4, 96))
     settings = {"heldout": 96, "task.params.heldout_problems": 192, "evaluation.k": 4}
     verdict = decided(replace(runs, runs=runs.runs.assign(**settings)))
     noise = _noise(verdict.findings[0], runs, 64, 192)

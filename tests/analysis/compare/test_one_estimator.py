@@ -60,7 +60,7 @@ def in_points(cell: str) -> str:
 def test_all_views_agree(sweep: str, minrl: Minrl, tmp_path: Path) -> None:
     study = open_study(sweep, tmp_path)
     shown = Session([sweep], tmp_path)
-    runs = shown.seen().runs
+    runs = shown.get_snapshot().runs
     against, labels = reference(runs), {str(name): str(name) for name in runs.runs["variant"]}
     table = study.beside(against)
     rows = table[table["endpoint"] == table["endpoint"].iloc[0]].set_index("of")
@@ -116,7 +116,7 @@ def test_runs_of_two_trainers_have_one_difference(minrl: Minrl, tmp_path: Path) 
 
 def test_the_figure_of_effects_has_the_intervals_of_a_comparison() -> None:
     study = open_study("tiny.zip:positive_only_base1")
-    drawing = SUMMARIES["effects"](Session(["tiny.zip:positive_only_base1"], Path("nowhere")).seen().runs)
+    drawing = SUMMARIES["effects"](Session(["tiny.zip:positive_only_base1"], Path("nowhere")).get_snapshot().runs)
     drawn = drawing.data.set_index(["outcome", "effect"]).loc["val/all/average_at_4", "clip-higher - RAFT++"]
     difference = study.compare("raftpp_clip_higher", "raftpp")
     assert drawn[["mean", "low", "high"]].tolist() == pytest.approx(

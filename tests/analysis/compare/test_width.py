@@ -50,13 +50,13 @@ def recorded(empty_store: Store, tmp_path: Path) -> Store:
 
 def test_noise_and_its_remedy_are_told_of_a_sweep_and_of_an_archive(recorded: Store, tmp_path: Path) -> None:
     runs = load(recorded.uri, "ours")
-    advice = Comparisons([runs]).noise(["mine"], "grpo")
+    advice = Comparisons([runs]).describe_evaluation_noise(["mine"], "grpo")
     assert advice is not None
     assert (
         "of the variance behind this interval is evaluation noise: `minrl reevaluate ours` would remove 88%" in advice
     )
     write_archive(tmp_path / "ours.zip", [runs])
-    archived = Comparisons(read_archive(tmp_path / "ours.zip")).noise(["mine"], "grpo")
+    archived = Comparisons(read_archive(tmp_path / "ours.zip")).describe_evaluation_noise(["mine"], "grpo")
     assert archived == advice.replace("`minrl reevaluate ours`", "64 responses to each problem")
 
 
@@ -66,11 +66,11 @@ def test_the_parts_are_those_of_the_interval(recorded: Store) -> None:
     table = runs.runs.pivot(index="seed", columns="variant", values="run_id")
     weights = [{row.mine: 1.0, row.grpo: -1.0} for row in table.itertuples()]
     pairs = Values(difference.units["difference"].to_numpy(), ("0",) * 4, tuple(range(4)), weights=weights)
-    width = Widths([runs]).of("score", pairs)
+    width = Widths([runs]).decompose("score", pairs)
     assert width is not None
     assert (width.responses, width.problems) == (2 * K, PROBLEMS)
     assert width.parts.total == pytest.approx(np.var(pairs.values, ddof=1) / 4)
-    assert Widths([runs]).of("accuracy_late", pairs) is None
+    assert Widths([runs]).decompose("accuracy_late", pairs) is None
 
 
 def test_runs_without_a_record_say_nothing(empty_store: Store) -> None:
@@ -78,7 +78,7 @@ def test_runs_without_a_record_say_nothing(empty_store: Store) -> None:
         for variant in ("grpo", "mine"):
             accuracy = {keys.val(keys.VAL_ALL, keys.average_at(K)): {8: 0.1 * seed}}
             empty_store.trial("ours", variant, seed, accuracy)
-    assert Comparisons([load(empty_store.uri, "ours")]).noise(["mine"], "grpo") is None
+    assert Comparisons([load(empty_store.uri, "ours")]).describe_evaluation_noise(["mine"], "grpo") is None
 
 
 def test_what_two_runs_draw_alike_is_no_noise_of_their_difference() -> None:

@@ -91,7 +91,7 @@ def test_compared_runs_share_base_and_place_on_the_axes(planted: Planted) -> Non
     for key, values in {"model.base_seed": [0, 1] * 3, "rollout.n": [4, 8] * 3}.items():
         apart = Runs("s", small.runs.assign(**{key: values}), small.metrics, small.axes, small.points)
         assert pairs_of_runs(apart, "grpo").empty
-        assert "shares base model and values of axes" in str(FIGURES["differences"].missing(apart))
+        assert "shares base model and values of axes" in str(FIGURES["differences"].skip_reason(apart))
 
 
 def test_at_equal_tokens_two_runs_that_learn_as_much_a_token_do_not_differ(empty_store: Store) -> None:
@@ -133,7 +133,7 @@ def test_the_title_names_the_reference_and_the_caption_what_has_no_pair(empty_st
 
 
 def test_one_variant_alone_has_no_difference(store: Store) -> None:
-    missing = FIGURES["differences"].missing(load(store.uri, "sizes", METRIC_KEYS))
+    missing = FIGURES["differences"].skip_reason(load(store.uri, "sizes", METRIC_KEYS))
     assert missing == "it compares variants, and all runs are of grpo"
 
 

@@ -111,7 +111,7 @@ def test_two_seeds_have_no_interval_and_places_without_a_pair_are_named(shared_s
 def test_an_axis_must_change_the_difficulty(shared_store, name, axis, levels):
     runs = study(shared_store, name, levels, axis, seeds=1)
     assert SUMMARIES["difficulty"](runs) is None
-    assert "no axis" in SUMMARIES["difficulty"].missing(runs)
+    assert "no axis" in SUMMARIES["difficulty"].skip_reason(runs)
 
 
 def test_without_axes_the_figure_is_not_reported_as_missing(runs):

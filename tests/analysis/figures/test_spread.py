@@ -19,7 +19,7 @@ def pair(store):
 
 
 def test_two_seeds_are_too_few(pair):
-    assert FIGURES["seed_spread"].missing(pair) == "it needs 3 seeds of a variant"
+    assert FIGURES["seed_spread"].skip_reason(pair) == "it needs 3 seeds of a variant"
     assert spread_markdown(pair) is None
 
 

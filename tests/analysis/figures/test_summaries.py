@@ -133,7 +133,7 @@ def test_a_variant_of_a_presets_name_with_further_settings_is_no_known_effect(fi
     }
     both = replace(other_rate, runs=other_rate.runs.assign(**{"algorithm.keep_all_wrong": filters}))
     assert SUMMARIES["effects"](both) is None
-    assert str(SUMMARIES["effects"].missing(both)).endswith(
+    assert str(SUMMARIES["effects"].skip_reason(both)).endswith(
         "reinforce and reinforce_rej differ in algorithm.keep_all_wrong, optim.lr"
     )
 
@@ -142,7 +142,7 @@ def test_variants_that_differ_by_no_single_switch_have_no_forest_plot(store: Sto
     pair = load(store.uri, "pair", METRIC_KEYS)
     assert SUMMARIES["effects"](pair) is None
     reason = "no two variants differ in one part alone: grpo and raftpp differ in none"
-    assert SUMMARIES["effects"].missing(pair) == reason
+    assert SUMMARIES["effects"].skip_reason(pair) == reason
 
 
 def test_the_frontier_has_a_path_every_run_and_their_mean(filtered: Runs) -> None:
@@ -184,7 +184,7 @@ def test_pass_at_1_is_average_at_k_and_the_base_stands_beside(filtered: Runs) ->
 
 def test_pass_at_k_is_left_out_where_nothing_was_evaluated(store: Store) -> None:
     pair = load(store.uri, "pair", METRIC_KEYS)
-    assert SUMMARIES["pass_at_k"].missing(pair) == "no run has logged val/*/pass_at_*"
+    assert SUMMARIES["pass_at_k"].skip_reason(pair) == "no run has logged val/*/pass_at_*"
 
 
 def test_diverged_and_collapsed_runs_are_counted_and_open_ones_are_not(shared_store: Store) -> None:
@@ -207,7 +207,7 @@ def test_a_summary_names_its_sweep_and_seeds_or_says_what_is_missing(name: str, 
     sizes = load(store.uri, "sizes", METRIC_KEYS)
     drawing = SUMMARIES[name](sizes)
     if drawing is None:
-        assert SUMMARIES[name].missing(sizes)
+        assert SUMMARIES[name].skip_reason(sizes)
         return
     assert any("Sweep sizes" in str(note.text) for note in drawing.figure.layout.annotations)
 
@@ -215,5 +215,5 @@ def test_a_summary_names_its_sweep_and_seeds_or_says_what_is_missing(name: str, 
 def test_a_figure_that_is_not_drawn_says_why_in_one_line(store: Store) -> None:
     pair, sizes = (load(store.uri, name, METRIC_KEYS) for name in ("pair", "sizes"))
     assert FIGURES["paper_figure_4"](pair, XAxis.step) is None
-    assert str(FIGURES["paper_figure_4"].missing(pair)).endswith("the runs have only grpo")
-    assert str(FIGURES["paper_figure_3"].missing(sizes)).endswith("the runs have only grpo")
+    assert str(FIGURES["paper_figure_4"].skip_reason(pair)).endswith("the runs have only grpo")
+    assert str(FIGURES["paper_figure_3"].skip_reason(sizes)).endswith("the runs have only grpo")

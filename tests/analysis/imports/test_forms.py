@@ -64,7 +64,7 @@ def logged(name: str, values: dict[str, list[float]], first: int = 1, **settings
     for key, column in values.items():
         for step, value in enumerate(column, first):
             log.add(key, step, value)
-    metrics, repeated = log.metrics()
+    metrics, repeated = log.build_metrics()
     return LoggedRun(name, name, settings, metrics, first, repeated, {"run_id": name})
 
 

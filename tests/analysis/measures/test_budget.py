@@ -34,7 +34,7 @@ RUNS = {
 
 def gap(endpoint: str, runs: Runs | None = None, x: XAxis = XAxis.generated_tokens) -> float:
     histories = Histories(history(RUNS) if runs is None else runs)
-    levels = Budget(histories, x).levels(ENDPOINTS[endpoint], ["dear", "cheap"])
+    levels = Budget(histories, x).measure_runs(ENDPOINTS[endpoint], ["dear", "cheap"])
     return levels.get("dear", float("nan")) - levels.get("cheap", float("nan"))
 
 
@@ -63,7 +63,9 @@ def test_a_run_that_diverged_has_accuracy_0_afterwards_if_asked() -> None:
     runs = history({"cheap": cheap, "dear": RUNS["dear"]}, steps=[20, 4])
     runs = replace(runs, runs=runs.runs.assign(state=["diverged", "done"]))
     budget = Budget(Histories(runs, "zero"), XAxis.generated_tokens)
-    assert budget.levels(ENDPOINTS["score"], ["dear", "cheap"]) == pytest.approx({"dear": (0.35 + 0.5) / 2, "cheap": 0})
+    assert budget.measure_runs(ENDPOINTS["score"], ["dear", "cheap"]) == pytest.approx(
+        {"dear": (0.35 + 0.5) / 2, "cheap": 0}
+    )
 
 
 def test_several_runs_on_one_side_are_averaged_at_what_all_have_spent() -> None:
@@ -71,7 +73,7 @@ def test_several_runs_on_one_side_are_averaged_at_what_all_have_spent() -> None:
     both = {**RUNS, "other": RUNS["cheap"]}
     budget = Budget(Histories(history(both)), XAxis.generated_tokens)
     late = {"dear": (0.35 + 0.5) / 2, "cheap": (10 * 0.29 + 20 * 0.31) / 30}
-    assert budget.levels(ENDPOINTS["score"], [*both]) == pytest.approx(late | {"other": late["cheap"]})
+    assert budget.measure_runs(ENDPOINTS["score"], [*both]) == pytest.approx(late | {"other": late["cheap"]})
 
 
 def test_samples_include_those_of_dynamic_sampling() -> None:

@@ -69,7 +69,7 @@ def test_a_run_with_a_single_value_in_its_window_is_told_and_one_with_none_is_mi
     whole, single, none = line([0.5] * 24), {20: 0.5}, line([0.5] * 12)
     runs = {"a": {keys.REWARD_ACCURACY: whole}, "b": {keys.REWARD_ACCURACY: single}, "c": {keys.REWARD_ACCURACY: none}}
     histories = Histories(history(runs, steps=24))
-    assert histories.thin(ENDPOINTS["accuracy_late"]) == {"b"}
+    assert histories.find_sparse_runs(ENDPOINTS["accuracy_late"]) == {"b"}
 
 
 def test_a_running_mean_passes_over_what_is_missing() -> None:
@@ -83,8 +83,12 @@ def test_a_run_that_lacks_a_third_of_its_window_is_told() -> None:
     del torn[19], torn[20]
     runs = history({"a": {keys.REWARD_ACCURACY: whole}, "b": {keys.REWARD_ACCURACY: torn}}, steps=24)
     histories = Histories(runs)
-    assert histories.thin(ENDPOINTS["accuracy_late"]) == {"b"}
-    assert histories.thin(ENDPOINTS["accuracy_early"]) == histories.thin(ENDPOINTS["accuracy_auc"]) == frozenset()
+    assert histories.find_sparse_runs(ENDPOINTS["accuracy_late"]) == {"b"}
+    assert (
+        histories.find_sparse_runs(ENDPOINTS["accuracy_early"])
+        == histories.find_sparse_runs(ENDPOINTS["accuracy_auc"])
+        == frozenset()
+    )
     assert histories.measure(ENDPOINTS["accuracy_late"]).tolist() == [0.5, 0.5]
 
 
@@ -92,7 +96,7 @@ def test_a_run_that_has_four_fifths_of_its_window_is_whole() -> None:
     whole, torn = line([0.5] * 20), line([0.5] * 20)
     del torn[18]
     runs = history({"a": {keys.REWARD_ACCURACY: whole}, "b": {keys.REWARD_ACCURACY: torn}}, steps=20)
-    assert Histories(runs).thin(ENDPOINTS["accuracy_late"]) == frozenset()
+    assert Histories(runs).find_sparse_runs(ENDPOINTS["accuracy_late"]) == frozenset()
     assert thin(late, Curves(np.arange(1.0, 9), np.empty((0, 8)), np.empty(0), 8)).tolist() == []
 
 

@@ -36,7 +36,7 @@ def runs_of(folder: Path, files, **options) -> Runs:
 
 
 def last(runs: Runs, run_id: str, key: str = HELD_OUT) -> pd.Series:
-    by_step = ProblemResults([runs]).of(run_id, key)
+    by_step = ProblemResults([runs]).read_by_step(run_id, key)
     return by_step[max(by_step)]
 
 
@@ -45,7 +45,7 @@ def assert_means(runs: Runs, key: str, sources: list[Runs] | None = None) -> Non
     results, logged = ProblemResults(sources or [runs]), runs.metrics[runs.metrics["key"] == key]
     assert len(logged)
     for run_id, points in logged.groupby("run_id", observed=True):
-        means = {step: each.mean() for step, each in results.of(run_id, key).items()}
+        means = {step: each.mean() for step, each in results.read_by_step(run_id, key).items()}
         assert means == pytest.approx(dict(zip(points["step"], points["value"], strict=True)), abs=1e-9)
 
 
@@ -104,18 +104,20 @@ def test_checkpoints_and_the_untrained_model_keep_their_problems_wherever_they_a
     for runs in (study.runs(), stored, *archived, pool([stored, more])):
         assert_means(runs, f"{HELD_OUT}1")
         results = ProblemResults([runs])
-        by_step = {step: each.tolist() for step, each in results.of("ppo, seed 0", HELD_OUT).items()}
+        by_step = {step: each.tolist() for step, each in results.read_by_step("ppo, seed 0", HELD_OUT).items()}
         assert by_step == {10: SOLVED["dapo"], 20: SOLVED["grpo"], 30: SOLVED["dapo"]}
-        assert results.of("base, seed 1@0", HELD_OUT)[20].tolist() == SOLVED["grpo"][:10] + SOLVED["dapo"][10:]
-        assert results.of("ppo, seed 0", "loss") == results.of("unknown", HELD_OUT) == {}
-    assert [*ProblemResults([read(tmp_path / "a", until=10)[0].runs()]).of("ppo, seed 0", HELD_OUT)] == [10]
+        assert (
+            results.read_by_step("base, seed 1@0", HELD_OUT)[20].tolist() == SOLVED["grpo"][:10] + SOLVED["dapo"][10:]
+        )
+        assert results.read_by_step("ppo, seed 0", "loss") == results.read_by_step("unknown", HELD_OUT) == {}
+    assert [*ProblemResults([read(tmp_path / "a", until=10)[0].runs()]).read_by_step("ppo, seed 0", HELD_OUT)] == [10]
 
 
 @pytest.mark.parametrize(("summary", "unit"), [((0.5, 0.667), 1), ((50.0, 66.67), 100), ((0.5, 0.7), None)])
 def test_a_summary_has_the_problems_of_the_column_whose_mean_it_is(tmp_path: Path, summary, unit):
     files = {f"{v}.json": {"accuracy": x, "results": rows(v)} for v, x in zip(SOLVED, summary, strict=True)}
     study = read(write(tmp_path, files))[0]
-    by_step = ProblemResults([study.runs()]).of(DAPO, study.names.get("accuracy", "accuracy"))
+    by_step = ProblemResults([study.runs()]).read_by_step(DAPO, study.names.get("accuracy", "accuracy"))
     assert [each.tolist() for each in by_step.values()] == ([[unit * it for it in SOLVED["dapo"]]] if unit else [])
 
 
@@ -198,9 +200,9 @@ def test_own_runs_in_a_store_also_after_pooling(empty_store: Store, tmp_path: Pa
             empty_store.client.log_artifact(run_id, str(file), "eval")
     sources = [load(empty_store.uri, sweep) for sweep in ("one", "two")]
     for results in (ProblemResults(sources), ProblemResults([pool(sources)])):
-        assert results.of(run_id, HELD_OUT)[4].to_dict() == {"a": 0.25, "b": 0.5, "c": 1}
-        assert results.of(run_id, PASS)[4].tolist() == pytest.approx([1 / 2, 5 / 6, 1])
-        assert results.of(run_id, "val/x/average_at_4")[4].to_dict() == {"a": 0.25, "b": 0.5}
-        assert results.of(run_id, "val/level_1/average_at_4")[4].to_dict() == {"a": 0.25, "c": 1}
-        assert results.of(run_id, "val/y/average_at_4") == {}  # its record gives another value
-        assert results.of(f"{run_id}@0", HELD_OUT)[4].tolist() == [0, 0, 0.75]
+        assert results.read_by_step(run_id, HELD_OUT)[4].to_dict() == {"a": 0.25, "b": 0.5, "c": 1}
+        assert results.read_by_step(run_id, PASS)[4].tolist() == pytest.approx([1 / 2, 5 / 6, 1])
+        assert results.read_by_step(run_id, "val/x/average_at_4")[4].to_dict() == {"a": 0.25, "b": 0.5}
+        assert results.read_by_step(run_id, "val/level_1/average_at_4")[4].to_dict() == {"a": 0.25, "c": 1}
+        assert results.read_by_step(run_id, "val/y/average_at_4") == {}  # its record gives another value
+        assert results.read_by_step(f"{run_id}@0", HELD_OUT)[4].tolist() == [0, 0, 0.75]

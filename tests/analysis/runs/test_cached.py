@@ -64,7 +64,7 @@ def test_cached_results_do_not_keep_old_runs_in_memory(runs: Runs) -> None:
 
 
 def test_comparisons_of_all_variants_share_their_results(runs: Runs) -> None:
-    first, second = (Comparisons([runs], ["grpo", "raftpp"]).attempt("raftpp", "grpo", "score") for _ in range(2))
+    first, second = (Comparisons([runs], ["grpo", "raftpp"]).try_compare("raftpp", "grpo", "score") for _ in range(2))
     assert first.accounts is second.accounts
     first.units.loc[0, ["seed", "difference"]] = [99, 5.0]
     assert compare([runs], "raftpp", "grpo", "score").units.iloc[0].tolist() == ["0", 0, pytest.approx(0.1)]

@@ -72,7 +72,7 @@ def test_selecting_variants_keeps_the_points_of_the_whole_sweep(store: Store) ->
     chosen = load(store.uri, "pair").select(["raftpp"])
     assert set(chosen.metrics["variant"]) == set(chosen.runs["variant"]) == {"raftpp"}
     assert chosen.points == ("grpo", "raftpp")
-    assert chosen.drawn == ["raftpp"]
+    assert chosen.selected_cells == ["raftpp"]
 
 
 def test_unknown_names_are_answered_with_near_ones(store: Store) -> None:

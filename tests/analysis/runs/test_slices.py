@@ -67,7 +67,7 @@ def test_between_equals_nothing_is_chosen_and_the_line_says_how_to_choose(crosse
         empty_store.trial("crossed", "raftpp", seed, made_up(0.1), axes={"rollout.n": 8})
     runs = load(empty_store.uri, "crossed", METRIC_KEYS)
     assert where_most_are(runs, PAIR).axes == ("rollout.n",)
-    assert str(FIGURES["paper_figure_3"].missing(runs)).endswith("one curve a variant: try --at rollout.n=4")
+    assert str(FIGURES["paper_figure_3"].skip_reason(runs)).endswith("one curve a variant: try --at rollout.n=4")
     assert FIGURES["paper_figure_3"](at(runs, {"rollout.n": 8}), XAxis.step) is not None
 
 

@@ -20,7 +20,7 @@ def test_a_mean_by_hand() -> None:
     assert (estimated.n, estimated.df, float(estimated.mean), float(estimated.sd)) == (3, 2, 2.0, pytest.approx(1.0))
     assert float(estimated.interval()[1] - estimated.mean) == pytest.approx(4.30265 / 3**0.5, abs=1e-5)
     # With 2 degrees of freedom P(T > t) = 1/2 - t / (2 sqrt(2 + t^2)), at t = 2 sqrt 3
-    assert float(estimated.above()) == pytest.approx(0.5 - 12**0.5 / (2 * 14**0.5))
+    assert float(estimated.p_value_above()) == pytest.approx(0.5 - 12**0.5 / (2 * 14**0.5))
 
 
 def test_two_bases_by_hand() -> None:
@@ -42,14 +42,14 @@ def test_bases_count_the_same_however_many_seeds_they_have() -> None:
 @pytest.mark.parametrize("null", [0.0, 0.02, -0.005])
 def test_one_base_is_scipys_t_test(null: float) -> None:
     estimated = estimate(D)
-    for alternative, p in (("greater", estimated.above(null)), ("less", estimated.below(null))):
+    for alternative, p in (("greater", estimated.p_value_above(null)), ("less", estimated.p_value_below(null))):
         assert float(p) == pytest.approx(scipy.stats.ttest_1samp(D, null, alternative=alternative).pvalue)
     expected = scipy.stats.ttest_1samp(D, null).confidence_interval(0.95)
     assert tuple(map(float, estimated.interval())) == pytest.approx((expected.low, expected.high))
 
 
 def test_a_seed_on_each_base_is_the_t_test_too() -> None:
-    assert estimate(D, list("abcde"), About.recipe).above() == pytest.approx(estimate(D).above())
+    assert estimate(D, list("abcde"), About.recipe).p_value_above() == pytest.approx(estimate(D).p_value_above())
 
 
 def test_thousands_of_studies_are_judged_like_one() -> None:
@@ -57,14 +57,16 @@ def test_thousands_of_studies_are_judged_like_one() -> None:
     for about in About:
         together = estimate(studies, TWO, about)
         alone = [estimate(study, TWO, about) for study in studies]
-        assert together.below().tolist() == pytest.approx([float(each.below()) for each in alone])
-        assert together.within(0.5).tolist() == pytest.approx([float(each.within(0.5)) for each in alone])
+        assert together.p_value_below().tolist() == pytest.approx([float(each.p_value_below()) for each in alone])
+        assert together.p_value_within(0.5).tolist() == pytest.approx(
+            [float(each.p_value_within(0.5)) for each in alone]
+        )
 
 
 def test_equivalence_needs_both_sides() -> None:
     lower = scipy.stats.ttest_1samp(D, -0.02, alternative="greater").pvalue
     upper = scipy.stats.ttest_1samp(D, 0.02, alternative="less").pvalue
-    assert float(estimate(D).within(0.02)) == pytest.approx(max(lower, upper))
+    assert float(estimate(D).p_value_within(0.02)) == pytest.approx(max(lower, upper))
 
 
 def test_heterogeneity_is_scipys_analysis_of_variance() -> None:
@@ -122,13 +124,17 @@ def test_what_units_can_speak_of(bases: list[str], about: About) -> None:
 
 
 def test_an_interval_takes_three_units_and_a_degree_of_freedom() -> None:
-    assert [estimate(D[:n]).is_shown for n in (1, 2, 3)] == [False, False, True]
-    assert not estimate(D[:3], list("abc")).is_shown, "a seed on each base leaves no spread within them"
+    assert [estimate(D[:n]).has_enough_units for n in (1, 2, 3)] == [False, False, True]
+    assert not estimate(D[:3], list("abc")).has_enough_units, "a seed on each base leaves no spread within them"
 
 
 def test_one_unit_can_reject_nothing() -> None:
     for estimated in (estimate([0.5]), estimate([0.5, 0.6], ["a", "b"])):
-        assert (float(estimated.above()), float(estimated.below()), float(estimated.within(10))) == (1, 1, 1)
+        assert (
+            float(estimated.p_value_above()),
+            float(estimated.p_value_below()),
+            float(estimated.p_value_within(10)),
+        ) == (1, 1, 1)
         assert tuple(map(float, estimated.interval())) == (-np.inf, np.inf)
 
 
@@ -138,7 +144,11 @@ def test_without_spread_the_sign_flip_p_stands_in(n: int) -> None:
     for same in (0.1, 0.1 + np.arange(n) * 1e-14, 1e6 + np.arange(n) * 1e-9, -3.0):
         d = np.broadcast_to(np.asarray(same, dtype=float), (n,))
         estimated = estimate(d)
-        ahead, behind = (estimated.above(), estimated.below()) if d[0] > 0 else (estimated.below(), estimated.above())
+        ahead, behind = (
+            (estimated.p_value_above(), estimated.p_value_below())
+            if d[0] > 0
+            else (estimated.p_value_below(), estimated.p_value_above())
+        )
         assert (float(ahead), float(behind)) == (0.5**n, 1)
         assert estimated.interval()[0] == pytest.approx(estimated.interval()[1])
 
@@ -154,8 +164,8 @@ def test_what_counts_as_rounding_is_each_studys_own() -> None:
 
 def test_equal_runs_differ_in_nothing_and_are_equivalent_once_there_are_enough() -> None:
     estimated = estimate(np.zeros(5))
-    assert (float(estimated.above()), float(estimated.below()), float(estimated.mean)) == (1, 1, 0)
-    assert float(estimated.within(0.02)) == 0.5**5
+    assert (float(estimated.p_value_above()), float(estimated.p_value_below()), float(estimated.mean)) == (1, 1, 0)
+    assert float(estimated.p_value_within(0.02)) == 0.5**5
 
 
 @pytest.mark.parametrize("bad", [[], [0.1, float("nan")], 0.3])
@@ -171,6 +181,6 @@ def test_an_interval_holds_at_every_planned_look() -> None:
     for looks, low, high in ((ONE_LOOK, 0.1, 0.2), (Looks(sizes), 0.04, 0.06)):
         estimates = [estimate(d[:, :n], looks=looks) for n in sizes]
         outside = [(each.interval()[0] > 0) | (each.interval()[1] < 0) for each in estimates]
-        rejected = [np.minimum(each.above(), each.below()) <= 0.025 for each in estimates]
+        rejected = [np.minimum(each.p_value_above(), each.p_value_below()) <= 0.025 for each in estimates]
         assert low < np.any(outside, axis=0).mean() < high
         assert np.any(rejected, axis=0).mean() == pytest.approx(np.any(outside, axis=0).mean(), abs=0.005)

@@ -17,7 +17,7 @@ def test_power_agrees_with_the_noncentral_t_and_with_simulation() -> None:
     assert power_t(1, 1, 5) == pytest.approx(scipy.stats.nct.sf(critical, 4, 5**0.5))
     rng = np.random.default_rng(4)
     for mean, margin, n in ((0.0, 1.5, 6), (0.5, 1.5, 10), (0.0, 1.0, 5)):
-        passed = (estimate(rng.normal(mean, 1, (20_000, n))).within(margin) <= 0.05).mean()
+        passed = (estimate(rng.normal(mean, 1, (20_000, n))).p_value_within(margin) <= 0.05).mean()
         assert power_tost(mean, 1, margin, n) == pytest.approx(passed, abs=0.015)
 
 
@@ -71,9 +71,11 @@ def test_a_relevant_difference_is_told_from_none_by_as_many_as_either_takes() ->
 def test_units_that_are_planned_for_several_looks_have_the_power_at_the_last() -> None:
     """Without the correction for the looks, 13 units would be planned, and find the difference too rarely."""
     looks, rng = Looks((5, 9, 13, 17)), np.random.default_rng(6)
-    planned = units_to_tell(1, 1, looks.nominal(0.025))
+    planned = units_to_tell(1, 1, looks.nominal_alpha(0.025))
     assert planned is not None
-    power = {n: (estimate(rng.normal(1, 1, (10_000, n)), looks=looks).above() <= 0.025).mean() for n in (10, planned)}
+    power = {
+        n: (estimate(rng.normal(1, 1, (10_000, n)), looks=looks).p_value_above() <= 0.025).mean() for n in (10, planned)
+    }
     assert power[10] < 0.7
     assert power[planned] >= 0.8
 

@@ -26,4 +26,4 @@ def test_few_values_and_equal_ones_are_not_called_skewed() -> None:
 def test_a_t_test_of_skewed_differences_is_wrong_too_often() -> None:
     """Exponential ones around a true mean of 0, 10 a study: one side is wrong four times as often as the 2.5%."""
     differences = np.random.default_rng(1).exponential(1, (20_000, 10)) - 1
-    assert 0.07 < (estimate(differences).below() <= 0.025).mean() < 0.13
+    assert 0.07 < (estimate(differences).p_value_below() <= 0.025).mean() < 0.13

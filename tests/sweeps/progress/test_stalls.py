@@ -27,5 +27,5 @@ def test_a_stall_is_reported_once(monkeypatch, rows, warnings):
     monkeypatch.setattr(views.time, "monotonic", lambda: 400.0 * len(counts))
     progress = views.SweepProgress(lambda: [rows[len(counts)]], "sweep", "")
     while len(counts) < len(rows):
-        counts.append(len(progress.new_warnings()))
+        counts.append(len(progress.take_new_warnings()))
     assert counts == warnings

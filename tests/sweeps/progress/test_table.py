@@ -131,11 +131,11 @@ def test_a_variant_with_fewer_steps_has_its_own_late_means_in_the_summary(tmp_pa
 def test_who_watches_a_sweep_reports_the_time_left_of_the_process_that_runs_it(tmp_path: Path) -> None:
     rows = [replace(ROW, step=20, updated_at=2.0), replace(ROW, seed=1, standing=TrialState.planned, step=0)]
     running = SweepProgress(lambda: rows, "mine", "a toy", at_a_time=2, since=1.0, expected=600.0)
-    running.note(tmp_path)
+    running.save_timing(tmp_path)
     rows[0] = replace(rows[0], step=60)
     watching = SweepProgress(lambda: rows, "mine", "a toy", **noted(tmp_path))
     # 20 of 160 steps were taken before; 100 of the other 140 are left.
-    assert watching.headline() == "mine: 1 planned, 1 running · 60 of 160 steps · about 7 min left"
+    assert watching.format_headline() == "mine: 1 planned, 1 running · 60 of 160 steps · about 7 min left"
     assert noted(tmp_path / "another") == {}
 
 

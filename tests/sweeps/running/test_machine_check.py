@@ -45,7 +45,9 @@ def sweep(write_spec, tmp_path):
 
 
 def fatal_by_topic(submission):
-    return {finding.topic: finding.is_fatal for finding in find_machine_problems(submission, submission.trials([]))}
+    return {
+        finding.topic: finding.is_fatal for finding in find_machine_problems(submission, submission.plan_trials([]))
+    }
 
 
 @pytest.mark.parametrize(
@@ -142,7 +144,7 @@ def test_only_several_gpus_need_shared_memory(machine, tmp_path, ranks, shared, 
 def test_the_suggested_cores_fit(sweep, monkeypatch):
     monkeypatch.setattr(preparation, "available_cores", lambda: 2)
     submission = sweep("engine=deepspeed", "engine.ranks=3")
-    texts = {finding.topic: finding.text for finding in find_machine_problems(submission, submission.trials([]))}
+    texts = {finding.topic: finding.text for finding in find_machine_problems(submission, submission.plan_trials([]))}
     cpus = re.search(r"cpus: ([\d.]+)", texts["cores"])[1]
     assert "cores" not in fatal_by_topic(sweep("engine=deepspeed", "engine.ranks=3", f"resources.cpus={cpus}"))
 

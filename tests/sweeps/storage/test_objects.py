@@ -77,7 +77,7 @@ def test_a_folder_goes_on_elsewhere_as_it_was_left(storage: Storage, tmp_path: P
     third = Copy(storage, "s/t", tmp_path / "c")
     third.pull(lambda name: not name.startswith("checkpoints"))
     assert contents(tmp_path / "c") == {"one": "3", "two": "é"}
-    assert storage.listed("s/t").keys() == {"one", "two", "checkpoints/step_2/x"}
+    assert storage.list_objects("s/t").keys() == {"one", "two", "checkpoints/step_2/x"}
 
 
 def test_a_request_to_stop_one_trial_reaches_its_node(
@@ -86,12 +86,12 @@ def test_a_request_to_stop_one_trial_reaches_its_node(
     monkeypatch.setenv(trial_storage.SCRATCH, str(tmp_path / "node"))
     monkeypatch.setattr(trial_storage, "ASKED_S", 0.0)
     trial = trial_storage.SyncedTrialStorage(storage, "mine/grpo-seed0", tmp_path / STOP_FILE)
-    assert trial.prepare(None)
-    assert (trial.stopped(), requested_stop(trial.path)) == (False, None)
+    assert trial.wait_until_ready(None)
+    assert (trial.should_stop(), requested_stop(trial.path)) == (False, None)
     request_stop(tmp_path / "mine" / "grpo-seed0", "empty answers")
     StorageSync(storage, tmp_path / "mine")._upload_stop_requests()
-    assert (trial.stopped(), requested_stop(trial.path)) == (False, "empty answers"), "the sweep continues"
-    trial.leave()
+    assert (trial.should_stop(), requested_stop(trial.path)) == (False, "empty answers"), "the sweep continues"
+    trial.close()
 
 
 def test_only_what_has_changed_is_sent_or_fetched(
@@ -110,7 +110,7 @@ def test_only_what_has_changed_is_sent_or_fetched(
     write(tmp_path / "a", **{"trial.json": "1", "status.json": "1", "samples__x": "1", "metrics.jsonl": "1"})
     here.push()
     assert moved == ["t/metrics.jsonl", "t/samples/x", "t/status.json", "t/trial.json"], "a part of them is a record"
-    here.settle()
+    here.mark_in_sync()
     moved.clear()
     here.push()
     here.pull()
@@ -154,7 +154,7 @@ def test_a_file_that_changed_here_later_than_there_stays(
     storage = Storage(f"file://{tmp_path}/storage")
     storage.write("t/newer", b"old")
     storage.write("t/older", b"new")
-    monkeypatch.setattr(Storage, "listed", lambda *_: dict.fromkeys(("newer", "older"), DETAILS[service]))
+    monkeypatch.setattr(Storage, "list_objects", lambda *_: dict.fromkeys(("newer", "older"), DETAILS[service]))
     write(tmp_path / "a", newer="new", older="old")
     for name, hours in (("newer", 1), ("older", -1)):
         os.utime(tmp_path / "a" / name, (NOON.timestamp() + 3600 * hours,) * 2)
@@ -176,19 +176,19 @@ def test_a_folder_is_sent_while_it_is_written_to(storage: Storage, tmp_path: Pat
     keeper = Uploader(Copy(storage, "t", tmp_path / "a"), every_s=30)
     for step in range(20):
         write(tmp_path / "a", **{"metrics.jsonl": "x" * step, f"checkpoints/step_{step}": "x"})
-        keeper.ask()
+        keeper.request_push()
         time.sleep(0.01)
         (tmp_path / "a" / "checkpoints" / f"step_{step}").unlink()
     write(tmp_path / "a", last="1")
-    keeper.end()
-    assert storage.listed("t").keys() == {"metrics.jsonl", "last"}
+    keeper.finish()
+    assert storage.list_objects("t").keys() == {"metrics.jsonl", "last"}
 
 
 def test_files_of_its_own_stay_where_they_are(storage: Storage, tmp_path: Path) -> None:
     write(tmp_path / "a", figures__x="1", _lock="1", y="1")
     (tmp_path / "a" / "_lock").rename(tmp_path / "a" / ".lock")
     Copy(storage, "t", tmp_path / "a", exclude={"figures"}).push()
-    assert storage.listed("t").keys() == {"y"}
+    assert storage.list_objects("t").keys() == {"y"}
 
 
 @pytest.mark.thorough
@@ -220,7 +220,7 @@ def test_a_server_that_comes_back_has_lost_nobody(
 
 @pytest.mark.long
 def test_of_several_machines_one_creates_an_object(in_store: Storage) -> None:
-    in_store.check_exclusive()
+    in_store.require_conditional_writes()
     assert [in_store.create("x", content) for content in (b"1", b"2")] == [True, False]
     assert in_store.read("x") == b"1"
 
@@ -228,16 +228,19 @@ def test_of_several_machines_one_creates_an_object(in_store: Storage) -> None:
 def test_a_storage_whose_package_is_not_there_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "adlfs", None)
     with pytest.raises(ConfigError, match=r"--storage abfs://x/y needs adlfs: .*install adlfs"):
-        Storage("abfs://x/y").marker().__enter__()
+        Storage("abfs://x/y").temporary_marker().__enter__()
 
 
 @pytest.mark.long
 def test_an_address_that_cannot_be_written_to_is_refused_in_a_line(in_store: Storage, tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     for uri in ("s3://no-such-bucket/x", "nonsense://x", f"file://{tmp_path}/file/x"):
-        with pytest.raises(ConfigError, match=f"--storage {uri} cannot be written to") as error, Storage(uri).marker():
+        with (
+            pytest.raises(ConfigError, match=f"--storage {uri} cannot be written to") as error,
+            Storage(uri).temporary_marker(),
+        ):
             pass
         assert "\n" not in str(error.value)
-    with in_store.marker() as address:
+    with in_store.temporary_marker() as address:
         assert address.startswith(f"{in_store.uri}/.minrl-seen")
-    assert not Storage(BUCKET).listed(tmp_path.name)
+    assert not Storage(BUCKET).list_objects(tmp_path.name)

@@ -12,11 +12,11 @@ def test_trials_find_the_file_from_the_start_and_the_request_in_it(tmp_path: Pat
     file = tmp_path / STOP_FILE
     file.write_text("stop\n")  # of a submission that was killed
     stop = StopRequest(tmp_path, budget_s=0.0)
-    with stop.cleared():
+    with stop.fresh_stop_file():
         assert file.exists()
         assert not stop_requested(file)
         inode = file.stat().st_ino
-        assert stop.requested()  # the budget is used up
+        assert stop.is_requested()  # the budget is used up
         assert stop_requested(file)
         assert file.stat().st_ino == inode
     assert not stop_requested(file)

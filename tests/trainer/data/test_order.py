@@ -39,12 +39,12 @@ def test_a_batch_may_be_all_there_is() -> None:
 
 def test_what_else_a_step_may_try_is_all_the_rest_in_an_order_of_its_own() -> None:
     order, again = (ProblemOrder(PROBLEMS, 3, seed=0) for _ in range(2))
-    further = {step: [problem.id for problem in order.further(step)] for step in (1, 2, 4)}
+    further = {step: [problem.id for problem in order.resampling_candidates(step)] for step in (1, 2, 4)}
     for step, found in further.items():
         assert sorted([*found, *ids(order, step)]) == sorted(problem.id for problem in PROBLEMS)
-        assert found == [problem.id for problem in again.further(step)]
+        assert found == [problem.id for problem in again.resampling_candidates(step)]
     assert len({tuple(found) for found in further.values()}) == 3
-    assert ProblemOrder(PROBLEMS, 10, seed=0).further(1) == []
+    assert ProblemOrder(PROBLEMS, 10, seed=0).resampling_candidates(1) == []
 
 
 def test_too_few_problems_are_refused() -> None:

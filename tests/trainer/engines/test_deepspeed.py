@@ -423,7 +423,7 @@ def test_a_rank_that_dies_ends_the_run_with_its_name(base: Path, trained: Traine
             write(tmp_path)
         with pytest.raises(RankDiedError, match="rank 1 of 2 died"):
             engine.score(ROLLOUTS)
-    assert launcher.dead() == []
+    assert launcher.list_dead_ranks() == []
     assert not dist.is_initialized()
     assert "LOCAL_RANK" not in os.environ
 

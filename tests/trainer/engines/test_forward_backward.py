@@ -107,7 +107,7 @@ def test_losses_gradients_and_sums_of_all_ranks_are_those_of_the_whole(
                 taken[rank] += 1
 
             part = Passes(config, 12, CPU, rank, count)
-            shares.append(part.differentiate(policy, mini_batch(), scores, algorithm, backward))
+            shares.append(part.forward_backward(policy, mini_batch(), scores, algorithm, backward))
         gradient = torch.cat([p.grad.flatten() for p in policy.parameters() if p.grad is not None])
         return sum(losses), joined(shares), gradient
 
@@ -146,14 +146,14 @@ def test_the_gradient_is_that_of_finite_differences(
         loss.backward()
         losses.append(loss.item())
 
-    Passes(EngineConfig(), 12, CPU).differentiate(policy, mini_batch(), scores, algorithm, backward)
+    Passes(EngineConfig(), 12, CPU).forward_backward(policy, mini_batch(), scores, algorithm, backward)
     gradients = {name: p.grad.clone() for name, p in policy.named_parameters() if p.grad is not None}
     length = math.sqrt(sum(gradient.square().sum().item() for gradient in gradients.values()))
     for move in (0.001, -0.002):  # to either side of where it stood
         with torch.no_grad():
             for name, parameter in policy.named_parameters():
                 parameter += move / length * gradients[name]
-        Passes(EngineConfig(), 12, CPU).differentiate(policy, mini_batch(), scores, algorithm, backward)
+        Passes(EngineConfig(), 12, CPU).forward_backward(policy, mini_batch(), scores, algorithm, backward)
     assert (losses[1] - losses[2]) / 0.002 == pytest.approx(length, rel=0.01)
 
 
@@ -182,14 +182,16 @@ def test_a_token_is_worth_what_its_response_is_where_only_others_have_advantages
     found = []
     for mini in (plain, mixed):
         policy.zero_grad()
-        sums = passes().differentiate(policy, mini, scores, EVERYTHING, lambda loss: loss.backward())
+        sums = passes().forward_backward(policy, mini, scores, EVERYTHING, lambda loss: loss.backward())
         found.append((sums, torch.cat([p.grad.flatten() for p in policy.parameters() if p.grad is not None])))
     assert found[0][0] == found[1][0]
     assert torch.equal(found[0][1], found[1][1])
 
 
 def test_a_pair_stays_together_and_in_its_order(models: tuple[PreTrainedModel, PreTrainedModel]) -> None:
-    found = passes().share(models[0], mini_batch(), AlgorithmConfig(objective=Objective.dpo, dpo_beta=0.1))
+    found = passes().local_micro_batches(
+        models[0], mini_batch(), AlgorithmConfig(objective=Objective.dpo, dpo_beta=0.1)
+    )
     assert all(micro.counts for micro in found)
     rows = [micro.rows for micro in found]
     assert sorted(row for each in rows for row in each) == list(range(8))

@@ -181,5 +181,5 @@ def test_padded_sequences_count_as_what_they_are_padded_to(attention: str, passe
     problem = Problem("p", "p", "1", "set", "easy")
     sampled = [Rollout(problem, i, (5, 6), (7,) * n, "", "stop") for i, n in enumerate((10, 2, 2, 2))]
     mini = MiniBatch(tuple(Sample(i, each, 1.0) for i, each in enumerate(sampled)), (10, 2, 2, 2))
-    shared = Passes(EngineConfig(micro_batch_tokens=24), 12, CPU).share(model, mini, AlgorithmConfig())
+    shared = Passes(EngineConfig(micro_batch_tokens=24), 12, CPU).local_micro_batches(model, mini, AlgorithmConfig())
     assert [list(micro.rows) for micro in shared] == passes

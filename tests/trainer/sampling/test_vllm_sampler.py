@@ -307,12 +307,12 @@ def test_one_weight_that_does_not_arrive_is_found_although_it_differs_by_one_bit
     """The log-probabilities could not show this."""
     old = {name: weight.clone() for name, weight in pair.engine.weights()}
     new = {name: weight.nextafter(weight + 1) for name, weight in old.items()}
-    outside = pair.generator._guest.outside
+    outside = pair.generator._guest.iter_with_trainer_groups
 
     def losing_one(weights):
         return outside((name, old[name] if name.endswith(stale) else weight) for name, weight in weights)
 
-    monkeypatch.setattr(pair.generator._guest, "outside", losing_one)
+    monkeypatch.setattr(pair.generator._guest, "iter_with_trainer_groups", losing_one)
     with pytest.raises(SyncError) as raised:
         pair.generator.load_weights(new.items())
     assert str(raised.value).endswith(named)

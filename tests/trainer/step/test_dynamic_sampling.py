@@ -94,7 +94,7 @@ def test_free_places_are_filled_in_order_by_what_the_filter_lets_pass(step: int,
 
 
 def ids_of_further(step: int, config: TrialConfig) -> list[int]:
-    return [int(problem.id) for problem in ProblemOrder(PROBLEMS, 4, config.seed).further(step)]
+    return [int(problem.id) for problem in ProblemOrder(PROBLEMS, 4, config.seed).resampling_candidates(step)]
 
 
 @pytest.mark.long

@@ -32,7 +32,7 @@ def test_it_samples_what_a_later_evaluation_would(
     *_, status = run_trial(config, TrialIdentity("sweep", "grpo", 0, trial_id(config)), path, bases_dir, tracking=None)
     record, size = TrialRecord(path), Size(8, 10)
     assert (status.state, status.step) == ("done", 3)
-    assert asked(record) == size.plain()
+    assert asked(record) == size.to_dict()
     at_once = final(record)
     assert at_once["final/all/problems"] == 10
     assert 0 < at_once["final/all/average_at_8"] < 1

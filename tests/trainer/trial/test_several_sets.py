@@ -36,7 +36,7 @@ def test_the_overall_accuracy_weighs_sets_or_problems(minrl, settings, tmp_path,
         final_metrics(record)["final/all/average_at_2"] == final_metrics(record)["averaged/all/pass_at_2"] == accuracy
     )
     [runs] = open_study("single", tmp_path / "runs")._sources
-    assert ProblemResults([runs]).of(runs.runs["run_id"][0], "final/all/average_at_2")[2].mean() == accuracy
+    assert ProblemResults([runs]).read_by_step(runs.runs["run_id"][0], "final/all/average_at_2")[2].mean() == accuracy
     assert pq.read_table(record.path / "samples" / "step_0.parquet").num_rows == 4 * 4
 
 

@@ -68,7 +68,7 @@ class Ledger:
         if len(examples) < MOST_NAMED:
             examples.append({"id": id, "answer": answer[:1000], **({"place": row_label} if row_label else {})})
 
-    def told(self) -> dict[str, Any]:
+    def to_manifest(self) -> dict[str, Any]:
         """The counts and rows for the manifest."""
         return {"counts": asdict(self.counts), "rows": self._example_rows}
 
@@ -76,7 +76,7 @@ class Ledger:
         """Whether the answer checker is the wrong way to grade a dataset with this number of rows."""
         return self.counts.unparsable_gold + self.counts.doubtful > MOST_LOST * rows
 
-    def refuse_if_lost(self, max_share: float, source: str) -> None:
+    def check_lost_share(self, max_share: float, source: str) -> None:
         """Raises `ConfigError` if no row is kept, or if more than the share `max_share` of the rows is lost."""
         counts = self.counts
         lost = {reason: getattr(counts, reason) for reason in LOSSES}

@@ -110,7 +110,7 @@ def with_readable_answer(
         else:
             answered.append(problem)
     kept = []
-    for problem, readable in zip(answered, checker.readable(answered), strict=True):
+    for problem, readable in zip(answered, checker.check_readable(answered), strict=True):
         if readable is None:
             cleaning_log.record_row("untested", problem.id, problem.answer)
         if readable is False:
@@ -138,7 +138,7 @@ def name_doubtful(problems: Sequence[PreparedProblem], checker: Judge, cleaning_
 
     Without these problems, accuracy would not be comparable with published results.
     """
-    for problem, readable in zip(problems, checker.readable(problems), strict=True):
+    for problem, readable in zip(problems, checker.check_readable(problems), strict=True):
         if readable is False or is_placeholder(problem.answer):
             cleaning_log.record_row("doubtful", problem.id, problem.answer)
         elif readable is None:
@@ -155,7 +155,7 @@ def without_repeats(
     """
     groups = group_repeats(problems, version)
     pairs = [(first, other) for first, *others in groups for other in others if other.answer != first.answer]
-    verdicts = [False] * len(pairs) if checker is None else checker.same(pairs)
+    verdicts = [False] * len(pairs) if checker is None else checker.check_same_answers(pairs)
     contradicted = {id(first) for (first, _), is_same in zip(pairs, verdicts, strict=True) if not is_same}
     kept = []
     for first, *others in groups:

@@ -53,14 +53,14 @@ class Judge:
         self._max_shapes = max_shapes
         self._on_progress = on_progress
 
-    def same(self, pairs: Sequence[tuple[PreparedProblem, PreparedProblem]]) -> list[bool]:
+    def check_same_answers(self, pairs: Sequence[tuple[PreparedProblem, PreparedProblem]]) -> list[bool]:
         """For each pair, whether the second reference would be a correct answer to the first problem."""
         verdicts: list[Verdict] = []
         for batch in self._batches_with_progress(pairs, QUICK_BATCH, "repeated questions compared"):
             verdicts += self._pool.check([(self._make_reference(first), second.answer) for first, second in batch])
         return [verdict is Verdict.correct for verdict in verdicts]
 
-    def readable(self, problems: Sequence[PreparedProblem]) -> list[bool | None]:
+    def check_readable(self, problems: Sequence[PreparedProblem]) -> list[bool | None]:
         """For each problem, whether the checker accepts other forms of its reference, and rejects similar answers.
 
         None for a reference that was not tested, because of `max_shapes` or `max_slow`.
@@ -108,7 +108,7 @@ class Judge:
     def _test_quickly(self, references: Sequence[Reference]) -> dict[Reference, bool]:
         results = {}
         for batch in self._batches_with_progress(references, QUICK_BATCH, "kinds of answers tested"):
-            for reference, verdict in zip(batch, self._pool.try_quickly(batch), strict=True):
+            for reference, verdict in zip(batch, self._pool.quick_check_references(batch), strict=True):
                 if verdict is not Verdict.timed_out:
                     results[reference] = verdict is Verdict.correct
         return results
@@ -119,7 +119,7 @@ class Judge:
         for batch in self._batches_with_progress(references, SLOW_BATCH, "slow answers tested"):
             results |= dict.fromkeys(batch, False)
             parsable = [reference for reference, is_parsable in self._check_parsable(batch).items() if is_parsable]
-            test_cases = zip(parsable, self._pool.write_tests(parsable), strict=True)
+            test_cases = zip(parsable, self._pool.make_test_answers(parsable), strict=True)
             passing = {reference: tests for reference, tests in test_cases if tests is not None}
             # A reference stops at its first failure, so that it reaches the time limit only once.
             while next_tests := [(reference, *tests.pop(0)) for reference, tests in passing.items() if tests]:

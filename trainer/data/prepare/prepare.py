@@ -136,10 +136,10 @@ def prepare(
             f"many answers of {source.name} are not readable: for multiple choice, add --choices. For other texts, "
             "train on the file itself, with task.params.checker=exact or a reward function (task.reward)"
         )
-    cleaning_log.refuse_if_lost(request.allow_loss, source.name)
-    manifest = {**_origin(request, spec, source, columns.reading), **cleaning_log.told(), **_composition(kept)}
+    cleaning_log.check_lost_share(request.allow_loss, source.name)
+    manifest = {**_origin(request, spec, source, columns.reading), **cleaning_log.to_manifest(), **_composition(kept)}
     manifest |= {
-        "column_settings": request.own.settings.given,
+        "column_settings": request.own.settings.explicit_values,
         "column_summary": report.summary,
         "column_warnings": list(report.warnings),
     }
@@ -154,7 +154,7 @@ def prepare(
 
 def find_columns(name: str, spec: DataSet, source: Source, custom: OwnColumns) -> tuple[str, SourceColumns]:
     """Returns the name of the dataset and its columns, from the user's settings or else by detection."""
-    if custom.settings.given:
+    if custom.settings.explicit_values:
         return name, apply_settings(source, custom)
     try:
         name, mapping = recognize_set(name, spec, source)
@@ -181,7 +181,7 @@ def recognize_set(name: str, spec: DataSet, source: Source) -> tuple[str, Readin
 
 def _held_out(path: Path, settings: ColumnSettings) -> list[PreparedProblem]:
     """The problems to exclude. A file is read with the source's settings if they fit it."""
-    if settings.given and is_raw(path, settings):
+    if settings.explicit_values and is_raw(path, settings):
         try:
             return read_data_file(path, settings=settings).problems
         except ConfigError as error:
@@ -191,7 +191,7 @@ def _held_out(path: Path, settings: ColumnSettings) -> list[PreparedProblem]:
 
 def _with_known_split(source: Source, spec: DataSet, request: Request, rows: int) -> Source:
     """The source with the split that its size shows, if its files name none. Raises `ConfigError` for a wrong one."""
-    split = source.split or spec.split_with(rows)
+    split = source.split or spec.find_split_by_size(rows)
     if source.split is None and split is not None and request.split not in (None, split):
         raise ConfigError(
             f"{source.name} has {rows:,} rows, like the {split} split of {request.name}: give its {request.split} split"

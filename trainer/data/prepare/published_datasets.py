@@ -69,7 +69,7 @@ class DataSet:
     keeps_spaces: bool = False
     is_sorted: bool = False
 
-    def split_with(self, rows: int) -> str | None:
+    def find_split_by_size(self, rows: int) -> str | None:
         """The split that is published with this number of rows, if there is one."""
         return next((split for split, size in self.splits.items() if size == rows), None)
 
@@ -264,7 +264,7 @@ def data_set(name: str, custom: OwnColumns) -> DataSet:
 
 def _own(columns: OwnColumns) -> DataSet:
     for key in ("question", "answer"):
-        if getattr(columns, key) and key in columns.settings.given:
+        if getattr(columns, key) and key in columns.settings.explicit_values:
             raise ConfigError(f"both --{key} and --{key}-column are given: leave one out")
     if columns.pattern is not None and columns.settings.choices is not None:
         raise ConfigError("--answer-pattern does not work with --choices: give --answer a template instead")

@@ -58,7 +58,7 @@ class NeededSet:
             words += ["--exclude", str(folder)]
         if self.allow_loss != MOST_LOST:
             words += ["--allow-loss", f"{self.allow_loss:g}"]
-        for key, value in self.settings.given.items():
+        for key, value in self.settings.explicit_values.items():
             words += [NO_OPTIONS.name(key), json.dumps(value) if isinstance(value, list) else str(value)]
         return shlex.join(words)
 
@@ -161,7 +161,7 @@ def split_of(folder: Path) -> str | None:
         return split
     if not spec.splits:
         return None
-    return split or spec.split_with(manifest.get("counts", {}).get("read", 0))
+    return split or spec.find_split_by_size(manifest.get("counts", {}).get("read", 0))
 
 
 def _paths(task: TaskConfig, parameter: str) -> dict[str, Path]:

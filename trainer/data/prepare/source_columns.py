@@ -28,10 +28,10 @@ class SourceColumns:
     def read_rows(self) -> Iterator[tuple[str, Row]]:
         """Each row with its place, and with a cell for each column of `reading`."""
         if self.reader is None:
-            yield from self.source.placed_rows(self.reading.columns)
+            yield from self.source.iter_labelled_rows(self.reading.columns)
             return
         has_fault = False
-        for row_label, row in self.source.placed_rows(self.source.columns):
+        for row_label, row in self.source.iter_labelled_rows(self.source.columns):
             content = self.reader.read(row_label, row)
             if content.fault and not has_fault:
                 has_fault = True
@@ -86,6 +86,6 @@ def _open_reader(source: Source, custom: OwnColumns) -> RowReader:
         settings = replace(settings, question=joined if len(custom.question) > 1 else custom.question[0])
     if custom.answer:
         settings = replace(settings, answer=custom.answer)
-    first_rows = [row for _, row in islice(source.placed_rows(source.columns), TOP)]
+    first_rows = [row for _, row in islice(source.iter_labelled_rows(source.columns), TOP)]
     settings = complete_settings(settings, source.name, source.columns, first_rows)
-    return RowReader(source.name, source.columns, lambda: source.placed_rows(source.columns), settings)
+    return RowReader(source.name, source.columns, lambda: source.iter_labelled_rows(source.columns), settings)

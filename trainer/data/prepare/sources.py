@@ -53,9 +53,9 @@ class Source:
 
     def rows(self, columns: Sequence[str]) -> Iterator[Row]:
         """Every row with these columns, None where a row lacks one. Raises `ConfigError` for a broken file."""
-        yield from (row for _, row in self.placed_rows(columns))
+        yield from (row for _, row in self.iter_labelled_rows(columns))
 
-    def placed_rows(self, columns: Sequence[str]) -> Iterator[tuple[str, Row]]:
+    def iter_labelled_rows(self, columns: Sequence[str]) -> Iterator[tuple[str, Row]]:
         """Yields every row with a label for messages, such as ``row 3``."""
         for part in self.parts:
             prefix = f"{part}, " if len(self.parts) > 1 else ""

@@ -63,7 +63,7 @@ class Controller:
         try:
             with self._guard_command():
                 self.served = build(self.world)
-                self.world.beside_others()
+                self.world.expose_earlier_groups()
         except BaseException:
             self.close()
             raise
@@ -119,7 +119,7 @@ class Controller:
             raise RankDiedError("the ranks are out of step after an earlier error")
         self._are_ranks_in_sync = False
         try:
-            with self.naming_the_dead():
+            with self.reporting_dead_ranks():
                 yield
         except GeneratorExit:  # the caller left a stream early, but it was still read to its end
             self._are_ranks_in_sync = True
@@ -127,7 +127,7 @@ class Controller:
         self._are_ranks_in_sync = True
 
     @contextmanager
-    def naming_the_dead(self) -> Iterator[None]:
+    def reporting_dead_ranks(self) -> Iterator[None]:
         """Raises `RankDiedError` in place of torch's error about a closed connection."""
         try:
             yield
@@ -139,8 +139,8 @@ class Controller:
 
     def _wait_for_ranks(self) -> None:
         deadline = time.monotonic() + JOIN_TIMEOUT.total_seconds()
-        while self.world.seated() < self.world.ranks - 1:
-            if dead := self._launcher.dead():
+        while self.world.count_joined_ranks() < self.world.ranks - 1:
+            if dead := self._launcher.list_dead_ranks():
                 raise RankDiedError(f"rank {dead[0]} of {self.world.ranks} died at its start: see what it printed")
             if time.monotonic() > deadline:
                 raise RankDiedError(f"not all of {self.world.ranks} ranks came within {JOIN_TIMEOUT}")
@@ -157,7 +157,7 @@ class Controller:
         """The rank that was first seen dead. Later deaths follow from it."""
         with self._launcher_lock:
             if self._dead_rank is None:
-                self._dead_rank = next(iter(self._launcher.dead()), None)
+                self._dead_rank = next(iter(self._launcher.list_dead_ranks()), None)
             return self._dead_rank
 
     def _watch_ranks(self) -> None:

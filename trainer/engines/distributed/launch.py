@@ -51,7 +51,7 @@ class Launcher(Protocol):
 
     def start(self, seats: Sequence[Seat]) -> None: ...
 
-    def dead(self) -> list[int]:
+    def list_dead_ranks(self) -> list[int]:
         """The ranks whose processes have ended."""
 
     def end(self, patience_s: float) -> None:
@@ -84,7 +84,7 @@ class LocalLauncher:
             process.stdin.close()
             self._processes[rank_config.rank] = process
 
-    def dead(self) -> list[int]:
+    def list_dead_ranks(self) -> list[int]:
         return [rank for rank, process in self._processes.items() if process.poll() is not None]
 
     def end(self, patience_s: float) -> None:

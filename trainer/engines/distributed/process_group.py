@@ -54,7 +54,7 @@ class World:
         self._background_group: dist.ProcessGroup
         self._groups: list[Any] = []
 
-    def seated(self) -> int:
+    def count_joined_ranks(self) -> int:
         """The number of other ranks that have joined."""
         return int(self._store.add(_SEATED, 0))
 
@@ -64,7 +64,7 @@ class World:
         # DeepSpeed needs this variable. This process has been given one device, so it is number 0.
         self._local_rank = os.environ.get("LOCAL_RANK")
         os.environ["LOCAL_RANK"] = "0"
-        self._others = _Groups.take()
+        self._others = _Groups.detach_from_torch()
         backend = "cpu:gloo,cuda:nccl" if self._on_gpu else "gloo"
         dist.init_process_group(
             backend, store=self._store, rank=self.rank, world_size=self.ranks, timeout=COLLECTIVE_TIMEOUT
@@ -75,10 +75,10 @@ class World:
         self._background_group = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
         return self
 
-    def beside_others(self) -> None:
+    def expose_earlier_groups(self) -> None:
         """Makes the earlier groups usable again, next to this one. Call it when all groups of this world exist."""
         self._groups = list(c10d._world.pg_names)
-        self._others.lend()
+        self._others.expose()
 
     def abort_collectives(self) -> None:
         """Ends the NCCL collectives that another thread waits for (not run on a GPU yet).
@@ -97,9 +97,9 @@ class World:
                 group.abort()
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
-        self._others.take_again()
+        self._others.hide()
         _destroy_groups()
-        self._others.give_back()
+        self._others.restore()
         if self._local_rank is None:
             del os.environ["LOCAL_RANK"]
         else:
@@ -171,7 +171,7 @@ class _Groups:
     count: int
 
     @classmethod
-    def take(cls) -> Self:
+    def detach_from_torch(cls) -> Self:
         """Removes the tables, so that torch seems to have no group."""
         world = c10d._world
         saved = cls(world.default_pg, {name: dict(getattr(world, name)) for name in _TABLES}, world.group_count)
@@ -183,17 +183,17 @@ class _Groups:
         world.group_count = 0
         return saved
 
-    def lend(self) -> None:
-        """Lets torch find these groups too. No new groups may be created until `take_again`."""
+    def expose(self) -> None:
+        """Lets torch find these groups too. No new groups may be created until `hide`."""
         for name in _BY_GROUP:
             getattr(c10d._world, name).update(self.tables[name])
 
-    def take_again(self) -> None:
+    def hide(self) -> None:
         for name in _BY_GROUP:
             for group in self.tables[name]:
                 getattr(c10d._world, name).pop(group, None)
 
-    def give_back(self) -> None:
+    def restore(self) -> None:
         """Restores the tables. Call it when all other groups are gone."""
         world = c10d._world
         for name, content in self.tables.items():

@@ -82,7 +82,7 @@ class BackgroundMirror:
 
     def _submit_to_all(self, action: Callable[[Copy], None]) -> None:
         for thread in self._threads:
-            thread.ask(action)
+            thread.submit(action)
 
 
 class _Thread:
@@ -101,7 +101,7 @@ class _Thread:
 
         self._last_future = self._thread.submit(self._call_or_warn, open_backend)
 
-    def ask(self, action: Callable[[Copy], None]) -> None:
+    def submit(self, action: Callable[[Copy], None]) -> None:
         def call_backend() -> None:
             if self._backend is not None:
                 action(self._backend)

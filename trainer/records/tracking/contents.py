@@ -129,7 +129,7 @@ def params_of(record: TrialRecord) -> dict[str, str]:
 
 def written_settings(record: TrialRecord) -> set[str]:
     """The dotted names of the settings in config.yaml: those that existed in the release that wrote it."""
-    return set(flatten_written(record.written_config()))
+    return set(flatten_written(record.read_config_dict()))
 
 
 def param_text(value: str | int | float | bool | None) -> str:

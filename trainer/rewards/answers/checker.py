@@ -51,7 +51,7 @@ _ARITHMETIC = re.compile(r"(?:[\d.,+\-/()\[\]{}\s]|\\(?:times|cdot|div|frac)(?![
 def judge(reference: Reference, answer: str) -> Verdict:
     """The verdict: correct, wrong, or unparsable if nothing in the answer can be compared."""
     answers = _answers(reference, last_boxed(answer) or answer)  # models sometimes put a box into a box
-    tolerance = Slack.of(reference.tolerance)
+    tolerance = Slack.parse(reference.tolerance)
     verdicts = set[Verdict]()
     for expected in _references(reference.text, reference.expects is Expects.number):
         for candidate in answers:
@@ -85,7 +85,7 @@ def _without_modulus(text: str) -> str:
 
 def can_judge(reference: Reference) -> bool:
     """Whether a text other than the reference's own could match it. Raises ValueError for an invalid tolerance."""
-    Slack.of(reference.tolerance)
+    Slack.parse(reference.tolerance)
     parses = _references(reference.text, reference.expects is Expects.number)
     if reference.expects is Expects.number and not any(isinstance(parsed, Quantity | Clock) for parsed in parses):
         return False

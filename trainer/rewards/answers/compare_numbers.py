@@ -25,7 +25,7 @@ class Slack:
     relative: Fraction = Fraction(0)
 
     @classmethod
-    def of(cls, text: str) -> Slack:
+    def parse(cls, text: str) -> Slack:
         """Parses "0.1", "1e-1" or "2%". An empty text allows no distance. Raises ValueError for anything else."""
         text = text.strip()
         if text.endswith("%"):
@@ -44,10 +44,10 @@ def same_quantity(reference: Quantity, answer: Quantity, tolerance: Slack) -> bo
         return False
     reference_unit, answer_unit = reference.unit, answer.unit
     is_same_number = _close(first.value, second.value, first.decimal, second.decimal, tolerance)
-    if answer_unit is None or (reference_unit is None and not answer_unit.is_part):
+    if answer_unit is None or (reference_unit is None and not answer_unit.is_percent):
         return is_same_number or (
             reference_unit is not None
-            and reference_unit.is_part
+            and reference_unit.is_percent
             and _close(first.value / 100, second.value, True, second.decimal, tolerance)
         )
     if (

@@ -50,22 +50,22 @@ class CheckerPool:
         verdicts = {pair: Verdict.unparsable for pair in pairs if pair[1] and len(pair[1]) > MAX_ANSWER_CHARACTERS}
         verdicts |= {pair: Verdict.correct for pair in pairs if pair[0].text == pair[1]}
         pending = [pair for pair in dict.fromkeys(pairs) if pair not in verdicts]
-        replies = self._pool.ask([_request(*pair) for pair in pending])
+        replies = self._pool.run_requests([_request(*pair) for pair in pending])
         verdicts |= {
             pair: Verdict.timed_out if reply is None else Verdict(reply)
             for pair, reply in zip(pending, replies, strict=True)
         }
         return [verdicts[pair] for pair in pairs]
 
-    def try_quickly(self, references: Sequence[Reference]) -> list[Verdict]:
+    def quick_check_references(self, references: Sequence[Reference]) -> list[Verdict]:
         """Tests each reference with the fast parser. The verdict is timed_out if it needs the slow one."""
-        replies = self._pool.ask([_request(reference, None, "try_quickly") for reference in references])
+        replies = self._pool.run_requests([_request(reference, None, "try_quickly") for reference in references])
         return [Verdict.timed_out if reply is None else Verdict(reply) for reply in replies]
 
-    def write_tests(self, references: Sequence[Reference]) -> list[list[tuple[str, bool]] | None]:
+    def make_test_answers(self, references: Sequence[Reference]) -> list[list[tuple[str, bool]] | None]:
         """Builds (answer, is correct) pairs for each reference; None if that fails or exceeds a limit."""
         tests: list[list[tuple[str, bool]] | None] = []
-        for reply in self._pool.ask([_request(reference, None, "tests_of") for reference in references]):
+        for reply in self._pool.run_requests([_request(reference, None, "tests_of") for reference in references]):
             if reply is None or reply == Verdict.unparsable:
                 tests.append(None)
             else:

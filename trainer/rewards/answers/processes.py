@@ -62,7 +62,7 @@ class ProcessPool:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, tb: TracebackType | None) -> None:
         self.close()
 
-    def ask(self, requests: Sequence[str]) -> list[str | None]:
+    def run_requests(self, requests: Sequence[str]) -> list[str | None]:
         """The reply to each request, each a single line; None if the process died."""
         replies: dict[str, str | None] = {}
         try:
@@ -87,10 +87,10 @@ class ProcessPool:
                 if waiting and process.idle:
                     # From both ends: requests for the same reference are next to each other, and each process caches
                     # references.
-                    process.begin(waiting.pop() if index % 2 else waiting.popleft())
+                    process.send_request(waiting.pop() if index % 2 else waiting.popleft())
             for process in _with_news(self._running):
                 request, started = process.request, process.started
-                reply = process.reply()
+                reply = process.read_reply()
                 if request is not None and started:
                     replies[request] = reply
                 if process.dead:
@@ -133,7 +133,7 @@ class _Process:
         assert self._process.stdout is not None
         return self._process.stdout.fileno()
 
-    def begin(self, request: str) -> None:
+    def send_request(self, request: str) -> None:
         assert self._process.stdin is not None
         self.request = request
         self.deadline = time.monotonic() + WAIT_FACTOR * self._time_limit_s
@@ -141,7 +141,7 @@ class _Process:
             self._process.stdin.write(request.encode() + b"\n")
             self._process.stdin.flush()
 
-    def reply(self) -> str | None:
+    def read_reply(self) -> str | None:
         """The reply to `request`; None if the process died or is starting. Call it after output or the deadline."""
         line = self._read_line() if self._has_output() else b""
         if not self.started:

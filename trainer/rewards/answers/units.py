@@ -96,7 +96,7 @@ class Unit:
     factor: Fraction = Fraction(1)
 
     @property
-    def is_part(self) -> bool:
+    def is_percent(self) -> bool:
         return self.dimensions == (("part", 1),)
 
     @property

@@ -32,7 +32,7 @@ class Cache:
         length, kv_heads = keys_values.shape[1], self._keys_values.shape[3]
         self._keys_values[layer, :, rows, :, :length] = keys_values.unflatten(2, (2, kv_heads)).permute(2, 0, 3, 1, 4)
 
-    def at(self, positions: Tensor) -> Tensor:
+    def compute_write_indices(self, positions: Tensor) -> Tensor:
         """The indices [R, 2 Hkv] for `append`, for `positions` [R] of the first R rows. All layers share them."""
         return self._head_offsets[: len(positions)] + positions[:, None]
 

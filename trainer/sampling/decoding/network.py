@@ -120,7 +120,7 @@ class Network:
         is_future = torch.arange(reach, device=position_ids.device) > position_ids[:, None]
         mask = torch.zeros(rows, 1, 1, reach, dtype=self.dtype, device=position_ids.device)
         mask = mask.masked_fill_(is_future[:, None, None], -torch.inf)
-        write_indices = cache.at(position_ids)
+        write_indices = cache.compute_write_indices(position_ids)
 
         def attend(layer_index: int, queries: Tensor, keys_values: Tensor) -> Tensor:
             """Treats the queries of a group like a sequence, because all of them use the same keys.

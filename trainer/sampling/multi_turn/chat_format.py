@@ -73,13 +73,13 @@ class Dialogue:
 
     # --- calls --------------------------------------------------------------------------------------------------------
 
-    def calls(self, problem: Problem, tag: str, text: str, tokens: Sequence[int]) -> tuple[ToolCall, ...]:
+    def parse_tool_calls(self, problem: Problem, tag: str, text: str, tokens: Sequence[int]) -> tuple[ToolCall, ...]:
         """The calls in a turn with this text and these tokens. tag: the one that has opened its thinking, if any."""
         if not self._schemas:
             return ()
         if not self.is_chat(problem):
-            return tuple(self._reader.in_plain_text(tag + text))
-        calls = self._reader.in_chat(self._tokenizer, self._response_template, tag + self._decode(tokens))
+            return tuple(self._reader.parse_plain_text(tag + text))
+        calls = self._reader.parse_chat_turn(self._tokenizer, self._response_template, tag + self._decode(tokens))
         if len(calls) > 1 and not self._supports_parallel_calls:
             return (malformed("call one tool at a time"),)
         return tuple(calls)
@@ -126,7 +126,7 @@ class Dialogue:
 
     # --- tokens between turns -----------------------------------------------------------------------------------------
 
-    def between(self, problem: Problem, turn: PlayedTurn, end: int | None) -> tuple[int, ...]:
+    def encode_between_turns(self, problem: Problem, turn: PlayedTurn, end: int | None) -> tuple[int, ...]:
         """What the model reads after this turn, up to the start of its next one.
 
         end: the token with which it has ended the turn; None after a stop string. A reply then continues the model's
@@ -208,7 +208,7 @@ class Dialogue:
 
     # --- before training ----------------------------------------------------------------------------------------------
 
-    def notes(self, problem: Problem) -> Iterator[str]:
+    def check_template(self, problem: Problem) -> Iterator[str]:
         """Tries the template, and says what the user should know. Raises `ConfigError` if it cannot be used."""
         if not self.is_chat(problem):
             return

@@ -76,7 +76,7 @@ def dialogue_of(
 
 def notes_on_model(chat_format: Dialogue, problems: Sequence[Problem]) -> list[str]:
     """Returns notes on the chat template. Raises `ConfigError` if it cannot render these problems' turns."""
-    notes = [note for problem in one_of_each_kind(problems) for note in chat_format.notes(problem)]
+    notes = [note for problem in one_of_each_kind(problems) for note in chat_format.check_template(problem)]
     return list(dict.fromkeys(notes))
 
 

@@ -103,7 +103,7 @@ class EpisodeContext:
             self.finish_reason = "turns"
         else:
             end_token = self.tokens[-1] if self.tokens[-1] in self._rules.turn_end_tokens else None
-            self.tokens += self._rules.dialogue.between(self.episode.problem, turn, end_token)
+            self.tokens += self._rules.dialogue.encode_between_turns(self.episode.problem, turn, end_token)
             self.turn_start = len(self.tokens)
             if len(self.tokens) >= self.max_tokens:
                 self.finish_reason = "length"
@@ -148,7 +148,9 @@ class EpisodeContext:
         calls: tuple[ToolCall, ...] = ()
         if rules.has_turns and can_call:
             turn_tokens = first_turn_tokens(rules.tokenizer, tokens)  # not a user's message that the model has invented
-            calls = rules.dialogue.calls(self.episode.problem, self._thinking_tag, text, tokens[: len(turn_tokens) + 1])
+            calls = rules.dialogue.parse_tool_calls(
+                self.episode.problem, self._thinking_tag, text, tokens[: len(turn_tokens) + 1]
+            )
         self.episode.turns = (*self.episode.turns, PlayedTurn(text, calls, forced=forced))
         self._turn_tokens.append(tokens)
         self._turn_seeds.append(self.episode.seed)
@@ -192,7 +194,7 @@ def answer_turns(rules: Rules, contexts: Sequence[EpisodeContext]) -> None:
             for context in contexts
             if context.parent is not None
         }
-        rules.replies.give([context.episode for context in contexts], parent_turns)
+        rules.replies.answer_last_turns([context.episode for context in contexts], parent_turns)
     for context in contexts:
         context.append_reply()
 

@@ -22,7 +22,7 @@ def attach_to_problems(
     A sampled response keeps its episode and the replies between its turns. A text is the last turn of a new episode,
     which stays open until it is graded.
     """
-    prompts = encode_within(rules.tokenizer, rules.scoring_room, problems)
+    prompts = encode_within(rules.tokenizer, rules.scoring_length_limits, problems)
     problems = with_thinking_tags(rules.tokenizer, problems, prompts)
     contexts = {
         index: EpisodeContext(rules, problems[index], prompts[index], rules.max_response_length, seed)

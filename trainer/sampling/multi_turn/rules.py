@@ -48,7 +48,7 @@ class Rules:
         self.replies = Replies(task, config.task, self._report_warning)
         self.has_environment = self.has_turns or self.replies.has_hooks
         if self.has_turns:
-            self.dialogue = dialogue_of(task, config.task, self.tokenizer, self.ends)
+            self.dialogue = dialogue_of(task, config.task, self.tokenizer, self.eos_ids)
 
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
@@ -56,7 +56,7 @@ class Rules:
         return load_tokenizer(self._model, self._config.model.chat_template_kwargs)
 
     @cached_property
-    def ends(self) -> tuple[int, ...]:
+    def eos_ids(self) -> tuple[int, ...]:
         """The model's EOS tokens."""
         hf_config = load_shape(self._model)
         return ends_of(read_generation(self._model, hf_config), hf_config, self.tokenizer)
@@ -66,23 +66,23 @@ class Rules:
         """The tokens that end a turn, but are no EOS tokens. Plain single-turn tasks have none, as in verl and TRL."""
         if not (self.has_environment or self.stops):
             return ()
-        return tuple(token for token in find_turn_end_tokens(self.tokenizer) if token not in self.ends)
+        return tuple(token for token in find_turn_end_tokens(self.tokenizer) if token not in self.eos_ids)
 
     @cached_property
     def turn_end_tokens(self) -> tuple[int, ...]:
-        return self.ends + self.stop_tokens
+        return self.eos_ids + self.stop_tokens
 
     @cached_property
     def stop_condition(self) -> StopCondition:
         return StopCondition(self.tokenizer, self.turn_end_tokens, self.stops)
 
     @cached_property
-    def room(self) -> PromptRoom:
+    def length_limits(self) -> PromptRoom:
         """The length limits for sampling."""
         return self._compute_length_limits(self._max_prompt_tokens)
 
     @cached_property
-    def scoring_room(self) -> PromptRoom:
+    def scoring_length_limits(self) -> PromptRoom:
         """The length limits for prompts that are only scored."""
         return self._compute_length_limits(0)
 

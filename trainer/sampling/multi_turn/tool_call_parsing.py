@@ -72,7 +72,9 @@ class CallReader:
         self._parameters = {schema["function"]["name"]: schema["function"]["parameters"] for schema in schemas}
         self._validators = {name: Draft202012Validator(schema) for name, schema in self._parameters.items()}
 
-    def in_chat(self, tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str) -> list[ToolCall]:
+    def parse_chat_turn(
+        self, tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str
+    ) -> list[ToolCall]:
         is_xml = template.get("fields", {}).get("tool_calls", {}).get("content") == "xml-inline"
         try:
             calls = parse_calls(tokenizer, template, text)
@@ -80,7 +82,7 @@ class CallReader:
         except ValueError:
             return [malformed("the call cannot be read. It needs the name of a tool and its arguments")]
 
-    def in_plain_text(self, text: str) -> list[ToolCall]:
+    def parse_plain_text(self, text: str) -> list[ToolCall]:
         """Parses the tool call at the end of a plain-text turn, which has at most one."""
         visible = (after_thinking(text) or "").rstrip()
         starts = list(_PLAIN_CALL.finditer(visible))

@@ -55,7 +55,7 @@ class Replies:
 
     Attributes:
         has_hooks: Whether the task has `start_episode` or `close_episode`.
-        seconds: The total time of `start` and `give`.
+        seconds: The total time of `start` and `answer_last_turns`.
     """
 
     def __init__(self, task: object, config: TaskConfig, warn: Callable[[str], None]) -> None:
@@ -84,7 +84,7 @@ class Replies:
         self._run_for_all(self._start_episode, episodes)
         self.seconds += time.perf_counter() - started_at
 
-    def give(self, episodes: Sequence[Episode], parent_turns: Mapping[Episode, PlayedTurn]) -> None:
+    def answer_last_turns(self, episodes: Sequence[Episode], parent_turns: Mapping[Episode, PlayedTurn]) -> None:
         """Adds the results of its calls, or a reply, to the last turn of each episode.
 
         parent_turns: for branches that repeat a turn of their parent. They get the same results or reply.

@@ -107,7 +107,7 @@ class ReasoningGymTask:
         requests = [
             self._request(problem, answer) for (problem, _), answer in zip(pairs, answers, strict=True) if answer
         ]
-        replies = iter(self._pool.ask(requests))
+        replies = iter(self._pool.run_requests(requests))
         return [self._graded(next(replies)) if answer else Graded(Verdict.unparsable, 0.0) for answer in answers]
 
     def answer(self, response: str) -> str | None:

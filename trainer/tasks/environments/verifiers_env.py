@@ -152,7 +152,7 @@ class VerifiersTask:
         for episode, result in zip(episodes, results, strict=True):
             if "beyond" in result and self._failed_score is None:
                 raise ConfigError(
-                    f"{self._request.told} exceeded its limit on time or memory in problem {episode.problem.id}: raise "
+                    f"{self._request.label} exceeded its limit on time or memory in problem {episode.problem.id}: raise "
                     "task.params.time_limit_s or memory_limit_gib, or set task.params.failed_score=<number>"
                 )
             if "turn" in result and not is_over:
@@ -167,7 +167,7 @@ class VerifiersTask:
         """What `verifiers_score` answers for each problem and reply."""
         rows = [self._by_id[problem.id] for problem, _ in replies]
         requests = [json.dumps([row.number, row.data, reply]) for row, (_, reply) in zip(rows, replies, strict=True)]
-        return [{"beyond": True} if line is None else json.loads(line) for line in self._pool.ask(requests)]
+        return [{"beyond": True} if line is None else json.loads(line) for line in self._pool.run_requests(requests)]
 
     def demonstrations(self, seed: int, direct_share: float) -> Iterator[tuple[str, str]]:
         """The prompts and responses of `supervision`. `direct_share` has no effect."""
@@ -181,7 +181,7 @@ class VerifiersTask:
         problems = [problem for problem in self.train() if problem.answer]
         if not problems:
             raise ConfigError(
-                f"{self._request.told} has no field 'answer' in its rows, so there is no right reply to show: "
+                f"{self._request.label} has no field 'answer' in its rows, so there is no right reply to show: "
                 "give model.path"
             )
         rng = random.Random(derive(seed, "demonstrations"))
@@ -217,22 +217,22 @@ class VerifiersTask:
     def _graded(self, problem: Problem, result: Mapping[str, Any]) -> Graded:
         """The graded reply. It counts as timed out if its process died or it exceeded a limit."""
         if "refused" in result:
-            raise ConfigError(f"{self._request.told} {result['refused']}")
+            raise ConfigError(f"{self._request.label} {result['refused']}")
         if "beyond" in result:
             return Graded(Verdict.timed_out, self._lost_score)
         if "network" in result:
-            raise ConfigError(f"{self._request.told} needs the network to score: it connects to {result['network']}")
+            raise ConfigError(f"{self._request.label} needs the network to score: it connects to {result['network']}")
         if "raised" in result:
             if self._failed_score is not None:
                 return Graded(Verdict.unparsable, self._failed_score)
             raise ConfigError(
-                f"{self._request.told}: its code raised over a reply to problem {problem.id} ({result['raised']}): "
+                f"{self._request.label}: its code raised over a reply to problem {problem.id} ({result['raised']}): "
                 "fix it, or set task.params.failed_score=<number> to score such replies"
             )
         score = float(result["score"])
         if not math.isfinite(score):
             raise ConfigError(
-                f"{self._request.told} scored a reply to problem {problem.id} as {score}: it must be finite"
+                f"{self._request.label} scored a reply to problem {problem.id} as {score}: it must be finite"
             )
         return Graded(Verdict.correct if score >= self.threshold else Verdict.wrong, score)
 

@@ -75,7 +75,7 @@ def _rows(environment: Environment, max_rows: int | None) -> list[Row]:
     rows = []
     for number, (task, opening) in enumerate(zip(tasks, asyncio.run(_openings(environment, tasks)), strict=True)):
         data = task.data.model_dump(mode="json")
-        if environment.rebuilt(data).data != task.data:
+        if environment.rebuild_task(data).data != task.data:
             raise RefusedError(f"has a row, {number}, that changes when it is saved")
         *turns, question = checked_opening(opening)
         system = turns.pop(0) if turns and turns[0].role == "system" else None

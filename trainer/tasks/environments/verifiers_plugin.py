@@ -54,7 +54,7 @@ class Environment:
         task: type[vf.Task] = self.taskset.task_type()
         return task
 
-    def rebuilt(self, data: Mapping[str, Any]) -> vf.Task:
+    def rebuild_task(self, data: Mapping[str, Any]) -> vf.Task:
         """The task of a recorded row, built as in verifiers' own servers."""
         return self.task(self.task.data_type().model_validate(data), self.config.task)
 
@@ -163,7 +163,7 @@ def checked_opening(conversation: list[vf.Message]) -> list[vf.Message]:
 
 async def score(environment: Environment, data: Mapping[str, Any], reply: str) -> float:
     """The environment's weighted score for `reply`. Raises what the rewards raise, wrapped by verifiers."""
-    task = environment.rebuilt(data)
+    task = environment.rebuild_task(data)
     trace = new_trace(task)
     add_message(trace, vf.AssistantMessage(content=reply), is_sampled=True)
     await run_hook(task, "setup", trace)

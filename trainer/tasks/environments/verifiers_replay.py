@@ -97,7 +97,7 @@ class Replayer:
         """
         random.seed(json.dumps(data, sort_keys=True))
         np.random.seed(random.getrandbits(32))
-        task = self.environment.rebuilt(data)
+        task = self.environment.rebuild_task(data)
         agent = _Agent(self, turns, is_over)
         agents = Agents(self._env.config, lambda name, config: agent)
         try:

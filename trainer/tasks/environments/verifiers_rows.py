@@ -52,7 +52,7 @@ class RowRequest:
     heldout_problems: int | None
 
     @property
-    def told(self) -> str:
+    def label(self) -> str:
         return f"task.params.environment={self.environment}"
 
     @property
@@ -77,7 +77,7 @@ class RowRequest:
 
 def load_rows(request: RowRequest) -> tuple[list[Row], list[Row]]:
     """Training and held-out rows. Raises `ConfigError` if the environment is rejected or has too few rows."""
-    sets, _ = _loaded(request.as_json(), request.told)
+    sets, _ = _loaded(request.as_json(), request.label)
     if not request.splits:
         train, heldout = sets
         _enough(request, "train_problems", len(train), request.train_problems)
@@ -91,7 +91,7 @@ def load_rows(request: RowRequest) -> tuple[list[Row], list[Row]]:
 
 def load_tools(request: RowRequest) -> Schemas | None:
     """The JSON schemas of the environment's tools; None if its episodes have one turn."""
-    return _loaded(request.as_json(), request.told)[1]
+    return _loaded(request.as_json(), request.label)[1]
 
 
 def _parted(request: RowRequest, rows: Sequence[Row], wanted: int) -> tuple[list[Row], list[Row]]:
@@ -107,7 +107,7 @@ def _parted(request: RowRequest, rows: Sequence[Row], wanted: int) -> tuple[list
 def _enough(request: RowRequest, setting: str, available: int, wanted: int | None) -> None:
     if wanted is not None and available < wanted:
         raise ConfigError(
-            f"{request.told} has {available} different problems there, too few for task.params.{setting}: "
+            f"{request.label} has {available} different problems there, too few for task.params.{setting}: "
             f"{wanted} are asked for"
         )
 

@@ -49,10 +49,12 @@ def no_signal(steps: Sequence[Metrics], settings: Mapping[str, Any], is_over: bo
     trial = _Trial([step for step in steps if any(map(is_read, step))], settings, is_over)
     if not trial.steps or not is_suspect(trial.steps[-1]):
         return []
-    failure, constant = trial.failure(), trial.constant_reward()
+    failure, constant = trial.ungradable_warning(), trial.constant_reward_warning()
     if constant is not None:
         return [failure or constant]  # all other problems follow from it
-    return [line for line in (failure or trial.nothing_kept(), *trial.constant_parts()) if line is not None]
+    return [
+        line for line in (failure or trial.nothing_kept_warning(), *trial.constant_part_warnings()) if line is not None
+    ]
 
 
 def is_read(key: str) -> bool:
@@ -87,7 +89,7 @@ def code_warnings(record: TrialRecord) -> list[str]:
 def _read(path: Path, step: int, is_over: bool, updated_at: float) -> tuple[str, ...]:
     record = TrialRecord(path)
     steps = [line.metrics for line in record.metric_lines() if line.step <= step]
-    return tuple(no_signal(steps, flatten_written(record.written_config()), is_over))
+    return tuple(no_signal(steps, flatten_written(record.read_config_dict()), is_over))
 
 
 def _varied(step: Metrics) -> dict[str, float]:
@@ -108,28 +110,28 @@ class _Trial:
     is_over: bool
 
     @property
-    def is_own(self) -> bool:
+    def is_built_in_trainer(self) -> bool:
         """Whether minrl's trainer runs it, so that its settings apply."""
         needed = ("task.name", "rollout.n", "rollout.prompts_per_step")
         return self.settings.get("program.command") is None and all(name in self.settings for name in needed)
 
-    def failure(self) -> str | None:
+    def ungradable_warning(self) -> str | None:
         """A warning if nearly all responses have no answer that could be graded."""
         steps = self._recent_steps(RESPONSES, self.settings.get("rollout.n", 1))
         if not any(_mean(steps, key) >= NEARLY_ALL for key in _FAILURES):
             return None
         return self._describe_cause(steps, "(nearly) all", NEARLY_ALL)
 
-    def constant_reward(self) -> str | None:
+    def constant_reward_warning(self) -> str | None:
         steps = self._recent_steps(GROUPS)
         if not steps or any(self._reward_varied(step) != 0 for step in steps):
             return None
         accuracies = {step.get(keys.REWARD_ACCURACY) for step in steps}
-        if self.is_own and any(_varied(step).get(keys.SCORE) for step in steps):
+        if self.is_built_in_trainer and any(_varied(step).get(keys.SCORE) for step in steps):
             cause = "scores vary, but their verdicts do not: set algorithm.reward=score, or change the task's threshold"
         elif failure := self._describe_cause(steps, "most", MOST):
             cause = failure
-        elif not self.is_own or self.settings.get("algorithm.reward") == "score":
+        elif not self.is_built_in_trainer or self.settings.get("algorithm.reward") == "score":
             cause = "the responses to a problem get one score: check that the reward function can read them"
         elif accuracies == {0}:
             cause = "all responses are wrong: compare some with their reference answers, or use easier problems"
@@ -139,7 +141,7 @@ class _Trial:
             cause = "each problem is solved always or never: raise rollout.temperature or rollout.n"
         return f"the reward never varies within a group, so there is no signal to learn from. Likely cause: {cause}"
 
-    def nothing_kept(self) -> str | None:
+    def nothing_kept_warning(self) -> str | None:
         steps = self._recent_steps(GROUPS)
         if not steps or any(step.get(keys.BATCH_KEPT) != 0 for step in steps):
             return None
@@ -152,7 +154,7 @@ class _Trial:
             "check the task's threshold, or use an algorithm without a filter, such as grpo"
         )
 
-    def constant_parts(self) -> Iterator[str]:
+    def constant_part_warnings(self) -> Iterator[str]:
         """Yields a warning for each part of the reward that has never varied.
 
         It is normal that a part stops varying, for example once a format is learned.
@@ -170,7 +172,7 @@ class _Trial:
 
     def _recent_steps(self, samples: int, per_group: int = 1) -> Sequence[Metrics]:
         """The steps that must show a problem: all of a young trial, later the newest. Empty if there are too few."""
-        size = self.settings["rollout.prompts_per_step"] * per_group if self.is_own else None
+        size = self.settings["rollout.prompts_per_step"] * per_group if self.is_built_in_trainer else None
         needed = UNKNOWN_SIZE if size is None else math.ceil(samples / size)
         return self.steps[-max(needed, LASTING) :] if self.is_over or len(self.steps) >= needed else ()
 
@@ -179,7 +181,11 @@ class _Trial:
 
         Runs of earlier releases have only verdicts, which decide any reward but the score.
         """
-        by_verdict = self.is_own and self.settings.get("algorithm.reward") != "score" and self.settings["rollout.n"] > 1
+        by_verdict = (
+            self.is_built_in_trainer
+            and self.settings.get("algorithm.reward") != "score"
+            and self.settings["rollout.n"] > 1
+        )
         return _varied(step).get(REWARD, step.get(keys.GROUP_MIXED) if by_verdict else None)
 
     def _describe_cause(self, steps: Sequence[Metrics], quantifier: str, share: float) -> str | None:
@@ -193,7 +199,7 @@ class _Trial:
             keys.VERIFY_TIMEOUT: "time out in the answer checker",
             keys.VERIFY_UNPARSABLE: "are unparsable",
         }[key]
-        if self.is_own:
+        if self.is_built_in_trainer:
             return f"{quantifier} responses {symptom}: {self._suggest_fix(key, steps)}"
         return f"{quantifier} responses {symptom}" + (
             ": raise their maximum length in your trainer" if key == _CUT_OFF else ""

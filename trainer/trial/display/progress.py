@@ -34,11 +34,11 @@ BASE_LINE_EVERY, BASE_LINE_EVERY_S = 100, 30.0  # in a log, for base models: ste
 
 
 class Show(Protocol):
-    """Shows a trial's status after each step. Within a step, `doing` shows the current phase."""
+    """Shows a trial's status after each step. Within a step, `show_phase` shows the current phase."""
 
     def __call__(self, status: Status) -> None: ...
 
-    def doing(self, step: int, phase: str) -> None: ...
+    def show_phase(self, step: int, phase: str) -> None: ...
 
 
 @contextmanager
@@ -57,10 +57,10 @@ class _NonfatalShow:
             with warn_on_error(PROGRESS_DISPLAY):
                 self._show(status)
 
-    def doing(self, step: int, phase: str) -> None:
+    def show_phase(self, step: int, phase: str) -> None:
         if self._show is not None:
             with warn_on_error(PROGRESS_DISPLAY):
-                self._show.doing(step, phase)
+                self._show.show_phase(step, phase)
 
 
 @contextmanager
@@ -84,7 +84,7 @@ class _Lines:
         self._step_started_at = self._printed_at = time.monotonic()
         print(step_line(status, self._remaining.seconds_left(status)), flush=True)
 
-    def doing(self, step: int, phase: str) -> None:
+    def show_phase(self, step: int, phase: str) -> None:
         now = time.monotonic()
         if now - self._printed_at >= LINE_EVERY_S:
             self._printed_at = now
@@ -103,7 +103,7 @@ class _Bar:
         line = step_line(status, self._remaining.seconds_left(status))
         self._progress.update(self._bar, total=status.steps, completed=status.step, description=line, doing="")
 
-    def doing(self, step: int, phase: str) -> None:
+    def show_phase(self, step: int, phase: str) -> None:
         self._progress.update(self._bar, doing=phase, since=time.monotonic())
 
 

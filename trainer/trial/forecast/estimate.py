@@ -168,14 +168,14 @@ class _Sizes:
     parameters: int
     longest_prompt: int | None
 
-    def prompt(self, config: TrialConfig) -> int:
+    def max_prompt_tokens(self, config: TrialConfig) -> int:
         """The length of the longest prompt in tokens."""
         rollout = config.rollout
         limit = min(rollout.max_prompt_length, max(1, self.shape.max_positions - rollout.max_response_length))
         return limit if self.longest_prompt is None else min(self.longest_prompt, limit)
 
-    def memory(self, config: TrialConfig, device: Accelerator | None) -> Memory:
-        return memory_of(config, self.shape, self.parameters, device, self.prompt(config))
+    def estimate_memory(self, config: TrialConfig, device: Accelerator | None) -> Memory:
+        return memory_of(config, self.shape, self.parameters, device, self.max_prompt_tokens(config))
 
 
 def estimate(
@@ -202,7 +202,7 @@ def estimate(
     lengths = expected.lengths
     name = config.resources.accelerator
     device = ACCELERATORS[name] if name is not None else None
-    memory = sizes.memory(config, device)
+    memory = sizes.estimate_memory(config, device)
     seconds = seconds_range = None
     if device is not None:
         low, seconds, high = (
@@ -211,7 +211,7 @@ def estimate(
         seconds_range = (low, high)
     return TrialEstimate(
         parameters=sizes.parameters,
-        prompt_tokens=sizes.prompt(config),
+        prompt_tokens=sizes.max_prompt_tokens(config),
         prompt_known=longest_prompt is not None,
         lengths=lengths,
         ranks=config.engine.ranks,
@@ -240,7 +240,7 @@ def share_of_gpu(config: TrialConfig, memory_gib: float, parameters: int | None,
     """The share of a GPU with `memory_gib` that each rank needs. The other arguments are those of `estimate`."""
     shape = shape_of(config.model)
     device = Accelerator(memory_gib, tflops=0, bandwidth=0)  # the GPU may be of a type that is not listed
-    return _share(_Sizes(shape, parameters or shape.parameters, longest_prompt).memory(config, device), device)
+    return _share(_Sizes(shape, parameters or shape.parameters, longest_prompt).estimate_memory(config, device), device)
 
 
 def _share(memory: Memory, device: Accelerator) -> float:
@@ -290,10 +290,10 @@ def _remedies(config: TrialConfig, sizes: _Sizes, device: Accelerator, gpus: int
     reserved = share_reserved(config)
 
     def fits(changed: TrialConfig) -> bool:
-        memory = sizes.memory(changed, device)
+        memory = sizes.estimate_memory(changed, device)
         return _share(memory, device) <= reserved and _running(changed, sizes, memory) >= FEW_RESPONSES
 
-    remedies = fitting_settings(config, fits, lambda changed: sizes.memory(changed, device).peak, gpus)
+    remedies = fitting_settings(config, fits, lambda changed: sizes.estimate_memory(changed, device).peak, gpus)
     if not remedies:
         return "No setting makes it fit: use a larger GPU, more GPUs or a smaller model" if reserved == 1 else ""
     remedies = (

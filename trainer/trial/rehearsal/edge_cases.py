@@ -107,7 +107,7 @@ class Drills:
         self._rules = parts.generator.rules
         self._tokenizer = self._rules.tokenizer
         shape = load_shape(base)
-        eos_ids = self._rules.ends
+        eos_ids = self._rules.eos_ids
         tokens = [token for sample in samples for token in sample.response_ids if token not in eos_ids]
         limits = prompt_room(parts.config.rollout, positions_of(shape), str(job.config.model.path or "the model"))
         self._make_fake_sampler = partial(
@@ -130,7 +130,7 @@ class Drills:
         count = sized.config.rollout.prompts_per_step
         parts = replace(sized, order=_LongestFirst(self._parts.order.problems, problems[:count]))
         self._run_step(parts, self._make_fake_sampler(parts, longest=responses), mixed)
-        self._events.measured(longest_trained_tokens=tokens)
+        self._events.send_measurements(longest_trained_tokens=tokens)
 
     def sample_longest(self) -> None:
         """Wakes the sampler next to the optimizer's state, and samples up to the length limit."""
@@ -142,9 +142,9 @@ class Drills:
         check_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
         verify(parts.task, groups, parts.config.task, TrainerState.at_end(parts.config))
         longest = max(rollout.num_tokens for rollout in rollouts)
-        self._events.measured(longest_sampled_tokens=longest)
+        self._events.send_measurements(longest_sampled_tokens=longest)
 
-    def fill_sampler(self) -> None:
+    def sample_largest_batch(self) -> None:
         """Samples as many responses at once as the largest evaluation will, if a step has fewer.
 
         vLLM needs no such test, because its memory is fixed at its start.
@@ -165,7 +165,7 @@ class Drills:
             groups = self._parts.generator.sample(batch, k, 0)
             close_episodes(rollout.episode for group in groups for rollout in group)
 
-    def rare_batches(self) -> None:
+    def train_on_rare_batches(self) -> None:
         """Each variant gets a batch of mixed groups, of all-wrong ones, of all-correct ones, and of empty responses."""
         cases = (
             ("mixed groups", mixed, SHORT),
@@ -181,7 +181,7 @@ class Drills:
                 self._events.send("doing", f"{label}, {case}")
                 self._run_step(parts, self._make_fake_sampler(parts, short=length), regrade)
 
-    def later_steps(self) -> None:
+    def run_remaining_steps(self) -> None:
         """Custom code takes all remaining steps. If that takes too long, it takes ten that lead to the last."""
         parts, last = self._small_batch_parts, self._job.real_steps
         deadline = time.monotonic() + TIME_LIMIT_S
@@ -210,26 +210,26 @@ class Drills:
         for kind, per_step in growth.growth_per_step().items():
             if not per_step:
                 continue
-            self._events.measured(**{f"{kind}_step_growth_bytes": per_step})
+            self._events.send_measurements(**{f"{kind}_step_growth_bytes": per_step})
             if kind == "host":
-                self._events.measured(host_later_growth_bytes=per_step * (steps - growth.steps))
+                self._events.send_measurements(host_later_growth_bytes=per_step * (steps - growth.steps))
             total = f"{size(per_step * steps)} in {steps:,} steps"
             if batch_ratio > 1:
                 total += f", or {size(per_step * steps * batch_ratio)} if it grows with each response"
             name = "GPU" if kind == "gpu" else kind
             self._events.send("warning", f"{name} memory grows by {size(per_step)} a step. That is {total}")
 
-    def last_checkpoint(self) -> Path:
+    def save_last_checkpoint(self) -> Path:
         """Writes a checkpoint with all the state that custom code has gathered. Returns the folder of checkpoints."""
         record = TrialRecord(self._job.trial_path)
         shutil.rmtree(record.path / "checkpoints", ignore_errors=True)
         self._events.send("doing", f"checkpoint at step {self._step_number}")
         saver = Saver(self._parts, record, self._base, WeightAverage(None))
-        saver.checkpoint(TrialProgress(step=self._step_number))
+        saver.save_checkpoint(TrialProgress(step=self._step_number))
         saver.wait()
         return record.path / "checkpoints"
 
-    def grade(self) -> None:
+    def grade_test_responses(self) -> None:
         """Grades odd responses, and two ordinary ones to each held-out problem. Custom code gets all problems."""
         problems = list(self._data.evaluated)
         self._grade_texts([problems[0], self._data.training[0]], ODD_RESPONSES)
@@ -266,7 +266,7 @@ class Drills:
         if not self._rules.has_turns:
             return replace(self._samples[0], problem=problem, response=text, episode=None)
         tokens = self._tokenizer(text, add_special_tokens=False)["input_ids"]
-        [[rollout]] = Episodes(FixedSampler(tokens, self._rules.ends[0]), self._rules).sample([problem], 1, seed=0)
+        [[rollout]] = Episodes(FixedSampler(tokens, self._rules.eos_ids[0]), self._rules).sample([problem], 1, seed=0)
         return rollout
 
     def _run_step(self, parts: Parts, sampler: Generator, regrade: Regrade) -> None:

@@ -108,7 +108,7 @@ class StagedSampler:
 
     def _make_rollout(self, problem: Problem, prompt: tuple[int, ...], index: int, row: int) -> Rollout:
         tokens = islice(cycle(self._tokens), row, None)  # the engine would compute equal beginnings only once
-        limit = self._limits.limit_of(problem, prompt)
+        limit = self._limits.max_new_tokens(problem, prompt)
         if row < self._num_full_length:
             response = tuple(islice(tokens, limit))
             reason = "length"

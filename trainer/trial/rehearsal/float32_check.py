@@ -36,7 +36,7 @@ class PlainComparison:
     def worst(self) -> Deviation:
         return max(self.deviations, key=lambda deviation: deviation.share_of_limit)
 
-    def whole_gradient(self, aspect: str) -> Deviation:
+    def overall_deviation(self, aspect: str) -> Deviation:
         overall = [
             deviation for deviation in self.deviations if (deviation.parameters, deviation.aspect) == (ALL, aspect)
         ]
@@ -45,8 +45,8 @@ class PlainComparison:
     def measurements(self) -> dict[str, float]:
         return {
             "float32_logprob_difference": self.logprob_difference,
-            "float32_gradient_difference": self.whole_gradient("size").error,
-            "float32_direction_difference": self.whole_gradient("direction").error,
+            "float32_gradient_difference": self.overall_deviation("size").error,
+            "float32_direction_difference": self.overall_deviation("direction").error,
             "float32_gradient_limit_share": self.worst.share_of_limit,
         }
 
@@ -90,7 +90,7 @@ def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConf
     for name, weight in probe.adapter.items():
         model.get_parameter(name).data.copy_(weight)
     plain = PlainModel(model, config)
-    logprobs, exact = plain.differentiate(probe.batch)
+    logprobs, exact = plain.forward_backward(probe.batch)
     differences.append(_mean_difference(logprobs, probe.scores.logprobs))
     difference = torch.tensor(differences).max().item()  # Python's max would drop a NaN
     if compute_dtype(config.engine, pick_device(config)) is torch.float32:
@@ -98,7 +98,7 @@ def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConf
     rounded: list[Gradient] = []
     for grid in ROUNDING_GRIDS:  # one rounding error can be small by chance, so a failure needs several
         with plain.rounding_to_bfloat16(grid):
-            rounded_logprobs, gradient = plain.differentiate(probe.batch)
+            rounded_logprobs, gradient = plain.forward_backward(probe.batch)
         rounded.append(gradient)
         limit = FLOAT32_LOGPROB_LIMIT + LOGPROB_ROUNDING_FACTOR * _mean_difference(logprobs, rounded_logprobs)
         comparison = PlainComparison(difference, limit, compare_gradients(probe.gradient, exact, rounded))

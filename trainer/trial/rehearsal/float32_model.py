@@ -49,7 +49,7 @@ class PlainModel:
         """The log-probabilities of each response, [T] for its T tokens."""
         return [self._forward(rollout)[0].cpu() for rollout in rollouts]
 
-    def differentiate(self, batch: ProbeBatch) -> tuple[list[Tensor], Gradient]:
+    def forward_backward(self, batch: ProbeBatch) -> tuple[list[Tensor], Gradient]:
         """The log-probabilities of each response, and the gradient of the batch's loss."""
         scored = []
         for row, rollout in enumerate(batch.rollouts):

@@ -57,7 +57,7 @@ class Events:
         """
         print(json.dumps({"kind": kind, "value": value}), file=self._file, flush=True)
 
-    def measured(self, **values: float) -> None:
+    def send_measurements(self, **values: float) -> None:
         self.send("measured", values)
 
     @contextmanager

@@ -89,7 +89,7 @@ def repeat_in_float32(probe: Probe, folder: Path, config: TrialConfig, device: t
     settings.logit_chunk_tokens = LOGIT_CHUNK_TOKENS
     passes = Passes(settings, rollout.max_response_length, device, temperature=rollout.temperature)
     _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
-    passes.differentiate(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
+    passes.forward_backward(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
     return sketch_gradient((name, parameter.grad) for name, parameter in trained(policy).items())
 
 
@@ -180,6 +180,6 @@ def _choose_token_budget(policy: PreTrainedModel, config: TrialConfig, batch: Pr
         settings = replace(config.engine, micro_batch_tokens=budget)
         for rank in range(ranks):
             passes = Passes(settings, config.rollout.max_response_length, torch.device("cpu"), rank, ranks)
-            if not passes.share(policy, batch.mini, batch.algorithm)[-1].counts:
+            if not passes.local_micro_batches(policy, batch.mini, batch.algorithm)[-1].counts:
                 return budget
     return half

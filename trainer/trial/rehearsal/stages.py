@@ -75,7 +75,7 @@ def start(job: RehearsalJob, events: Events) -> None:
         with events.check("stop with a checkpoint"):
             (job.folder / DIGEST).write_text(weights_digest(trial.parts))
             statuses.close()
-            events.measured(checkpoint_bytes=_bytes_in(job.trial_path / "checkpoints"))
+            events.send_measurements(checkpoint_bytes=_bytes_in(job.trial_path / "checkpoints"))
 
 
 def resume(job: RehearsalJob, events: Events) -> None:
@@ -85,7 +85,7 @@ def resume(job: RehearsalJob, events: Events) -> None:
     with closing(trial.statuses):
         with events.check("resume in a new process, take a step, save the model, evaluate it"):
             trial.run_until(job.config.trainer.steps)
-            events.measured(policy_bytes=_bytes_in(job.trial_path / "policy"))
+            events.send_measurements(policy_bytes=_bytes_in(job.trial_path / "policy"))
             checksums = {"policy": trial.last_weights}
             if (job.trial_path / AVERAGED_POLICY).is_dir():
                 checksums[AVERAGED_POLICY] = checksum_engine(trial.parts.engine, job.config)
@@ -104,16 +104,16 @@ def resume(job: RehearsalJob, events: Events) -> None:
             edge_cases.update_on_longest()
         with events.check("sample the longest sequences next to the optimizer's state"):
             edge_cases.sample_longest()
-            edge_cases.fill_sampler()
+            edge_cases.sample_largest_batch()
         with events.check("each variant on mixed, all-wrong, all-correct and empty responses"):
-            edge_cases.rare_batches()
+            edge_cases.train_on_rare_batches()
         with events.check("grade odd responses, and responses to each problem"):
-            edge_cases.grade()
+            edge_cases.grade_test_responses()
             edge_cases.grade_power_towers()
         if has_custom_code(job.config):
             with events.check("custom code up to the last step, and a checkpoint there"):
-                edge_cases.later_steps()
-                events.measured(checkpoint_bytes=_bytes_in(edge_cases.last_checkpoint()))
+                edge_cases.run_remaining_steps()
+                events.send_measurements(checkpoint_bytes=_bytes_in(edge_cases.save_last_checkpoint()))
         _measure_gpu(job, events)
 
 
@@ -128,13 +128,13 @@ def reload(job: RehearsalJob, events: Events) -> None:
             policy = job.trial_path / "policy"
         comparison = compare_with_plain(pickle.loads((job.folder / PROBE).read_bytes()), policy, _base(job), job.config)
         comparison.check()
-        events.measured(**comparison.measurements())
+        events.send_measurements(**comparison.measurements())
         if unchecked := comparison.list_unchecked():
             events.send("not_checked", f"the gradient of {few(unchecked, 2)}, where rounding hides large errors")
     if job.config.engine.fused:
         with events.check("compare the fused operations with the plain ones"):
             layer = compare_fused(job.config, _base(job))
-            events.measured(fused_gradient_difference=layer.gradient_difference, fused_speed=layer.speed)
+            events.send_measurements(fused_gradient_difference=layer.gradient_difference, fused_speed=layer.speed)
 
 
 class _Rehearsed:
@@ -174,7 +174,7 @@ class _Rehearsed:
 
     def _on_parts(self, parts: Parts) -> Parts:
         self.parts = parts
-        self._events.measured(start_s=time.monotonic() - self._started_at)
+        self._events.send_measurements(start_s=time.monotonic() - self._started_at)
         self._events.send("attention", describe_attention(cast("ProbedEngine", parts.engine).policy))
         self.compilation = CompileMeter()  # `start_s` includes what was compiled so far
         real = parts.config.evaluation
@@ -211,7 +211,7 @@ def _write_probe(job: RehearsalJob, parts: Parts, samples: Sequence[Rollout]) ->
     assert isinstance(parts.generator, Episodes)
     kl_loss_coef = max(variant.algorithm.kl_loss_coef for variant in job.variants.values())
     config = replace(parts.config, algorithm=replace(parts.config.algorithm, kl_loss_coef=kl_loss_coef))
-    batch = build_probe_batch(samples, parts.generator.rules.ends[0], config)
+    batch = build_probe_batch(samples, parts.generator.rules.eos_ids[0], config)
     probe = probe_engine(cast("ProbedEngine", parts.engine), parts.config, batch)
     (job.folder / PROBE).write_bytes(pickle.dumps(probe))
 
@@ -220,7 +220,7 @@ def _report_uncalled_tools(parts: Parts, called: set[str], events: Events) -> No
     """Warns of tools that no step has called. Only the warning names them, and its text stays out of the report."""
     offered = [schema.get("function", schema)["name"] for schema in schemas_of(parts.task, parts.config.task)]
     if uncalled := [name for name in offered if name not in called]:
-        events.measured(uncalled_tools=len(uncalled))
+        events.send_measurements(uncalled_tools=len(uncalled))
         events.send("warning", f"no training step called these tools, so they were not tested: {', '.join(uncalled)}")
 
 
@@ -248,17 +248,17 @@ def _measure_first_step(job: RehearsalJob, events: Events, compilation: CompileM
         return
     steps = job.config.trainer.steps - job.pause
     lines = [line.metrics for line in TrialRecord(job.trial_path).metric_lines()][-steps:]
-    events.measured(**{name: lines[0][key] for name, key in OF_FIRST_STEP.items() if key in lines[0]})
+    events.send_measurements(**{name: lines[0][key] for name, key in OF_FIRST_STEP.items() if key in lines[0]})
     compilation.begin_phase("stopping")
-    events.measured(compile_s=sum(compilation.seconds.values()))
+    events.send_measurements(compile_s=sum(compilation.seconds.values()))
     for phase in ("step", "sample", "verify", "score"):
         seconds = sum(line.get(keys.timing(phase), 0.0) for line in lines) - compilation.seconds_in(phase)
-        events.measured(**{f"{phase}_s": max(0.0, seconds) / steps})
+        events.send_measurements(**{f"{phase}_s": max(0.0, seconds) / steps})
 
 
 def _measure_gpu(job: RehearsalJob, events: Events) -> None:
     if on_gpu(job.config):
-        events.measured(gpu_memory_bytes=memory.peak(job.config)[keys.PERF_PEAK_MEMORY] * 2**30)
+        events.send_measurements(gpu_memory_bytes=memory.peak(job.config)[keys.PERF_PEAK_MEMORY] * 2**30)
 
 
 def _bytes_in(folder: Path) -> int:

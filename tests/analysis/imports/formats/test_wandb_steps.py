@@ -13,7 +13,7 @@ from minrl.core.errors import ConfigError
 
 
 def read(rows, step=None, first=0):
-    metrics, repeated = log_of([{"_step": n, **row} for n, row in enumerate(rows, first)], step, "a").metrics()
+    metrics, repeated = log_of([{"_step": n, **row} for n, row in enumerate(rows, first)], step, "a").build_metrics()
     assert not repeated
     return {key: dict(zip(*(each.tolist() for each in series), strict=True)) for key, series in metrics.items()}
 

@@ -65,7 +65,7 @@ def test_the_mean_is_that_of_the_columns_if_they_are_evaluated_at_other_steps() 
     runs = imported(
         {name: {A: {7: top - 0.2, 8: top}, B: {4: 0.0, 8: 0.1}} for name, top in (("grpo", 0.4), ("dapo", 0.8))}
     )
-    assert Comparisons([runs]).level("dapo", "mean") == pytest.approx(0.4)
+    assert Comparisons([runs]).variant_mean("dapo", "mean") == pytest.approx(0.4)
     assert levels(Study([runs]))["dapo", "mean"] == pytest.approx(0.4)
 
 

@@ -108,7 +108,7 @@ def test_both_readers_give_equal_frames(runs_dir: Path, caplog: pytest.LogCaptur
     assert (values(runs, "done", FINAL), values(runs, "diverged")) == ([0.7], [0, 0.25, 0.5])
     assert [each["variant"] for each in runs.missing] == ["waiting"]
     assert states(assert_equal_readers(runs_dir, keys.SINGLE)) == {"alone": "done"}
-    assert FolderStore(runs_dir).sweeps() == open_store(default_uri(runs_dir)).sweeps() == ["s", keys.SINGLE]
+    assert FolderStore(runs_dir).list_sweeps() == open_store(default_uri(runs_dir)).list_sweeps() == ["s", keys.SINGLE]
     assert not caplog.text
 
 
@@ -179,7 +179,7 @@ def test_a_folder_that_another_machine_has_finished(runs_dir: Path) -> None:
 
 def test_a_folder_that_another_machine_has_evaluated_again(runs_dir: Path) -> None:
     record, stored = TrialRecord(runs_dir / "s" / "done-done"), open_store(default_uri(runs_dir)).runs("s", "trial")
-    [replaced] = [run for run in stored if not run.counts]
+    [replaced] = [run for run in stored if not run.is_current]
     reevaluation.write(record, MetricLine(2, 5, {FINAL: 0.1}), {"k": 8}, [])
     write_sealed(record.path / MIRROR, {"run_id": replaced.run_id})
     assert values(read(runs_dir, "s"), "done", FINAL) == [0.7]

@@ -12,7 +12,7 @@ def test_a_run_that_went_on_under_a_new_version_has_one_curve() -> None:
     old, new = "actor/entropy", TRAINED_ENTROPY
     rows = [("r", old, 1, 0.1, 0), ("r", new, 3, 0.3, 2), ("r", old, 2, 0.2, 1), ("r", "actor/lr", 1, 9.0, 0)]
     (points,) = points_by_run(["r"], rows)
-    renamed = points.renamed().matching([new])
+    renamed = points.upgrade_metric_names().select_metrics([new])
     assert {renamed.keys[key] for key in renamed.key} == {new}
     assert renamed.step.tolist() == [1, 2, 3]
     assert np.allclose(renamed.value, [0.1, 0.2, 0.3])

@@ -187,7 +187,7 @@ def test_artifacts_that_the_server_keeps_are_listed_and_read(server: str, tmp_pa
     assert run.info.artifact_uri.startswith("mlflow-artifacts:")
     stored = StoredRun(run.info.run_id, {}, {}, None, run.info.artifact_uri)
     for store in (ServerStore(server), ClientStore(server)):
-        assert store.files(stored, "some/folder") == ["some/folder/a.txt", "some/folder/b 1.txt"]
-        assert store.files(stored, "some") == store.files(stored, "nothing") == []
-        assert store.content(stored, "some/folder/b 1.txt") == b"b 1.txt"
-        assert store.content(stored, "some/none.txt") is None
+        assert store.list_artifacts(stored, "some/folder") == ["some/folder/a.txt", "some/folder/b 1.txt"]
+        assert store.list_artifacts(stored, "some") == store.list_artifacts(stored, "nothing") == []
+        assert store.read_artifact(stored, "some/folder/b 1.txt") == b"b 1.txt"
+        assert store.read_artifact(stored, "some/none.txt") is None

@@ -48,8 +48,8 @@ def test_gpu_hours_are_those_of_all_ranks_of_all_trials(write_spec: WriteSpec, t
     assert forecast_totals(trials).gpu_hours == pytest.approx(2 * seconds / 3600)
     on_cpu = expand(load_spec(write_spec()))
     assert describe_price(on_cpu, group_by_need(on_cpu), tmp_path) is None
-    assert Price(2.5, "EUR").of(3) == "7.50 EUR"
-    assert Price(2.5, "EUR").of(1000) == "2,500 EUR"
+    assert Price(2.5, "EUR").format_cost(3) == "7.50 EUR"
+    assert Price(2.5, "EUR").format_cost(1000) == "2,500 EUR"
 
 
 def test_a_sweep_s_disk_space_is_added_up(write_spec: WriteSpec) -> None:

@@ -36,23 +36,23 @@ def trial(sweep: Path, standing: TrialState = TrialState.planned, step: int = 0)
 def test_of_many_workers_one_gets_the_trial(tmp_path: Path, join: Join) -> None:
     row, all_leases = trial(tmp_path), [join() for _ in range(8)]
     with ThreadPoolExecutor(8) as together:
-        taken = list(together.map(lambda leases: leases.take(row, None), all_leases))
+        taken = list(together.map(lambda leases: leases.acquire(row, None), all_leases))
     assert sum(lease is not None for lease in taken) == 1
-    newest = all_leases[0].newest()[row.path.name]
+    newest = all_leases[0].read_newest()[row.path.name]
     assert newest in taken
-    claims = [leases.claim(row, newest) for leases in all_leases]
+    claims = [leases.check_availability(row, newest) for leases in all_leases]
     assert sorted(claims) == [Claim.free, *[Claim.taken] * 7]  # a worker looks for trials only while it trains none
 
 
 def test_a_worker_that_has_missed_a_lease_cannot_take_the_trial(tmp_path: Path, join: Join) -> None:
     row, mine, others = trial(tmp_path), join(), join()
-    lease = mine.take(row, None)
+    lease = mine.acquire(row, None)
     assert lease is not None
-    mine.give_back(lease)
-    assert others.take(row, None) is None
-    returned = others.newest()[row.path.name]
-    assert others.claim(row, returned) is Claim.free
-    again = others.take(row, returned)
+    mine.release(lease)
+    assert others.acquire(row, None) is None
+    returned = others.read_newest()[row.path.name]
+    assert others.check_availability(row, returned) is Claim.free
+    again = others.acquire(row, returned)
     assert again is not None
     assert (again.number, again.died) == (2, 0)
 
@@ -61,8 +61,8 @@ def test_deaths_without_progress_are_counted(tmp_path: Path, join: Join) -> None
     mine, lease, died = join(), None, []
     for step in (0, 0, 0, 4, 4):  # the trial's step each time that it is taken
         row = trial(tmp_path, TrialState.interrupted, step)
-        assert mine.claim(row, lease) is Claim.free
-        lease = mine.take(row, lease)
+        assert mine.check_availability(row, lease) is Claim.free
+        lease = mine.acquire(row, lease)
         assert lease is not None
         died.append(lease.died)
     assert died == [0, 1, 2, 0, 1]
@@ -70,24 +70,24 @@ def test_deaths_without_progress_are_counted(tmp_path: Path, join: Join) -> None
 
 def test_a_failed_trial_is_free_once_for_workers_that_start_afterwards(tmp_path: Path, join: Join) -> None:
     first, second, failed = join(), join(), trial(tmp_path, TrialState.failed, 3)
-    lease = first.take(trial(tmp_path), None)
+    lease = first.acquire(trial(tmp_path), None)
     assert lease is not None
     during = join(trial(tmp_path, TrialState.running, 2))
-    first.give_back(lease)
-    newest = first.newest()[failed.path.name]
-    assert {leases.claim(failed, newest) for leases in (first, second, during)} == {Claim.over}
+    first.release(lease)
+    newest = first.read_newest()[failed.path.name]
+    assert {leases.check_availability(failed, newest) for leases in (first, second, during)} == {Claim.over}
     later = join(failed)
-    assert later.claim(failed, newest) is Claim.free
-    again = later.take(failed, newest)
+    assert later.check_availability(failed, newest) is Claim.free
+    again = later.acquire(failed, newest)
     assert again is not None
-    later.give_back(again)
-    assert later.claim(failed, later.newest()[failed.path.name]) is Claim.over
+    later.release(again)
+    assert later.check_availability(failed, later.read_newest()[failed.path.name]) is Claim.over
 
 
 @pytest.mark.parametrize("standing", [TrialState.done, TrialState.diverged, TrialState.stopped])
 def test_a_finished_trial_is_over(standing: TrialState, tmp_path: Path, join: Join) -> None:
-    assert join().claim(trial(tmp_path, standing, 9), None) is Claim.over
+    assert join().check_availability(trial(tmp_path, standing, 9), None) is Claim.over
 
 
 def test_a_trial_that_a_vanished_driver_left_running_is_not_taken_yet(tmp_path: Path, join: Join) -> None:
-    assert join().claim(trial(tmp_path, TrialState.running, 9), None) is Claim.unclear
+    assert join().check_availability(trial(tmp_path, TrialState.running, 9), None) is Claim.unclear

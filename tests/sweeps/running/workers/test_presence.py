@@ -33,11 +33,11 @@ def test_a_worker_of_this_machine_is_there_until_it_ends(tmp_path: Path) -> None
     shared = SharedFolder(tmp_path)
     with Presence(shared) as me, Presence(shared) as other:
         assert sorted(workers(shared)) == sorted([me.name, other.name])
-        assert Others(shared).life(other.name) is Life.alive
+        assert Others(shared).check_liveness(other.name) is Life.alive
         assert stop_workers(shared) == 2
         assert stop_requested(other.folder / STOP_FILE)
     assert workers(shared) == []
-    assert Others(shared).life(other.name) is Life.gone
+    assert Others(shared).check_liveness(other.name) is Life.gone
 
 
 def test_a_killed_worker_of_this_machine_is_gone_at_once(tmp_path: Path) -> None:
@@ -45,7 +45,7 @@ def test_a_killed_worker_of_this_machine_is_gone_at_once(tmp_path: Path) -> None
     with Presence(shared) as me:
         process = {"host": socket.gethostname(), "pid": os.getpid(), "since": time.time() - 1e6}  # before this process
         write_json(me.folder / PROCESS, process)
-        assert Others(shared).life(me.name) is Life.gone
+        assert Others(shared).check_liveness(me.name) is Life.gone
         assert workers(shared) == []
 
 
@@ -60,10 +60,10 @@ def test_a_worker_notices_that_others_do_not_hear_it(tmp_path: Path, monkeypatch
 
     monkeypatch.setattr(shared, "touch", touch)
     with Presence(shared) as me:
-        wait_until(me.unheard)
+        wait_until(me.is_disconnected)
         answers.set()
-        wait_until(lambda: not me.unheard())
-        assert not me.dismissed()
+        wait_until(lambda: not me.is_disconnected())
+        assert not me.is_evicted()
 
 
 def wait_until(reached: Callable[[], bool]) -> None:
@@ -81,7 +81,7 @@ def test_nobody_is_gone_because_the_storage_was_away(tmp_path: Path, monkeypatch
     found = []
     for seconds in (0, 30, REMOTE_SILENCE_S, 100, 100):  # between two looks
         now[0] += seconds
-        found.append(others.life(FAR))
+        found.append(others.check_liveness(FAR))
     assert found == [Life.silent] * 4 + [Life.gone]
 
 
@@ -93,15 +93,15 @@ def test_a_worker_elsewhere_is_gone_after_minutes_of_silence(
     monkeypatch.setattr("minrl.sweeps.storage.presence.time.monotonic", lambda: now[0])
     others, begun = Others(SharedFolder(tmp_path)), time.time() + ahead
     beats(tmp_path, begun)
-    assert others.life(FAR) is Life.silent  # it may have died hours ago
+    assert others.check_liveness(FAR) is Life.silent  # it may have died hours ago
     now[0] += 30
     beats(tmp_path, begun + 30)
-    assert others.life(FAR) is Life.alive
+    assert others.check_liveness(FAR) is Life.alive
     now[0] += 60
-    assert others.life(FAR) is Life.alive
+    assert others.check_liveness(FAR) is Life.alive
     now[0] += 60
-    assert others.life(FAR) is Life.silent
+    assert others.check_liveness(FAR) is Life.silent
     now[0] += REMOTE_SILENCE_S - 120
-    assert others.life(FAR) is Life.gone
-    others.dismiss(FAR)
-    assert Others(SharedFolder(tmp_path)).life(FAR) is Life.gone
+    assert others.check_liveness(FAR) is Life.gone
+    others.evict(FAR)
+    assert Others(SharedFolder(tmp_path)).check_liveness(FAR) is Life.gone

@@ -36,7 +36,7 @@ def new_child(before: list[BaseProcess]) -> BaseProcess:
 
 
 def assert_trains(process: TrialProcess, given: Job) -> None:
-    process.begin(given)
+    process.start_job(given)
     assert process.wait(120) == ProcessEnd()
     status = TrialRecord(given.path).status()
     assert status is not None
@@ -46,7 +46,7 @@ def assert_trains(process: TrialProcess, given: Job) -> None:
 def test_a_process_that_dies_before_it_reads_its_job_is_tried_again(tmp_path: Path) -> None:
     before = multiprocessing.active_children()
     with TrialProcess() as process:
-        process.begin(job(tmp_path, 0))
+        process.start_job(job(tmp_path, 0))
         new_child(before).kill()
         assert process.wait(120) == ProcessEnd(DIED, again=True)
         assert_trains(process, job(tmp_path, 0))
@@ -58,7 +58,7 @@ def test_a_process_that_dies_while_its_job_is_sent_is_tried_again(tmp_path: Path
     killer = threading.Thread(target=lambda: new_child(before).kill(), daemon=True)
     with TrialProcess() as process:
         killer.start()
-        process.begin(large)
+        process.start_job(large)
         assert process.wait(120) == ProcessEnd(DIED, again=True)
 
 

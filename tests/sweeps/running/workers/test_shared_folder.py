@@ -30,15 +30,15 @@ def test_workers_see_and_stop_each_other(on: Callable[[str], StoredFolder]) -> N
     here, there = on("a"), on("b")
     with Presence(here) as me:
         assert workers(there) == [me.name]
-        assert Others(there).life(me.name) is Life.alive
+        assert Others(there).check_liveness(me.name) is Life.alive
         assert stop_workers(there) == 1
         assert not stop_requested(me.folder / STOP_FILE)
         here.refresh()
         assert stop_requested(me.folder / STOP_FILE)
-        assert not me.dismissed()
+        assert not me.is_evicted()
         there.remove(f".workers/{me.name}")
         assert workers(here) == []
-    assert Others(there).life(me.name) is Life.gone
+    assert Others(there).check_liveness(me.name) is Life.gone
 
 
 def test_one_worker_gets_a_trial(on: Callable[[str], StoredFolder]) -> None:
@@ -46,12 +46,12 @@ def test_one_worker_gets_a_trial(on: Callable[[str], StoredFolder]) -> None:
     with Presence(here) as me, Presence(there) as other:
         mine, others = (Leases(shared, worker.name, []) for shared, worker in ((here, me), (there, other)))
         row = trial(here.path)
-        lease = mine.take(row, None)
+        lease = mine.acquire(row, None)
         assert lease is not None
-        assert others.take(row, None) is None
-        assert others.newest() == {row.path.name: lease}
-        mine.give_back(lease)
-        again = others.take(row, others.newest()[row.path.name])
+        assert others.acquire(row, None) is None
+        assert others.read_newest() == {row.path.name: lease}
+        mine.release(lease)
+        again = others.acquire(row, others.read_newest()[row.path.name])
         assert again is not None
         assert (again.worker, again.number) == (other.name, 2)
 
@@ -59,14 +59,14 @@ def test_one_worker_gets_a_trial(on: Callable[[str], StoredFolder]) -> None:
 def test_a_change_reaches_other_machines_without_models(on: Callable[[str], StoredFolder], tmp_path: Path) -> None:
     here, there = on("a"), on("b")
     path, model = here.path / "grpo-seed0-11111111", Path("policy") / "model.safetensors"
-    with here.changing(path):
+    with here.edit_trial_folder(path):
         (path / "policy").mkdir(parents=True)
         (path / model).write_text("weights")
         (path / "status.json").write_text("1")
     there.refresh()
     copy = there.path / path.name
     assert [file.name for file in copy.iterdir()] == ["status.json"]
-    with there.changing(copy, with_models=True):
+    with there.edit_trial_folder(copy, with_models=True):
         assert (copy / model).read_text() == "weights"
         copy.rename(tmp_path / "aside")
     assert (tmp_path / "aside" / model).exists()
@@ -77,14 +77,14 @@ def test_a_change_reaches_other_machines_without_models(on: Callable[[str], Stor
 def test_a_trial_that_has_continued_here_alone_is_not_overwritten(on: Callable[[str], StoredFolder]) -> None:
     here = on("a")
     path = here.path / "grpo-seed0-11111111"
-    with here.changing(path):
+    with here.edit_trial_folder(path):
         path.mkdir(parents=True)
         (path / "status.json").write_text("1")
-    on("a").fetch()
+    on("a").download_records()
     later = time.time() + 60
     os.utime(path / "status.json", (later, later))
     with pytest.raises(ConfigError, match=r"grpo-seed0-11111111 is newer than in file://.*: choose another --runs-dir"):
-        on("a").fetch()
+        on("a").download_records()
 
 
 def test_a_sweep_is_shown_and_stopped_from_any_machine(

@@ -31,7 +31,7 @@ def confirming(folder: Path, seeds: range, claims: str = "3,6") -> Submission:
 
 def test_only_the_new_seeds_of_the_compared_variants_are_planned(tmp_path: Path) -> None:
     found = confirming(tmp_path, range(10, 13))
-    planned = {(trial.identity.variant, trial.identity.seed) for trial in found.trials()}
+    planned = {(trial.identity.variant, trial.identity.seed) for trial in found.plan_trials()}
     assert planned == {(variant, seed) for variant in ("grpo", "raftpp") for seed in (10, 11, 12)}
     assert found.sweep_dir == tmp_path / "positive_only_confirm_10-12"
 
@@ -40,7 +40,7 @@ def test_seeds_whose_results_may_be_known_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"seed 8-9 may be known.* --add-seeds 10-13"):
         confirming(tmp_path, range(8, 12))
     first = confirming(tmp_path, range(10, 13))
-    write_plan(first.sweep_dir, plan_of(first, first.trials(), ""))
+    write_plan(first.sweep_dir, plan_of(first, first.plan_trials(), ""))
     assert confirming(tmp_path, range(10, 13)) == first  # it resumes
     for seeds, claims in ((range(10, 13), "3"), (range(10, 15), "3,6")):
         with pytest.raises(ConfigError, match=r"seed 10-12 may be known.* --add-seeds 13-"):

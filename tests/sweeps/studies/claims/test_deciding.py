@@ -44,9 +44,9 @@ def evaluations(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
 
     def evaluate(sweep: str, size: Size, runs_dir: Path, *_: object, **__: object) -> int:
         rows = read_ledger(runs_dir / sweep)
-        left = [record for row in rows if asked(record := TrialRecord(row.path)) != size.plain()]
+        left = [record for row in rows if asked(record := TrialRecord(row.path)) != size.to_dict()]
         for record in left:
-            write(record, MetricLine(5, 0, {}), size.plain(), [])
+            write(record, MetricLine(5, 0, {}), size.to_dict(), [])
         done.append((size.k, len(left)))
         return 0
 

@@ -92,7 +92,9 @@ def laboratory(shared, tmp_path, monkeypatch):
 
 
 def explained(lab, batches):
-    return explanation_of("s", "grpo", lab, [lab.measure(lab.batch(number)) for number in range(batches)])
+    return explanation_of(
+        "s", "grpo", lab, [lab.measure_gradients(lab.make_batch(number)) for number in range(batches)]
+    )
 
 
 UPDATES = {
@@ -107,8 +109,8 @@ UPDATES = {
 @pytest.mark.parametrize("settings", [(), ("model.lora_rank=4", "engine.gradient_checkpointing=true")], ids=len)
 def test_the_parts_sum_to_the_clipped_gradients_of_the_trainer(settings, laboratory):
     lab = laboratory(UPDATES, *settings)
-    batch, engine = lab.batch(0), lab.parts.engine
-    found, scores = lab.measure(batch), engine.score([it for group in batch.groups for it in group.rollouts])
+    batch, engine = lab.make_batch(0), lab.parts.engine
+    found, scores = lab.measure_gradients(batch), engine.score([it for group in batch.groups for it in group.rollouts])
     assert min(found.counts) > 0
     for name, config in lab.source.variants.items():
         credits = assign(batch.groups, config.algorithm, derive(batch.parts.config.seed, "assign", 3))
@@ -140,7 +142,7 @@ def test_a_sample_of_the_weights_gives_the_exact_estimates_within_their_noise(la
 )
 def test_a_small_real_update_has_the_predicted_effect(quantity, sign, settings, laboratory):
     lab = laboratory({"grpo": settings}, "rollout.prompts_per_step=64")
-    batches = [lab.measure(lab.batch(number)) for number in range(6)]
+    batches = [lab.measure_gradients(lab.make_batch(number)) for number in range(6)]
     updates = estimates.Updates(batches, "grpo", lr=5e-4)
     predicted = estimates.push(estimates.probes_of(batches, 1)[quantity], updates.whole)
 
@@ -199,7 +201,7 @@ def test_a_step_is_imitated_or_left_out(laboratory):
 
 def test_changed_logprobs_give_the_gradient_of_the_trainer(laboratory):
     lab = laboratory({"shifted": "algorithm=grpo algorithm.step=explained:shifted optim.grad_clip=1000"})
-    found = lab.measure(lab.batch(0)).variants["shifted"].by_kind.sum(0)
+    found = lab.measure_gradients(lab.make_batch(0)).variants["shifted"].by_kind.sum(0)
     expected = torch.cat([each.flatten() for each in lab._variants["shifted"].state["gradient"].values()])
     assert (found - expected).norm() < 1e-4 * expected.norm()
 

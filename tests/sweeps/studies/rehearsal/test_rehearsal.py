@@ -56,7 +56,7 @@ def in_this_process(monkeypatch):
 
     def run(stage, job, log):
         file = io.StringIO()
-        Events(file).measured(host_memory_bytes=1)
+        Events(file).send_measurements(host_memory_bytes=1)
         run_stage(stage._name, job, Events(file))
         for line in file.getvalue().splitlines():
             stage._handle_event(**json.loads(line))

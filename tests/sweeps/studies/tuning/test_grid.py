@@ -31,14 +31,14 @@ def test_a_grid_grows_for_all_variants_at_each_end_where_one_has_its_best_value(
 def test_a_grid_gets_at_most_two_values_at_each_end() -> None:
     values = Values((1.0, 3.0), (1.0, 3.0))
     for _ in range(5):
-        values = values.widened({values.tried[-1]})
+        values = values.widen({values.tried[-1]})
     assert values.tried == (1.0, 3.0, 9.0, 27.0)
-    assert values.is_end(27.0)
+    assert values.is_at_edge(27.0)
 
 
 @pytest.mark.parametrize("tried", [(True, False), ("constant", "cosine"), (0.0, 0.1), (None, 0.2), (3,), (2, 3)])
 def test_values_without_a_next_one_stay_as_they_are(tried: tuple[str | float | bool | None, ...]) -> None:
-    assert Values(tried, tried).widened(tried[:1]).tried == tried
+    assert Values(tried, tried).widen(tried[:1]).tried == tried
 
 
 def test_an_interrupted_search_keeps_the_values_that_it_had_added() -> None:

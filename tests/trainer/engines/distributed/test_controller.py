@@ -49,7 +49,7 @@ def test_a_world_can_be_left_after_its_collectives_were_aborted(tmp_path):
     """With gloo in NCCL's place."""
     had_group = dist.is_initialized()
     with World(Seat(TrialConfig(), tmp_path, 0, 1, 8)) as world:
-        world.beside_others()
+        world.expose_earlier_groups()
         world._on_gpu = True
         world.abort_collectives()
         assert dist.is_initialized()

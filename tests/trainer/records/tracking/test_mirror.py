@@ -107,7 +107,7 @@ def test_a_run_says_its_model_its_task_and_its_heldout_problems(store_uri: str, 
     (found,) = _runs(store_uri, model="qwen-0.5b", task="parity:Parity")
     assert keys.TAG_HELDOUT not in found.data.tags
     assert found.data.tags[keys.TAG_NOTE] == "qwen-0.5b; parity:Parity"
-    record.note_heldout(40)
+    record.write_heldout_count(40)
     record.write_environment({**record.environment(), "deterministic": "held", "base_weights": "c0ffee"})
     run.log_names()
     (found,) = _runs(store_uri, heldout="40", deterministic="held")
@@ -132,7 +132,7 @@ def test_a_sweeps_run_says_what_its_trials_are_of(store_uri: str) -> None:
 
 @pytest.mark.long
 def test_names_reach_a_store_that_was_away_when_they_were_known(store_uri: str, record: TrialRecord) -> None:
-    record.note_heldout(7)
+    record.write_heldout_count(7)
     _append(record, range(3))
     record.write_status(Status(State.done, 2, 2, 0.0, 1.0, 1, "here"))
     mirror_sweep(Tracking(store_uri), IDENTITY.sweep, [record])

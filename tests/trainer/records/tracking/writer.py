@@ -43,13 +43,13 @@ def main(path: str, seconds: str, *kept: str) -> None:
 
     def keep(line: MetricLine) -> None:
         mirror.log(line)
-        keeper.ask()
+        keeper.request_push()
 
     print("ready", flush=True)
     sys.stdin.readline()
     took = steps(record, float(seconds), keep)
     mirror.finish(State.done)
-    keeper.end()
+    keeper.finish()
     print(fmean(took))
 
 

@@ -151,7 +151,7 @@ def test_an_interrupted_check_leaves_no_reply_for_the_next(monkeypatch: pytest.M
             raise KeyboardInterrupt
 
         with monkeypatch.context() as patched:
-            patched.setattr(_Process, "reply", interrupt)
+            patched.setattr(_Process, "read_reply", interrupt)
             with pytest.raises(KeyboardInterrupt):
                 pool.check(asked(("5", "6")))
         assert not alive(pid)

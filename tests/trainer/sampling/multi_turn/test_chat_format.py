@@ -66,16 +66,16 @@ def test_results_have_the_tokens_of_the_template(play, models, model):
 def test_sampled_tokens_stay_where_the_template_would_rewrite_them(play):
     rollout = play(AGAIN, ["<think>hm</think>A", "B", "C"], model="forgets")
     assert "<think>hm</think>A<|im_end|>\n<|im_start|>user\nSure?" in play.rules.tokenizer.decode(rollout.sequence)
-    assert ["rewrites" in note for note in play.rules.dialogue.notes(PROBLEM)] == [True]
+    assert ["rewrites" in note for note in play.rules.dialogue.check_template(PROBLEM)] == [True]
     play(AGAIN, "ABC", model="json")
-    assert list(play.rules.dialogue.notes(PROBLEM)) == []
+    assert list(play.rules.dialogue.check_template(PROBLEM)) == []
 
 
 def test_a_turn_that_ends_with_another_token_is_closed_as_the_template_does(play):
     play(AGAIN, "ABC", model="json")
     rules = play.rules
     turn = play.group[0].episode.turns[0]
-    between = rules.dialogue.between(PROBLEM, turn, rules.tokenizer.convert_tokens_to_ids("<eos>"))
+    between = rules.dialogue.encode_between_turns(PROBLEM, turn, rules.tokenizer.convert_tokens_to_ids("<eos>"))
     assert rules.tokenizer.decode(between).startswith("<|im_end|>\n<|im_start|>user")
 
 
@@ -180,9 +180,9 @@ def test_any_text_can_be_read(models):
     @settings(max_examples=150, derandomize=True, deadline=None)
     @given(st.lists(st.sampled_from(PIECES), max_size=10).map("".join))
     def check(text):
-        calls = reader.in_plain_text(text)
+        calls = reader.parse_plain_text(text)
         for template in KNOWN_TEMPLATES:
-            calls += reader.in_chat(tokenizer, template, text)
+            calls += reader.parse_chat_turn(tokenizer, template, text)
         for call in calls:
             assert call.error == "malformed" or isinstance(add(**call.arguments), int)
 

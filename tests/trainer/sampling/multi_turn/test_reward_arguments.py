@@ -29,7 +29,9 @@ def notes(monkeypatch):
 
 
 def call_reward(function, rollout):
-    [arguments] = RewardFunction("f", "f", function).arguments([rollout], rows_of(TASK, [rollout.problem]), {}, {})
+    [arguments] = RewardFunction("f", "f", function).build_call_kwargs(
+        [rollout], rows_of(TASK, [rollout.problem]), {}, {}
+    )
     return function(**arguments)
 
 

@@ -47,7 +47,9 @@ def pool() -> Iterator[ProcessPool]:
 
 def scores(pool: ProcessPool, *asked: tuple[str, dict[str, Any] | str, str]) -> list[float | None]:
     requests = [[name, {}, item if isinstance(item, str) else repr(item), answer] for name, item, answer in asked]
-    return [None if reply is None else float(reply) for reply in pool.ask([json.dumps(each) for each in requests])]
+    return [
+        None if reply is None else float(reply) for reply in pool.run_requests([json.dumps(each) for each in requests])
+    ]
 
 
 def test_an_answer_is_never_run(pool: ProcessPool, tmp_path: Path) -> None:

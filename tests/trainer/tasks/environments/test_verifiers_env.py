@@ -112,7 +112,7 @@ def test_replies_are_scored_apart_from_this_process(addition: VerifiersTask) -> 
 def test_a_reward_that_raises_may_be_given_a_score(addition: VerifiersTask, monkeypatch: pytest.MonkeyPatch) -> None:
     task = VerifiersTask(ADDITION, eval_arguments={"split": "test"}, heldout_problems=5, failed_score=-1.0)
     said = iter(['{"raised": "ValueError"}', '{"score": 2}', None])
-    monkeypatch.setattr(task._pool, "ask", lambda requests: list(said))
+    monkeypatch.setattr(task._pool, "run_requests", lambda requests: list(said))
     problem = task.train()[0]
     assert task.verify_all([(problem, "")] * 3) == [
         Graded(Verdict.unparsable, -1.0),

@@ -141,9 +141,9 @@ def test_a_sweep_shows_a_warning_once_for_all_trials(tmp_path: Path, is_terminal
     assert [len(row.warnings) for row in rows] == [0, 1, 1, 1]
     live, status = StringIO(), StringIO()
     with view(Console(file=live, force_terminal=is_terminal), SweepProgress(lambda: rows, "s", "")) as shown:
-        shown.tick()
+        shown.refresh()
         assert rows[1].warnings[0] in live.getvalue()
-        shown.tick()
+        shown.refresh()
     print_details(rows, Console(file=status))
     for printed in (live, status):
         [text] = [line for line in printed.getvalue().splitlines() if rows[1].warnings[0] in line]

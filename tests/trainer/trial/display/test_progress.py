@@ -103,11 +103,11 @@ def test_in_a_log_a_step_that_lasts_says_once_a_minute_what_it_does(
     with shown_progress(Console(file=StringIO())) as show:
         for seconds, what in ((0, "sampling"), (59, "scoring"), (61, "updating 1 of 4"), (100, "updating 2 of 4")):
             now[0] = 1000.0 + seconds
-            show.doing(3, what)
+            show.show_phase(3, what)
         now[0] = 1000.0 + 61 + LINE_EVERY_S
-        show.doing(3, "updating 3 of 4")
+        show.show_phase(3, "updating 3 of 4")
         show(status(3))
-        show.doing(4, "sampling")
+        show.show_phase(4, "sampling")
     assert capsys.readouterr().out.splitlines()[:2] == [
         "  step 3: updating 1 of 4 after 1:01",
         "  step 3: updating 3 of 4 after 2:01",
@@ -118,7 +118,7 @@ def test_on_a_terminal_what_is_done_stands_beside_the_last_step(monkeypatch: pyt
     console = Console(file=StringIO(), width=200, force_terminal=True, color_system=None)
     with shown_progress(console) as show:
         show(status(2))
-        show.doing(3, "updating 2 of 4")
+        show.show_phase(3, "updating 2 of 4")
         began = time.monotonic()
         monkeypatch.setattr("minrl.trainer.trial.display.progress.time.monotonic", lambda: began + 75.0)
     out = console.file.getvalue()  # type: ignore[attr-defined]
