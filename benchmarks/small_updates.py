@@ -35,7 +35,7 @@ from minrl.trainer.models.saving import copy_settings, save_model
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rewards.grading import verify
 from minrl.trainer.sampling.decoding import projection
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.build import build_parts
@@ -58,7 +58,7 @@ def merging_adapters() -> Iterator[None]:
         yield
 
 
-def train(base: Path, *overrides: str) -> Parts:
+def train(base: Path, *overrides: str) -> TrialComponents:
     parts = build_parts(compose([*SETTINGS, *overrides]), base, LocalLauncher())
     progress = TrialProgress()
     average = WeightAverage(parts.config.evaluation.average_power)
@@ -68,7 +68,7 @@ def train(base: Path, *overrides: str) -> Parts:
     return parts
 
 
-def evaluate(parts: Parts) -> tuple[float, float]:
+def evaluate(parts: TrialComponents) -> tuple[float, float]:
     """Held-out accuracy in points, and the KL in thousandths of a nat per token. k3 has less noise than k1."""
     sampled = parts.generator.sample(parts.task.heldout()[:PROBLEMS], RESPONSES, parts.config.seed)
     correct = sum(group.num_correct for group in verify(parts.task, sampled, parts.config.task))

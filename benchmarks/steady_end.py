@@ -36,7 +36,7 @@ from minrl.trainer.evaluation.final import final_seed
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rewards.grading import verify
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.build import build_parts
 
@@ -68,7 +68,7 @@ class End:
         return (self.accuracy["raftpp"] - self.accuracy["grpo"]).dropna()
 
 
-def accuracy(parts: Parts, number: int) -> tuple[float, float, float]:
+def accuracy(parts: TrialComponents, number: int) -> tuple[float, float, float]:
     """The accuracy of a final evaluation, that of a third of its responses, and its CPU seconds.
 
     Evaluations with another `number` have other random numbers; 0 has those of the trainer.

@@ -27,7 +27,7 @@ from benchmarks.peer.ours import configuration, fixed_length
 from benchmarks.peer.turns import environment
 from benchmarks.peer.work import LONG, LONG_WORK
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.engines.distributed.messages import packed
+from minrl.trainer.engines.distributed.messages import serialize_message
 from minrl.trainer.loop import train_step
 from minrl.trainer.models.logprobs import score_targets
 from minrl.trainer.records.checkpoint import TrialProgress
@@ -68,7 +68,7 @@ def sending(responses: int = 4096) -> str:
         + compared(
             {
                 "pickle": lambda it=message: pickle.loads(pickle.dumps(it)),  # type: ignore[misc]
-                "minrl": lambda it=message: pickle.loads(packed(it)),  # type: ignore[misc]
+                "minrl": lambda it=message: pickle.loads(serialize_message(it)),  # type: ignore[misc]
             }
         )
         for name, message in (("Scores", scores), ("Scores with their responses", (rollouts, scores)))

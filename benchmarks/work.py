@@ -34,8 +34,8 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Dtype, EngineBackend, Ratio, Rejected
 from minrl.trainer.config.compose import compose
 from minrl.trainer.data.order import ProblemOrder
-from minrl.trainer.engines.deepspeed_shard import Shard
-from minrl.trainer.engines.distributed.launch import LocalLauncher, read_seat
+from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
+from minrl.trainer.engines.distributed.launch import LocalLauncher, read_rank_config
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.loop import train_step
 from minrl.trainer.models.attention import compute_dtype
@@ -44,7 +44,7 @@ from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
 from minrl.trainer.models.lora import load_models
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, Verdict
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.build import build_parts, close_parts
 from minrl.trainer.trial.forecast.fitting import with_settings
@@ -170,8 +170,8 @@ class _MeteredLauncher(LocalLauncher):
 
 def meter_of_shards() -> None:
     meter = Meter()
-    meter.watch(Shard)
-    cast(Any, Shard).meter = meter
+    meter.watch(DeepSpeedShard)
+    cast(Any, DeepSpeedShard).meter = meter
 
 
 @dataclass
@@ -181,7 +181,7 @@ class Counted:
     calls: int = 0
 
 
-def count(parts: Parts, config: TrialConfig, meter: Meter, steps: int = STEPS) -> Counted:
+def count(parts: TrialComponents, config: TrialConfig, meter: Meter, steps: int = STEPS) -> Counted:
     """The totals of `steps` steps with the settings of `config`. Of several steps, the first does not count."""
     calls: list[list[Group]] = []
     batches: list[MiniBatch] = []
@@ -327,7 +327,7 @@ def count_shrunk_step(config: TrialConfig) -> float:
     meter.watch(engine)
     problems = [Problem(str(number), "", "", "set", "level") for number in range(PROBLEMS)]
     sampler = cast(Any, _RandomSampler(config))
-    parts = Parts(config, sampler, ProblemOrder(problems, PROBLEMS, config.seed), sampler, engine)
+    parts = TrialComponents(config, sampler, ProblemOrder(problems, PROBLEMS, config.seed), sampler, engine)
     counted = count(parts, config, meter, steps=1)
     return counted.spent / counted.needed
 
@@ -345,7 +345,7 @@ def host_seconds(*settings: str) -> float:
     problems = [Problem(str(number), "", "", "set", "level") for number in range(100_000)]
     order = ProblemOrder(problems, config.rollout.prompts_per_step, config.seed)
     stand_in = cast(Any, _WithoutModels())
-    parts = Parts(config, stand_in, order, stand_in, stand_in, regrade=with_random_verdicts)
+    parts = TrialComponents(config, stand_in, order, stand_in, stand_in, regrade=with_random_verdicts)
     start = time.process_time()
     for number in range(1, STEPS + 1):
         train_step(number, parts, TrialProgress(), lambda doing: None)
@@ -374,6 +374,6 @@ if __name__ == "__main__":
     meter_of_shards()
     is_other_rank = sys.argv[-1].isdigit()  # the launcher passes the id of rank 0's process
     if is_other_rank:
-        follow(read_seat())
+        follow(read_rank_config())
     else:
         main()

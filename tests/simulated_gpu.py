@@ -1,6 +1,6 @@
 """Makes minrl take its GPU branches on a CPU. This is no test on a GPU.
 
-Tensors report `cuda` (`SecondDevice`), and an operation that mixes devices fails. vLLM's CPU build samples, and gloo
+Tensors report `cuda` (`FakeDeviceMode`), and an operation that mixes devices fails. vLLM's CPU build samples, and gloo
 replaces NCCL. CUDA's kernels, graphs and memory are not simulated. Devices are not checked in backward passes, in other
 threads, or inside vLLM and DeepSpeed. `engine.fused` is not supported.
 """
@@ -22,7 +22,7 @@ from torch import Tensor, nn
 from torch.utils import checkpoint
 from torch.utils._pytree import tree_leaves
 
-from minrl.trainer.algorithm.fake_device import Mixed, SecondDevice
+from minrl.trainer.algorithm.fake_device import DeviceMismatch, FakeDeviceMode
 
 EVENTS_VARIABLE = "SIMULATED_GPU_EVENTS"
 CUDA_ANSWERS = {
@@ -75,7 +75,7 @@ def start_simulation() -> None:
     from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
     from minrl.trainer.sampling import vllm_sampler
 
-    device, patch = SecondDevice("cuda:0"), pytest.MonkeyPatch()
+    device, patch = FakeDeviceMode("cuda:0"), pytest.MonkeyPatch()
     device.found = _RaisingList()
     _report_gpus(patch)
     _redirect_torch_to_cpu(patch)
@@ -83,12 +83,16 @@ def start_simulation() -> None:
     load_vllm = _on_true_device(vllm_sampler.load_vllm)
     patch.setattr(vllm_sampler, "load_vllm", lambda: partial(_start_vllm, load_vllm()))
     patch.setenv("DS_ACCELERATOR", "cpu")
-    patch.setattr(deepspeed_shard, "_initialize", partial(_start_deepspeed, deepspeed_shard._initialize, device))
+    patch.setattr(
+        deepspeed_shard,
+        "_initialize_deepspeed",
+        partial(_start_deepspeed, deepspeed_shard._initialize_deepspeed, device),
+    )
     device.__enter__()
 
 
-class _RaisingList(list[Mixed]):
-    def append(self, mixed: Mixed) -> None:
+class _RaisingList(list[DeviceMismatch]):
+    def append(self, mixed: DeviceMismatch) -> None:
         _log_event("mixed", mixed.operation)  # in case a caller catches the error
         raise RuntimeError(f"{mixed.operation} mixes tensors of the simulated GPU and the CPU")
 
@@ -192,7 +196,7 @@ def _fail_without_weight(*_: object) -> None:
     raise RuntimeError("vLLM used a weight that its sleep has discarded")
 
 
-def _start_deepspeed(initialize: Callable[..., Any], device: SecondDevice, root: nn.Module, *args: Any) -> Any:
+def _start_deepspeed(initialize: Callable[..., Any], device: FakeDeviceMode, root: nn.Module, *args: Any) -> Any:
     engine = _on_true_device(initialize)(root, *args)
     step, optimizer = engine.step, engine.optimizer.optimizer
     _log_event("deepspeed", [engine.global_rank, engine.zero_optimization_stage(), str(next(root.parameters()).dtype)])

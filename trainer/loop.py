@@ -10,15 +10,15 @@ from collections.abc import Callable
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
-from minrl.trainer.algorithm.custom_functions import step_function
+from minrl.trainer.algorithm.custom_functions import load_step_function
 from minrl.trainer.config.choices import Rejected
 from minrl.trainer.custom_code.loading import reported_at_line
 from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.step.collect import Collector, refresh_interval
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.collect import RolloutCollector, get_refresh_interval
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.interface import Step
-from minrl.trainer.step.step_metrics import Tally
-from minrl.trainer.step.timer import Clock, OnPhase
+from minrl.trainer.step.step_metrics import StepTracker
+from minrl.trainer.step.timer import OnPhase, PhaseTimer
 
 
 def default_step(step: Step) -> None:
@@ -29,7 +29,7 @@ def default_step(step: Step) -> None:
 
 def train_step(
     step_number: int,
-    components: Parts,
+    components: TrialComponents,
     progress: TrialProgress,
     on_phase: OnPhase,
     after: Callable[[], None] | None = None,
@@ -48,7 +48,7 @@ def train_step(
     if components.config.algorithm.step is None:
         default_step(Step(components, tracker))
     else:
-        _custom_step(components, tracker)
+        _run_custom_step(components, tracker)
     clock = tracker.collector.clock
     clock.seconds["method"] = max(0.0, time.perf_counter() - start - clock.total)  # all that no other phase has counted
     if after is not None:
@@ -57,29 +57,31 @@ def train_step(
     return end_step(tracker, progress)
 
 
-def begin_step(step_number: int, components: Parts, progress: TrialProgress, on_phase: OnPhase) -> Tally:
+def begin_step(
+    step_number: int, components: TrialComponents, progress: TrialProgress, on_phase: OnPhase
+) -> StepTracker:
     """Creates the tracker of a step, and samples ahead if the configuration asks for it.
 
     With ``rollout.refresh_every=k``, the current policy samples for the next k steps at once. So the samples of the
     last one are k - 1 steps old. Their log-probabilities stay those of the policy that sampled.
     """
     config = components.config
-    clock = Clock(on_phase)
-    if refresh_interval(config) == 1:
-        return Tally(components, Collector(step_number, components, progress, clock))
+    clock = PhaseTimer(on_phase)
+    if get_refresh_interval(config) == 1:
+        return StepTracker(components, RolloutCollector(step_number, components, progress, clock))
     if step_number not in components.ahead:
         components.ahead.clear()
-        last_step = min(step_number + refresh_interval(config) - 1, config.trainer.steps)
+        last_step = min(step_number + get_refresh_interval(config) - 1, config.trainer.steps)
         for upcoming_step in range(step_number, max(step_number, last_step) + 1):
-            upcoming = Tally(components, Collector(upcoming_step, components, progress, clock))
+            upcoming = StepTracker(components, RolloutCollector(upcoming_step, components, progress, clock))
             components.ahead[upcoming_step] = upcoming
             upcoming.ahead = upcoming.collector.sample_batch(config.rollout.n)
-    tracker: Tally = components.ahead.pop(step_number)
+    tracker: StepTracker = components.ahead.pop(step_number)
     tracker.collector.clock = clock
     return tracker
 
 
-def end_step(tracker: Tally, progress: TrialProgress) -> dict[str, float]:
+def end_step(tracker: StepTracker, progress: TrialProgress) -> dict[str, float]:
     """Gives the sampler the new weights, and returns the step's metrics."""
     collector = tracker.collector
     clock = collector.clock
@@ -103,8 +105,8 @@ def end_step(tracker: Tally, progress: TrialProgress) -> dict[str, float]:
     }
 
 
-def _custom_step(components: Parts, tracker: Tally) -> None:
-    function = step_function(components.config.algorithm)
+def _run_custom_step(components: TrialComponents, tracker: StepTracker) -> None:
+    function = load_step_function(components.config.algorithm)
     with reported_at_line(function.given, passing=SyncError):
         returned = function(Step(components, tracker))
     if returned is not None and not tracker.planned_updates:

@@ -10,8 +10,8 @@ import torch
 
 from minrl.sweeps.studies.audit.model import first_weights, write_model
 from minrl.sweeps.studies.audit.recording import Recording, Sampled
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -34,11 +34,11 @@ def largest_error(recording: Recording, settings: Sequence[str]) -> float:
         [(batch, sampler)] = {(each.batch, each.version) for each in trained}
         members = [each for each in recording.sampled if each.batch == batch]
         groups = _groups(recording, members)
-        credits = assign(groups, config.algorithm, seed=0)
+        credits = compute_advantages(groups, config.algorithm, seed=0)
         rollouts = [rollout for group in groups for rollout in group.rollouts]
         advantages = [advantage for credit in credits for advantage in credit.advantages]
         places = [place for place, each in enumerate(members) if each in trained]
-        samples = tuple(Sample(place, rollouts[place], advantages[place], None) for place in places)
+        samples = tuple(TrainingSample(place, rollouts[place], advantages[place], None) for place in places)
         mini = MiniBatch(samples, tuple(len(members[place].tokens) for place in places))
 
         _set_version(engine, recording, sampler)

@@ -12,8 +12,8 @@ from torch import Tensor
 from transformers import AutoModelForCausalLM, PreTrainedModel
 
 from benchmarks.peer.work import Coin, never_ending
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.mini_batches import MiniBatch, cut
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.choices import Architecture, Baseline, Normalize
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -77,7 +77,7 @@ class Rig:
 
 
 def whole(groups: Sequence[Group]) -> MiniBatch:
-    [mini] = cut(groups, assign(groups, GRPO, 0), 1)
+    [mini] = split_into_mini_batches(groups, compute_advantages(groups, GRPO, 0), 1)
     return mini
 
 

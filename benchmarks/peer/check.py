@@ -17,8 +17,8 @@ from benchmarks.peer.ours import configuration
 from benchmarks.peer.turns import ROOT, environment
 from benchmarks.peer.work import Work, read_work
 from minrl.core import keys
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.mini_batches import cut
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.rewards.grading import verify
 from minrl.trainer.rollout import Group
@@ -78,7 +78,7 @@ def _ours(work: Work) -> tuple[list[tuple[float, float]], list[Group]]:
     config = configuration(work, "grpo")
     parts = build_parts(config, Path(work.model), LocalLauncher())
     groups = verify(parts.task, parts.generator.sample(parts.order.batch(1), work.n, seed=1))
-    [mini] = cut(groups, assign(groups, config.algorithm, 0), 1)
+    [mini] = split_into_mini_batches(groups, compute_advantages(groups, config.algorithm, 0), 1)
     scores = parts.engine.score([rollout for group in groups for rollout in group.rollouts])
     told = [parts.engine.update(mini, scores, config.algorithm, work.lr) for _ in range(UPDATES)]
     return [

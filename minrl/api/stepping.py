@@ -20,7 +20,7 @@ from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import begin_step, end_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Scores
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.interface import Step
 from minrl.trainer.step.response import Response
 from minrl.trainer.trial.base_models.ensure import ensure_base
@@ -48,12 +48,12 @@ class OpenStep(Step):
         2
     """
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: TrialComponents) -> None:
         self._progress = TrialProgress()
         self._warned: set[str] = set()
         self._begin_next_step(parts)
 
-    def _begin_next_step(self, parts: Parts) -> None:
+    def _begin_next_step(self, parts: TrialComponents) -> None:
         vars(self).pop("rng", None)
         super().__init__(parts, begin_step(self._progress.step + 1, parts, self._progress, lambda phase: None))
 

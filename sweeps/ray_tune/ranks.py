@@ -23,7 +23,7 @@ from minrl.trainer.custom_code.loading import hide_no_package
 from minrl.trainer.records.log import log_to
 
 if TYPE_CHECKING:  # the driver of a sweep uses `placement` and needs no torch
-    from minrl.trainer.engines.distributed.launch import Seat
+    from minrl.trainer.engines.distributed.launch import RankConfig
 
 
 def placement(config: TrialConfig, gpus: float | None = None) -> tune.PlacementGroupFactory:
@@ -36,7 +36,10 @@ def placement(config: TrialConfig, gpus: float | None = None) -> tune.PlacementG
 
 
 class RayLauncher:
-    """A `trainer.engines.distributed.launch.Launcher` for trials under Tune. Ray assigns the devices of each rank."""
+    """A `trainer.engines.distributed.launch.RankLauncher` for trials under Tune.
+
+    Ray assigns the devices of each rank.
+    """
 
     def __init__(self, resources: ResourcesConfig, log: Path) -> None:
         self.host: str = get_node_ip_address()
@@ -45,7 +48,7 @@ class RayLauncher:
         self._actors: dict[int, Any] = {}
         self._futures: dict[int, Any] = {}
 
-    def start(self, seats: Sequence[Seat]) -> None:
+    def start(self, seats: Sequence[RankConfig]) -> None:
         group = get_current_placement_group()
         for rank_config in seats:
             strategy = PlacementGroupSchedulingStrategy(group, placement_group_bundle_index=rank_config.rank)
@@ -73,7 +76,7 @@ class RayLauncher:
 class _Follower:
     """The process of one rank."""
 
-    def follow(self, rank_config: Seat, log: Path) -> None:
+    def follow(self, rank_config: RankConfig, log: Path) -> None:
         hide_no_package()
         log_to(log)
         # Imported in the actor, because a trial with a single rank needs no DeepSpeed.

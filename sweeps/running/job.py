@@ -25,7 +25,7 @@ from minrl.trainer.records.stop_request import requested_stop
 from minrl.trainer.records.tracking.store import Tracking
 
 if TYPE_CHECKING:  # it brings torch
-    from minrl.trainer.engines.distributed.launch import Launcher
+    from minrl.trainer.engines.distributed.launch import RankLauncher
 
 log = logging.getLogger(__name__)
 
@@ -107,7 +107,7 @@ class Steps:
     """
 
     def __init__(
-        self, job: Job, launcher: Callable[[ResourcesConfig, Path], Launcher] | None = None, gives_way: bool = False
+        self, job: Job, launcher: Callable[[ResourcesConfig, Path], RankLauncher] | None = None, gives_way: bool = False
     ) -> None:
         self._job = job
         self._is_ready = self._has_started = False

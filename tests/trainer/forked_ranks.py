@@ -9,20 +9,20 @@ import time
 from collections.abc import Sequence
 from multiprocessing.process import BaseProcess
 
-from minrl.trainer.engines.distributed.launch import Seat
+from minrl.trainer.engines.distributed.launch import RankConfig
 from minrl.trainer.trial.rank_worker import follow
 from tests.command import SERVER  # a process of pytest has one such server, with one list of what it imports
 
 
 class ForkedLauncher:
-    """A `trainer.engines.distributed.launch.Launcher`."""
+    """A `trainer.engines.distributed.launch.RankLauncher`."""
 
     host = "127.0.0.1"
 
     def __init__(self) -> None:
         self._processes: dict[int, BaseProcess] = {}
 
-    def start(self, seats: Sequence[Seat]) -> None:
+    def start(self, seats: Sequence[RankConfig]) -> None:
         for seat in seats:
             self._processes[seat.rank] = SERVER.Process(target=follow, args=(seat,), daemon=True)
             self._processes[seat.rank].start()

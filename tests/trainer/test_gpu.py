@@ -11,7 +11,7 @@ import torch
 from transformers.utils import is_flash_attn_2_available
 
 from minrl.core import keys
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -83,7 +83,7 @@ def test_flash_on_packed_tokens_scores_and_updates_like_torch_s_attention_on_pad
         groups = sampler.sample(load_task(config.task).heldout(), 4, seed=0)  # in float32, and so the same for all
         rollouts = [rollout for group in groups for rollout in group]
         scores = engine.score(rollouts)
-        samples = tuple(Sample(index, rollout, (-1.0) ** index) for index, rollout in enumerate(rollouts))
+        samples = tuple(TrainingSample(index, rollout, (-1.0) ** index) for index, rollout in enumerate(rollouts))
         mini = MiniBatch(samples, tuple(len(rollout.response_ids) for rollout in rollouts))
         metrics = engine.update(mini, scores, config.algorithm, 1e-4)
         return [torch.cat(list(values)) for values in (scores.logprobs, scores.entropies)], dict(metrics)

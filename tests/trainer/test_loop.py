@@ -18,16 +18,16 @@ from transformers import get_scheduler
 
 from minrl.core import keys
 from minrl.core.seeds import derive
-from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.settings import learning_rate
-from minrl.trainer.step.timer import Clock
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.settings import scheduled_learning_rate
+from minrl.trainer.step.timer import PhaseTimer
 
 PROBLEMS = [Problem(str(i), f"{i}=", "1", "set", "level") for i in range(12)]
 PROMPT = (5, 6, 7)
@@ -123,9 +123,9 @@ class Stage:
 
     def close(self) -> None: ...
 
-    def parts(self, config: TrialConfig) -> Parts:
+    def parts(self, config: TrialConfig) -> TrialComponents:
         order = ProblemOrder(PROBLEMS, config.rollout.prompts_per_step, config.seed)
-        return Parts(config, self, order, self, self)
+        return TrialComponents(config, self, order, self, self)
 
     def lengths(self, update: int) -> list[int]:
         return [len(sample.rollout.response_ids) for sample in self.updates[update][0].samples]
@@ -144,10 +144,10 @@ def silent(_: str) -> None: ...
 # --- the learning rate ------------------------------------------------------------------------------------------------
 
 
-def test_the_rate_rises_with_every_update_and_then_stays(tiny_config: Compose) -> None:
+def test_the_learning_rate_warms_up_and_then_stays_constant(tiny_config: Compose) -> None:
     config = tiny_config("optim.lr=0.01", "optim.lr_scale=0.5", "optim.warmup_updates=4")
     expected = [0.00125, 0.0025, 0.00375, 0.005, 0.005, 0.005]
-    assert [learning_rate(config, update) for update in range(6)] == pytest.approx(expected, rel=1e-12)
+    assert [scheduled_learning_rate(config, update) for update in range(6)] == pytest.approx(expected, rel=1e-12)
 
 
 @pytest.mark.parametrize(("schedule", "least"), [("linear", 0.0), ("cosine", 0.0), ("cosine", 0.1)])
@@ -163,14 +163,14 @@ def test_a_decay_is_that_of_transformers_after_the_warm_up(schedule: str, least:
         wanted.append(scheduler.get_last_lr()[0])
         optimizer.step()
         scheduler.step()
-    assert [learning_rate(config, update) for update in range(3, 12)] == pytest.approx(wanted[3:])
-    assert [learning_rate(config, update) for update in range(3)] == pytest.approx([0.5 / 3, 1 / 3, 0.5])
+    assert [scheduled_learning_rate(config, update) for update in range(3, 12)] == pytest.approx(wanted[3:])
+    assert [scheduled_learning_rate(config, update) for update in range(3)] == pytest.approx([0.5 / 3, 1 / 3, 0.5])
 
 
 @pytest.mark.parametrize("updates", [0, 1])
 def test_without_a_warm_up_the_first_update_has_the_whole_rate(updates: int, tiny_config: Compose) -> None:
     config = tiny_config("optim.lr=0.01", f"optim.warmup_updates={updates}")
-    assert [learning_rate(config, update) for update in range(3)] == [0.01, 0.01, 0.01]
+    assert [scheduled_learning_rate(config, update) for update in range(3)] == [0.01, 0.01, 0.01]
 
 
 def test_updates_are_counted_through_from_the_first_step_on(stage: Stage, tiny_config: Compose) -> None:
@@ -222,7 +222,7 @@ def test_a_step_samples_scores_once_and_hands_the_weights_over_after_its_last_up
 
 
 @pytest.mark.parametrize("step", [1, 2, 3, 4])
-def test_what_is_drawn_of_a_group_is_drawn_anew_each_step(step: int, stage: Stage, tiny_config: Compose) -> None:
+def test_random_choices_within_a_group_change_with_the_step(step: int, stage: Stage, tiny_config: Compose) -> None:
     config = tiny_config(*SCORED, "algorithm=grpo", "algorithm.random_removal=true", "seed=3")
     train_step(step, stage.parts(config), TrialProgress(step=step - 1), silent)
     found = [len(sample.rollout.response_ids) for mini, *_ in stage.updates for sample in mini.samples]
@@ -234,7 +234,7 @@ def test_what_is_drawn_of_a_group_is_drawn_anew_each_step(step: int, stage: Stag
         )
         for row in SAMPLED
     ]
-    credits = assign(groups, config.algorithm, derive(3, "assign", step))
+    credits = compute_advantages(groups, config.algorithm, derive(3, "assign", step))
     expected = [
         length
         for row, credit in zip(SAMPLED, credits, strict=True)
@@ -276,7 +276,7 @@ def test_tokens_and_seconds_add_up_over_steps(stage: Stage, tiny_config: Compose
     assert progress == TrialProgress(2, 2 * TOKENS, 2 * trained, 94.0, progress.sync_floor)
 
 
-def test_a_step_measures_all_samples_and_both_sides_of_the_hand_over(stage: Stage, tiny_config: Compose) -> None:
+def test_a_step_logs_metrics_of_all_samples_and_of_the_weight_sync(stage: Stage, tiny_config: Compose) -> None:
     progress = TrialProgress()
     metrics = train_step(1, stage.parts(tiny_config(*SCORED, "algorithm=raft")), progress, silent)
     assert metrics[keys.REWARD_ACCURACY] == 3 / 8
@@ -286,9 +286,7 @@ def test_a_step_measures_all_samples_and_both_sides_of_the_hand_over(stage: Stag
     assert progress.sync_floor == metrics[keys.SYNC_LOGPROB_DIFF_MEAN]
 
 
-def test_what_is_sampled_in_the_place_of_rejected_groups_is_counted_and_not_measured(
-    stage: Stage, tiny_config: Compose
-) -> None:
+def test_resampled_groups_are_counted_but_not_measured(stage: Stage, tiny_config: Compose) -> None:
     """Three groups are uniform. Of the three tried in their places, with 21 tokens, the second is mixed."""
     config = tiny_config(*SCORED, "algorithm=dapo", "algorithm.resample_rounds=1")
     metrics = train_step(1, stage.parts(config), TrialProgress(), silent)
@@ -308,9 +306,9 @@ def test_metrics_of_updates_are_means_over_those_that_were_taken(stage: Stage, t
     assert stage.lengths(2) == [1, 2, 3]
 
 
-def test_what_evaluation_takes_is_a_phase_of_its_own(stage: Stage) -> None:
+def test_evaluation_time_is_a_separate_phase(stage: Stage) -> None:
     told: list[str] = []
-    clock = Clock(told.append)
+    clock = PhaseTimer(told.append)
     with clock("evaluate"):
         stage.now += 3.0
         assert told == ["evaluating"], "it is told as it begins"
@@ -318,7 +316,7 @@ def test_what_evaluation_takes_is_a_phase_of_its_own(stage: Stage) -> None:
 
 
 def test_a_phase_that_comes_again_adds_to_its_time(stage: Stage) -> None:
-    clock = Clock(silent)
+    clock = PhaseTimer(silent)
     for phase, seconds in (("sample", 2.0), ("verify", 0.5), ("sample", 1.0)):
         with clock(phase):
             stage.now += seconds

@@ -26,7 +26,7 @@ def files(folder: Path) -> dict[str, bytes]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("overrides", [("algorithm=grpo", "rollout=native"), ("algorithm=ppo",)], ids=["grpo", "ppo"])
-def test_an_interrupted_trial_goes_on_to_the_same_bits(
+def test_an_interrupted_trial_resumes_to_the_same_bits(
     overrides: tuple[str, ...], tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     """PPO's critic has adapters, too."""

@@ -12,8 +12,8 @@ from tests.trainer.gpu_rehearsal import check_lora_with_sleeping_vllm, check_zer
 pytestmark = [pytest.mark.vllm, pytest.mark.skipif(not _has_vllm_for_cpus(), reason="needs `make vllm-cpu`")]
 
 ADVANTAGES_ON_CPU = (
-    "import torch; from minrl.trainer.engines.forward_backward import Passes; "
-    "Passes._advantages = lambda self, samples: torch.ones(len(samples))"
+    "import torch; from minrl.trainer.engines.forward_backward import MicroBatchRunner; "
+    "MicroBatchRunner._advantages = lambda self, samples: torch.ones(len(samples))"
 )
 
 

@@ -13,8 +13,8 @@ from transformers.generation.logits_process import TemperatureLogitsWarper, TopP
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.mini_batches import cut
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.sampling import GREEDY, Sampling
@@ -75,7 +75,7 @@ def test_the_first_update_has_a_ratio_of_1_and_log_probabilities_of_the_sampled_
     algorithm = compose(["algorithm=grpo"]).algorithm
     verdicts = (Verdict.correct, Verdict.wrong, Verdict.wrong, Verdict.correct)
     groups = [Group(group[0].problem, tuple(group), verdicts) for group in sampled]
-    [mini] = cut(groups, assign(groups, algorithm, seed=0), updates=1)
+    [mini] = split_into_mini_batches(groups, compute_advantages(groups, algorithm, seed=0), updates=1)
     metrics = engine.update(mini, scores, algorithm, 1e-3)
     assert metrics[keys.ACTOR_RATIO_MAX] == pytest.approx(1, abs=1e-5)
     assert metrics[keys.ACTOR_RATIO_MIN] == pytest.approx(1, abs=1e-5)

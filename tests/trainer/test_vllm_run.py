@@ -80,7 +80,7 @@ def undisturbed(tmp_path_factory: pytest.TempPathFactory, tiny_config: Compose, 
     return run(tiny_config(*SHORT, "rollout=vllm"), tmp_path_factory.mktemp("undisturbed") / "trial", bases_dir)
 
 
-def test_a_run_learns_as_with_the_reference_generator(learned: Mapping[str, TrialRecord]) -> None:
+def test_a_run_learns_as_with_the_reference_sampler(learned: Mapping[str, TrialRecord]) -> None:
     late = {}
     for backend, record in learned.items():
         values = accuracies(record)
@@ -106,7 +106,7 @@ def test_a_run_with_vllm_and_deepspeed_begins_as_with_the_reference_engine(
     assert not torch.distributed.is_initialized()
 
 
-def test_every_step_says_how_far_the_two_sides_are_apart(learned: Mapping[str, TrialRecord]) -> None:
+def test_every_step_logs_the_logprob_difference_of_sampler_and_engine(learned: Mapping[str, TrialRecord]) -> None:
     for step, metrics in numbers(learned["vllm"]):
         if step:
             assert 0 < metrics[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-5
@@ -114,7 +114,7 @@ def test_every_step_says_how_far_the_two_sides_are_apart(learned: Mapping[str, T
     assert all(keys.SYNC_LOGPROB_DIFF_MEAN not in metrics for _, metrics in numbers(learned["transformers"]))
 
 
-def test_an_interrupted_trial_goes_on_to_the_same_numbers(
+def test_an_interrupted_trial_resumes_to_the_same_numbers(
     undisturbed: TrialRecord, tmp_path: Path, tiny_config: Compose, bases_dir: Path
 ) -> None:
     config, path = tiny_config(*SHORT, "rollout=vllm"), tmp_path / "trial"
@@ -146,7 +146,7 @@ def test_importance_weights_of_two_equal_sides_change_next_to_nothing(
 
 
 @pytest.mark.thorough
-def test_a_trial_whose_weights_do_not_arrive_fails_with_one_line_and_goes_on_once_they_do(
+def test_a_trial_whose_weights_do_not_arrive_fails_with_one_line_and_resumes_once_they_do(
     undisturbed: TrialRecord,
     tmp_path: Path,
     tiny_config: Compose,

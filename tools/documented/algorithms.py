@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 
-from minrl.trainer.algorithm.custom_functions import CustomFunction, advantage_function, loss_function
+from minrl.trainer.algorithm.custom_functions import CustomFunction, load_advantage_function, load_loss_function
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import (
     Baseline,
@@ -71,7 +71,7 @@ def _parts(algorithm: AlgorithmConfig) -> list[str]:
 def advantage(algorithm: AlgorithmConfig) -> str:
     """``(r - mean(group)) / std(group)``"""
     if algorithm.advantage is not None:
-        return _formula(advantage_function(algorithm))
+        return _formula(load_advantage_function(algorithm))
     centred = CENTRED[algorithm.baseline]
     if algorithm.normalize is Normalize.whiten:
         return f"whiten({centred})"
@@ -83,7 +83,7 @@ def advantage(algorithm: AlgorithmConfig) -> str:
 def _loss(algorithm: AlgorithmConfig) -> str:
     low, high = algorithm.clip_ratio_low, algorithm.clip_ratio_high
     if algorithm.loss is not None:
-        return f"loss `{_formula(loss_function(algorithm))}`"
+        return f"loss `{_formula(load_loss_function(algorithm))}`"
     if algorithm.ratio is Ratio.none:
         return "loss `-A log π`"
     return "no clip" if low is None or high is None else f"clip {1 - low:g} to {1 + high:g}"

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
 
 Function = TypeVar("Function", bound=Callable[..., Any])
 # The decorators below set these attributes.
-ACROSS = "compares_responses"
-GREEDY = "needs_greedy"
+COMPARES_RESPONSES_ATTR = "compares_responses"
+NEEDS_GREEDY_ATTR = "needs_greedy"
 
 
 @dataclass(frozen=True, slots=True)
@@ -97,7 +97,7 @@ def compares_responses(function: Function) -> Function:
         ...     mean = batch.advantages.sum() / batch.mask.sum()
         ...     return -(batch.advantages - mean) * batch.logprobs
     """
-    setattr(function, ACROSS, True)
+    setattr(function, COMPARES_RESPONSES_ATTR, True)
     return function
 
 
@@ -118,5 +118,5 @@ def needs_greedy(function: Function) -> Function:
         ...     baseline = group.greedy_reward or 0.0
         ...     return [reward - baseline for reward in group.rewards]
     """
-    setattr(function, GREEDY, True)
+    setattr(function, NEEDS_GREEDY_ATTR, True)
     return function

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from minrl.core.errors import ConfigError, nearest
-from minrl.trainer.algorithm import ACROSS, GREEDY, AdvantageInputs
+from minrl.trainer.algorithm import COMPARES_RESPONSES_ATTR, NEEDS_GREEDY_ATTR, AdvantageInputs
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.preset_files import presets
 from minrl.trainer.custom_code.loading import load_custom
@@ -20,7 +20,7 @@ from minrl.trainer.rollout import Group
 
 # A loss with a parameter of one of these names gets the setting's value, so that variants share it.
 CLIP_SETTINGS = ("clip_ratio_low", "clip_ratio_high", "clip_ratio_c")
-_INPUTS = {
+_INPUT_DESCRIPTIONS = {
     "algorithm.step": "the step",
     "algorithm.advantage": "a group",
     "algorithm.loss": "a batch of responses",
@@ -64,33 +64,33 @@ class CustomFunction:
 
     @property
     def compares_responses(self) -> bool:
-        return bool(getattr(self.function, ACROSS, False))
+        return bool(getattr(self.function, COMPARES_RESPONSES_ATTR, False))
 
     @property
     def needs_greedy(self) -> bool:
-        return bool(getattr(self.function, GREEDY, False))
+        return bool(getattr(self.function, NEEDS_GREEDY_ATTR, False))
 
 
-def step_function(algorithm: AlgorithmConfig) -> CustomFunction:
-    """The custom step function. Raises `ConfigError` like `advantage_function`."""
+def load_step_function(algorithm: AlgorithmConfig) -> CustomFunction:
+    """The custom step function. Raises `ConfigError` like `load_advantage_function`."""
     assert algorithm.step is not None
-    return custom_function("algorithm.step", algorithm.step, algorithm.step_params, {})
+    return load_custom_function("algorithm.step", algorithm.step, algorithm.step_params, {})
 
 
-def advantage_function(algorithm: AlgorithmConfig) -> CustomFunction:
+def load_advantage_function(algorithm: AlgorithmConfig) -> CustomFunction:
     """The custom advantage function. Raises `ConfigError` if it does not exist, or if its parameters do not fit."""
     assert algorithm.advantage is not None
-    return custom_function("algorithm.advantage", algorithm.advantage, algorithm.advantage_params, {})
+    return load_custom_function("algorithm.advantage", algorithm.advantage, algorithm.advantage_params, {})
 
 
-def loss_function(algorithm: AlgorithmConfig) -> CustomFunction:
+def load_loss_function(algorithm: AlgorithmConfig) -> CustomFunction:
     """The custom loss function.
 
-    Raises `ConfigError` like `advantage_function`, and for clip settings without effect.
+    Raises `ConfigError` like `load_advantage_function`, and for clip settings without effect.
     """
     assert algorithm.loss is not None
     clips = {name: getattr(algorithm, name) for name in CLIP_SETTINGS}
-    function = custom_function("algorithm.loss", algorithm.loss, algorithm.loss_params, clips)
+    function = load_custom_function("algorithm.loss", algorithm.loss, algorithm.loss_params, clips)
     for name, value in clips.items():
         default = getattr(AlgorithmConfig, name)
         if name not in function.arguments and value not in (None, default):
@@ -101,7 +101,7 @@ def loss_function(algorithm: AlgorithmConfig) -> CustomFunction:
     return function
 
 
-def custom_advantages(
+def compute_custom_advantages(
     groups: Sequence[Group],
     rewards: Sequence[Sequence[float]],
     greedy: Sequence[float | None],
@@ -112,13 +112,13 @@ def custom_advantages(
     `greedy` is the reward of each group's greedy response, or None. Raises `ConfigError` if the function returns
     anything but one finite number per response.
     """
-    function = advantage_function(algorithm)
+    function = load_advantage_function(algorithm)
     advantages: list[list[float]] = []
     metrics: list[Mapping[str, float]] = []
     for group, group_rewards, greedy_reward in zip(groups, rewards, greedy, strict=True):
         returned = function(AdvantageInputs(tuple(group_rewards), group, greedy_reward))
         values, logged = returned if _has_metrics(returned) else (returned, {})
-        advantages.append(_numbers(values, len(group_rewards), function.given))
+        advantages.append(_validate_advantages(values, len(group_rewards), function.given))
         metrics.append({name: float(value) for name, value in logged.items()})
     return advantages, metrics
 
@@ -127,7 +127,7 @@ def _has_metrics(returned: Any) -> bool:
     return isinstance(returned, tuple) and len(returned) == 2 and isinstance(returned[1], Mapping)
 
 
-def _numbers(values: Any, n: int, label: str) -> list[float]:
+def _validate_advantages(values: Any, n: int, label: str) -> list[float]:
     try:
         numbers = [float(value) for value in values]
     except (TypeError, ValueError) as error:
@@ -139,14 +139,16 @@ def _numbers(values: Any, n: int, label: str) -> list[float]:
     return numbers
 
 
-def custom_function(setting: str, name: str, params: Mapping[str, Any], settings: Mapping[str, Any]) -> CustomFunction:
+def load_custom_function(
+    setting: str, name: str, params: Mapping[str, Any], settings: Mapping[str, Any]
+) -> CustomFunction:
     """Loads a function. Parameters with a name in `settings` get that value, unless `params` has one for them."""
     preset = f" (algorithm={name} is a preset)" if ":" not in name and name in presets("algorithm") else ""
     expected = f"function: write module:function, e.g. my_idea:{setting.rpartition('.')[2]}{preset}"
-    return bound(setting, name, load_custom(setting, name, expected), params, settings)
+    return bind_function_params(setting, name, load_custom(setting, name, expected), params, settings)
 
 
-def bound(
+def bind_function_params(
     setting: str, name: str, function: Any, params: Mapping[str, Any], settings: Mapping[str, Any]
 ) -> CustomFunction:
     """Checks a loaded function's signature, and binds `params` and the matching `settings` to it."""
@@ -155,7 +157,7 @@ def bound(
         raise ConfigError(f"{label} is not a function")
     parameters = list(inspect.signature(function).parameters.values())
     if not parameters or parameters[0].kind not in (parameters[0].POSITIONAL_ONLY, parameters[0].POSITIONAL_OR_KEYWORD):
-        raise ConfigError(f"{label} takes no inputs: its first parameter must be {_INPUTS[setting]}")
+        raise ConfigError(f"{label} takes no inputs: its first parameter must be {_INPUT_DESCRIPTIONS[setting]}")
     by_name = {
         parameter.name: parameter
         for parameter in parameters[1:]

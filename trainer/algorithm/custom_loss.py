@@ -11,28 +11,30 @@ from torch import Tensor
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm import LossInputs
-from minrl.trainer.algorithm.custom_functions import CustomFunction, loss_function
+from minrl.trainer.algorithm.custom_functions import CustomFunction, load_loss_function
 from minrl.trainer.config import AlgorithmConfig
 
 # Prefixes in an update's totals: the sum of a custom metric, and the number of tokens or responses in it.
-TOTAL = "custom_total/"
-COUNT = "custom_count/"
+TOTAL_PREFIX = "custom_total/"
+COUNT_PREFIX = "custom_count/"
 
 
 @dataclass(frozen=True, slots=True)
-class CustomTerms:
-    """The `loss` [B, T], and `totals` with the sum and count of each metric, named by `TOTAL` and `COUNT`."""
+class CustomLossTerms:
+    """The `loss` [B, T], and `totals` with the sum and count of each metric, named by `TOTAL_PREFIX` and
+    `COUNT_PREFIX`.
+    """
 
     loss: Tensor
     totals: Mapping[str, Tensor]
 
 
-def custom_terms(inputs: LossInputs, algorithm: AlgorithmConfig) -> CustomTerms:
+def compute_custom_loss(inputs: LossInputs, algorithm: AlgorithmConfig) -> CustomLossTerms:
     """Computes `algorithm.loss` for B responses. Raises `ConfigError` unless it is [B, T] or [B]."""
-    return terms_of(loss_function(algorithm), inputs)
+    return call_loss_function(load_loss_function(algorithm), inputs)
 
 
-def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
+def call_loss_function(function: CustomFunction, inputs: LossInputs) -> CustomLossTerms:
     """Calls a custom loss function, and checks what it returns.
 
     A loss of shape [B] has one value per response, which each of its tokens gets. Values on padding become 0, even if
@@ -45,7 +47,7 @@ def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
         raise ConfigError(f"{function.given} must return a tensor, or a tensor and a dictionary of metrics")
     if loss.shape not in (shape, shape[:1]):
         raise ConfigError(
-            f"{function.given} returned {_written(loss)}, but must return the loss of each token, here {list(shape)}: "
+            f"{function.given} returned {_describe_shape(loss)}, but must return the loss of each token, here {list(shape)}: "
             "minrl averages it as algorithm.loss_agg_mode sets"
         )
     totals: dict[str, Tensor] = {}
@@ -54,18 +56,20 @@ def terms_of(function: CustomFunction, inputs: LossInputs) -> CustomTerms:
             raise ConfigError(f"{function.given}: metric {name!r} must have a value for each token or each response")
         is_per_token = value.shape == shape
         metric_mask = inputs.mask if is_per_token else torch.ones_like(inputs.mask[:, 0])
-        totals[TOTAL + name] = (value.detach() * metric_mask).where(metric_mask > 0, 0.0).sum()
-        totals[COUNT + name] = metric_mask.sum()
+        totals[TOTAL_PREFIX + name] = (value.detach() * metric_mask).where(metric_mask > 0, 0.0).sum()
+        totals[COUNT_PREFIX + name] = metric_mask.sum()
     by_token = loss if loss.shape == shape else loss[:, None].expand(shape)
-    return CustomTerms(by_token.where(inputs.mask > 0, 0.0), totals)
+    return CustomLossTerms(by_token.where(inputs.mask > 0, 0.0), totals)
 
 
-def custom_metrics(totals: Mapping[str, float]) -> dict[str, float]:
+def average_custom_metrics(totals: Mapping[str, float]) -> dict[str, float]:
     """The mean of each custom metric over an update, by name, without those that are not finite."""
-    names = [name.removeprefix(TOTAL) for name in totals if name.startswith(TOTAL)]
-    means = {name: totals[TOTAL + name] / totals[COUNT + name] for name in names if totals[COUNT + name]}
+    names = [name.removeprefix(TOTAL_PREFIX) for name in totals if name.startswith(TOTAL_PREFIX)]
+    means = {
+        name: totals[TOTAL_PREFIX + name] / totals[COUNT_PREFIX + name] for name in names if totals[COUNT_PREFIX + name]
+    }
     return {name: mean for name, mean in means.items() if math.isfinite(mean)}
 
 
-def _written(loss: Tensor) -> str:
+def _describe_shape(loss: Tensor) -> str:
     return "a single number" if loss.dim() == 0 else f"a tensor of shape {list(loss.shape)}"

@@ -17,17 +17,17 @@ from dataclasses import replace
 import torch
 from torch import Tensor
 
-from minrl.trainer.algorithm.advantage import STD_EPSILON, Credit, TokenCredit
+from minrl.trainer.algorithm.advantage import STD_EPSILON, GroupAdvantages, TokenAdvantages
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import Baseline, Normalize
 
 
-def critique(
-    groups: Sequence[Credit],
+def add_gae_advantages(
+    groups: Sequence[GroupAdvantages],
     values: Sequence[Tensor] | None,
     algorithm: AlgorithmConfig,
     penalties: Sequence[Tensor] = (),
-) -> list[Credit]:
+) -> list[GroupAdvantages]:
     """Adds the advantage and return of every token. Changes nothing if the baseline is not a critic.
 
     values: one tensor [T] per response, group by group, from before the step's first update. `penalties`, of the same
@@ -39,13 +39,15 @@ def critique(
     assert values is not None  # an engine with a critic returns values
     rows = zip(values, penalties or [torch.zeros(()).expand(len(row)) for row in values], strict=True)
     with_gae = [
-        replace(group, tokens=tuple(_token_credit(*next(rows), reward, algorithm) for reward in group.rewards))
+        replace(
+            group, tokens=tuple(_advantages_and_returns(*next(rows), reward, algorithm) for reward in group.rewards)
+        )
         for group in groups
     ]
-    return _whiten(with_gae) if algorithm.normalize is Normalize.whiten else with_gae
+    return _whiten_token_advantages(with_gae) if algorithm.normalize is Normalize.whiten else with_gae
 
 
-def gae(
+def compute_gae(
     values: Sequence[float], reward: float, gamma: float, lam: float, penalties: Sequence[float] | None = None
 ) -> list[float]:
     """Generalised advantage estimation (arXiv 1506.02438, equation 16) if a response's last token gets `reward`.
@@ -64,7 +66,9 @@ def gae(
     return advantages[::-1]
 
 
-def value_terms(values: Tensor, old_values: Tensor, returns: Tensor, clip: float | None) -> tuple[Tensor, Tensor]:
+def compute_value_loss(
+    values: Tensor, old_values: Tensor, returns: Tensor, clip: float | None
+) -> tuple[Tensor, Tensor]:
     """Half the squared error of each value [B, T], and 1.0 where the clipped error counts.
 
     Like the policy's clip, this takes the larger of two losses. Once a value has moved by `clip` since the start of the
@@ -79,7 +83,7 @@ def value_terms(values: Tensor, old_values: Tensor, returns: Tensor, clip: float
     return torch.maximum(error, clipped_error) / 2, (moved & (clipped_error > error)).float()
 
 
-def explained_variance(groups: Sequence[Credit], values: Sequence[Tensor]) -> float | None:
+def explained_variance(groups: Sequence[GroupAdvantages], values: Sequence[Tensor]) -> float | None:
     """1 - var(return - value) / var(return) over all tokens of all responses; None if all returns are equal."""
     rows = [tokens.returns for group in groups for tokens in group.tokens if tokens.returns is not None]
     returns = torch.cat(rows).double()
@@ -89,15 +93,17 @@ def explained_variance(groups: Sequence[Credit], values: Sequence[Tensor]) -> fl
     return 1 - ((returns - torch.cat(list(values)).double()).var(correction=0) / variance).item()
 
 
-def _token_credit(values: Tensor, penalties: Tensor, reward: float, algorithm: AlgorithmConfig) -> TokenCredit:
+def _advantages_and_returns(
+    values: Tensor, penalties: Tensor, reward: float, algorithm: AlgorithmConfig
+) -> TokenAdvantages:
     assert algorithm.gamma is not None  # both checked by `validate`
     assert algorithm.gae_lambda is not None
-    estimates = gae(values.tolist(), reward, algorithm.gamma, algorithm.gae_lambda, penalties.tolist())
+    estimates = compute_gae(values.tolist(), reward, algorithm.gamma, algorithm.gae_lambda, penalties.tolist())
     advantages = torch.tensor(estimates)
-    return TokenCredit(advantages, advantages + values)
+    return TokenAdvantages(advantages, advantages + values)
 
 
-def _whiten(groups: Sequence[Credit]) -> list[Credit]:
+def _whiten_token_advantages(groups: Sequence[GroupAdvantages]) -> list[GroupAdvantages]:
     kept = [
         response.advantages for group in groups for response, keep in zip(group.tokens, group.kept, strict=True) if keep
     ]

@@ -16,7 +16,7 @@ from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.rollout import Scores
 
 
-def kl_penalties(scores: Scores, algorithm: AlgorithmConfig) -> list[Tensor]:
+def compute_kl_penalties(scores: Scores, algorithm: AlgorithmConfig) -> list[Tensor]:
     """The penalties, one tensor [T] per scored response. Empty without `kl_reward_coef`."""
     if not algorithm.kl_reward_coef:
         return []

@@ -1,8 +1,8 @@
 """Policy loss, KL estimators and aggregation: pure functions of tensors, which all algorithms and engines share.
 
-A loss is a weighted sum over tokens. `token_weights` calculates each token's weight once per mini-batch, from the
-aggregation mode and its denominator. A micro-batch then only sums its own tokens, so loss and gradient do not depend on
-how a mini-batch is split.
+A loss is a weighted sum over tokens. `loss_aggregation_weights` calculates each token's weight once per mini-batch,
+from the aggregation mode and its denominator. A micro-batch then only sums its own tokens, so loss and gradient do not
+depend on how a mini-batch is split.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ import torch
 from torch import Tensor
 
 from minrl.trainer.algorithm import LossInputs
-from minrl.trainer.algorithm.custom_loss import CustomTerms, custom_terms
+from minrl.trainer.algorithm.custom_loss import CustomLossTerms, compute_custom_loss
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import Denominator, KlLossType, LossAggMode, Ratio
 
 KL_BOUND = 10.0  # nats per token, for `KlLossType.k3_bounded`; as in verl's `kl_penalty_forward`
-TIE = 1e-5  # smaller margins are rounding: the policy prefers neither response of the pair
+TIE_MARGIN = 1e-5  # smaller margins are rounding: the policy prefers neither response of the pair
 
 
 @dataclass(frozen=True, slots=True)
-class TokenTerms:
+class TokenLossTerms:
     """The terms of one micro-batch's tokens, each of shape [B, T]. `clipped` is 1.0 where the clipped term counts.
 
     `custom` has the totals of what a custom loss logs.
@@ -36,7 +36,7 @@ class TokenTerms:
     custom: Mapping[str, Tensor] = field(default_factory=dict)
 
 
-def token_weights(
+def loss_aggregation_weights(
     kept_lengths: Sequence[int], all_lengths: Sequence[int], algorithm: AlgorithmConfig, max_length: int
 ) -> list[float]:
     """The weight of each token of each kept response in the loss of a mini-batch.
@@ -61,15 +61,15 @@ def token_weights(
             return [1 / (len(counted) * max_length)] * len(kept_lengths)
 
 
-def token_terms(
+def compute_token_losses(
     logprobs: Tensor,
     old_logprobs: Tensor,
     ref_logprobs: Tensor | None,
     advantages: Tensor,
     mask: Tensor,
     algorithm: AlgorithmConfig,
-    custom: CustomTerms | None = None,
-) -> TokenTerms:
+    custom: CustomLossTerms | None = None,
+) -> TokenLossTerms:
     """Computes the policy loss and the KL term of each token in a micro-batch, before loss aggregation.
 
     - logprobs, old_logprobs, ref_logprobs, mask: [B, T]; the mask is 1.0 on response tokens
@@ -81,21 +81,25 @@ def token_terms(
     token_advantages = advantages if advantages.dim() == 2 else advantages[:, None]
     if algorithm.loss is not None and custom is None:
         assert ref_logprobs is not None  # engines always score with the reference
-        custom = custom_terms(
+        custom = compute_custom_loss(
             LossInputs(logprobs, old_logprobs, ref_logprobs, token_advantages * mask, mask), algorithm
         )
     if custom is None:
-        policy, clipped = _policy_terms(logprobs, log_ratio, token_advantages, mask, algorithm)
+        policy, clipped = _compute_policy_loss(logprobs, log_ratio, token_advantages, mask, algorithm)
     else:
         policy, clipped = custom.loss, torch.zeros_like(mask)
-    kl = torch.zeros_like(policy) if ref_logprobs is None else kl_terms(logprobs, ref_logprobs, algorithm.kl_loss_type)
+    kl = (
+        torch.zeros_like(policy)
+        if ref_logprobs is None
+        else estimate_token_kl(logprobs, ref_logprobs, algorithm.kl_loss_type)
+    )
     if algorithm.kl_loss_type is KlLossType.k3_ratio:
         kl = kl * log_ratio.exp()
     custom_totals = {} if custom is None else custom.totals
-    return TokenTerms(policy=policy, kl=kl, log_ratio=log_ratio.detach(), clipped=clipped, custom=custom_totals)
+    return TokenLossTerms(policy=policy, kl=kl, log_ratio=log_ratio.detach(), clipped=clipped, custom=custom_totals)
 
 
-def preference_terms(
+def compute_dpo_loss(
     logprobs: Tensor, ref_logprobs: Tensor, signs: Tensor, mask: Tensor, beta: float
 ) -> tuple[Tensor, Tensor]:
     """DPO (arXiv 2305.18290, equation 7): the loss -log sigmoid(margin) of each pair, and the margin, both [B / 2].
@@ -111,12 +115,12 @@ def preference_terms(
     return -torch.nn.functional.logsigmoid(margins), margins.detach()
 
 
-def wins(margins: Tensor) -> Tensor:
+def preference_accuracies(margins: Tensor) -> Tensor:
     """For each pair 1 if the policy prefers the chosen response, 1/2 for a tie, else 0. Same shape as `margins`."""
-    return torch.where(margins.abs() <= TIE, 0.5, (margins > 0).to(margins.dtype))
+    return torch.where(margins.abs() <= TIE_MARGIN, 0.5, (margins > 0).to(margins.dtype))
 
 
-def _policy_terms(
+def _compute_policy_loss(
     logprobs: Tensor, log_ratio: Tensor, advantages: Tensor, mask: Tensor, algorithm: AlgorithmConfig
 ) -> tuple[Tensor, Tensor]:
     """The policy loss of each token, and 1.0 where it is clipped, both [B, T].
@@ -143,7 +147,7 @@ def _policy_terms(
     return loss, clipped
 
 
-def sampler_correction(old_logprobs: Tensor, sampler_logprobs: Tensor, clip: float) -> Tensor:
+def truncated_importance_weights(old_logprobs: Tensor, sampler_logprobs: Tensor, clip: float) -> Tensor:
     """Truncated importance sampling: min(pi_old / pi_sampler, clip), a constant factor for a token's policy term.
 
     old_logprobs: [B, T], from the engine before the first update. sampler_logprobs: [B, T], from the sampler. It
@@ -162,7 +166,7 @@ def _sequence_log_ratio(logprobs: Tensor, log_ratio: Tensor, mask: Tensor) -> Te
     return logprobs - logprobs.detach() + mean.detach()
 
 
-def kl_terms(logprobs: Tensor, ref_logprobs: Tensor, estimator: KlLossType) -> Tensor:
+def estimate_token_kl(logprobs: Tensor, ref_logprobs: Tensor, estimator: KlLossType) -> Tensor:
     """Schulman's estimators of KL(pi || ref) on tokens sampled from pi, in nats, in the shape of the inputs."""
     log_ratio = ref_logprobs - logprobs
     match estimator:
@@ -170,7 +174,7 @@ def kl_terms(logprobs: Tensor, ref_logprobs: Tensor, estimator: KlLossType) -> T
             return -log_ratio
         case KlLossType.k2:
             return log_ratio.square() / 2
-        case KlLossType.k3 | KlLossType.k3_ratio:  # `token_terms` multiplies by the ratio
+        case KlLossType.k3 | KlLossType.k3_ratio:  # `compute_token_losses` multiplies by the ratio
             return log_ratio.exp() - log_ratio - 1
         case KlLossType.k3_bounded:
             return (log_ratio.exp() - log_ratio - 1).clamp(max=KL_BOUND)

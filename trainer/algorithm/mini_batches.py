@@ -9,13 +9,13 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from minrl.trainer.algorithm.advantage import Credit, TokenCredit
+from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.rollout import Group, Rollout
 
 
 @dataclass(frozen=True, slots=True)
-class Sample:
+class TrainingSample:
     """A kept response with its advantage. `index` is its row among all responses of the step (group by group).
 
     `tokens`, if given, has one advantage per token, which replaces `advantage`.
@@ -24,7 +24,7 @@ class Sample:
     index: int
     rollout: Rollout
     advantage: float
-    tokens: TokenCredit | None = None
+    tokens: TokenAdvantages | None = None
 
     @property
     def num_tokens(self) -> int:
@@ -38,7 +38,7 @@ class MiniBatch:
     Samples are in the order of the groups. DPO keeps two samples of a group or none, so its samples are in pairs.
     """
 
-    samples: tuple[Sample, ...]
+    samples: tuple[TrainingSample, ...]
     all_lengths: tuple[int, ...]
 
     @property
@@ -46,8 +46,8 @@ class MiniBatch:
         return tuple(len(sample.rollout.response_ids) for sample in self.samples)
 
 
-def cut(
-    groups: Sequence[Group], advantages: Sequence[Credit], updates: int, shuffle_seed: int | None = None
+def split_into_mini_batches(
+    groups: Sequence[Group], advantages: Sequence[GroupAdvantages], updates: int, shuffle_seed: int | None = None
 ) -> list[MiniBatch]:
     """`updates` mini-batches of consecutive groups, as even as possible, without the samples that were not kept.
 
@@ -56,20 +56,20 @@ def cut(
     update_indices = [index * updates // len(groups) for index, group in enumerate(groups) for _ in group.rollouts]
     if shuffle_seed is not None:
         random.Random(shuffle_seed).shuffle(update_indices)
-    samples: list[list[Sample]] = [[] for _ in range(updates)]
+    samples: list[list[TrainingSample]] = [[] for _ in range(updates)]
     lengths: list[list[int]] = [[] for _ in range(updates)]
-    rows: list[tuple[Rollout, float, bool, TokenCredit | None]] = []
+    rows: list[tuple[Rollout, float, bool, TokenAdvantages | None]] = []
     for group, assigned in zip(groups, advantages, strict=True):
         per_token = assigned.tokens or (None,) * len(assigned.kept)
         rows += zip(group.rollouts, assigned.advantages, assigned.kept, per_token, strict=True)
     for index, (update, (rollout, advantage, kept, tokens)) in enumerate(zip(update_indices, rows, strict=True)):
         lengths[update].append(len(rollout.response_ids))
         if kept:
-            samples[update].append(Sample(index, rollout, advantage, tokens))
+            samples[update].append(TrainingSample(index, rollout, advantage, tokens))
     return [MiniBatch(tuple(kept), tuple(all_lengths)) for kept, all_lengths in zip(samples, lengths, strict=True)]
 
 
-def with_gradient(samples: Sequence[Sample], algorithm: AlgorithmConfig) -> list[int]:
+def find_rows_with_gradient(samples: Sequence[TrainingSample], algorithm: AlgorithmConfig) -> list[int]:
     """The positions of the samples that can change an update.
 
     Without KL loss and entropy bonus, a sample with zero advantage adds 0 to the loss and to every gradient, unless a

@@ -14,13 +14,13 @@ from dataclasses import replace
 
 from torch import Tensor
 
-from minrl.trainer.algorithm.advantage import Credit, TokenCredit
+from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
 from minrl.trainer.config import AlgorithmConfig
 
 
-def weigh_zero_variance(
-    groups: Sequence[Credit], entropies: Sequence[Tensor], algorithm: AlgorithmConfig
-) -> list[Credit]:
+def add_zero_variance_advantages(
+    groups: Sequence[GroupAdvantages], entropies: Sequence[Tensor], algorithm: AlgorithmConfig
+) -> list[GroupAdvantages]:
     """Gives each token of the kept zero-variance groups an advantage from its entropy.
 
     entropies: one tensor [T] per response, group by group, in nats, from before the step's first update. Without
@@ -35,12 +35,14 @@ def weigh_zero_variance(
         group_entropies = [next(rows) for _ in group.rewards]
         if all(group.kept) and min(group.rewards) == max(group.rewards):
             is_correct = group.rewards[0] > 0
-            tokens = tuple(TokenCredit(_advantages(row, is_correct, weight)) for row in group_entropies)
+            tokens = tuple(
+                TokenAdvantages(_advantages_from_entropies(row, is_correct, weight)) for row in group_entropies
+            )
             results.append(replace(group, tokens=tokens))
         else:
             results.append(group)
     return results
 
 
-def _advantages(entropies: Tensor, is_correct: bool, weight: float) -> Tensor:
+def _advantages_from_entropies(entropies: Tensor, is_correct: bool, weight: float) -> Tensor:
     return weight * entropies if is_correct else weight * (entropies - entropies.max())

@@ -15,7 +15,7 @@ from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
-WriteParts = Callable[[Path], None]
+ShardWriter = Callable[[Path], None]
 
 
 class Engine(Protocol):
@@ -27,9 +27,7 @@ class Engine(Protocol):
         The scores of a model that is not among `models` are empty.
         """
 
-    def update(
-        self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float
-    ) -> Mapping[str, float]:
+    def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         """Takes one optimizer step on a mini-batch with at least one sample. Returns the actor/* and critic/* metrics.
 
         Sample.index points into `scores`. Raises `DivergedError` if anything is not finite. If it is the loss or a
@@ -62,7 +60,7 @@ class Engine(Protocol):
         The tensors are copies in the host's memory, which later updates do not change.
         """
 
-    def snapshot(self, trial: Path) -> tuple[dict[str, Any], WriteParts | None]:
+    def snapshot(self, trial: Path) -> tuple[dict[str, Any], ShardWriter | None]:
         """The state for a checkpoint in the folder `trial`.
 
         With several ranks, the state is only the layout, and the function writes a file of each rank to a folder, with

@@ -18,10 +18,10 @@ from torch.utils import cpp_extension
 
 from minrl.core.locks import locked
 
-TORCHS_LOCK = "lock"
+TORCH_LOCK_FILE = "lock"
 
 
-def load_ops(offloaded: bool) -> None:
+def load_deepspeed_ops(offloaded: bool) -> None:
     """Compiles the operators that an engine will use, or finds them compiled.
 
     `offloaded`: an optimizer runs on the host. Compiling takes about half a minute per operator, once per home folder;
@@ -37,24 +37,24 @@ def load_ops(offloaded: bool) -> None:
         builder = get_accelerator().create_op_builder(name)
         if builder is None or not builder.is_compatible(verbose=False):  # shared-memory collectives are for CPUs only
             continue
-        load_alone(builder.name, builder.load)
+        build_extension_under_lock(builder.name, builder.load)
 
 
-def load_alone(name: str, load: Callable[[], object]) -> None:
+def build_extension_under_lock(name: str, load: Callable[[], object]) -> None:
     """Calls `load`, which makes torch build the extension `name`, while no other process does."""
     folder = Path(cpp_extension._get_build_directory(name, verbose=False))
     with locked(folder.parent / "minrl.lock"):
-        remove_leftover(folder / TORCHS_LOCK)
+        remove_stale_lock(folder / TORCH_LOCK_FILE)
         load()
 
 
-def remove_leftover(lock: Path) -> None:
+def remove_stale_lock(lock: Path) -> None:
     """Removes the file `lock` unless a process on this machine has it open."""
-    if lock.exists() and not _is_open(lock):
+    if lock.exists() and not _is_open_in_any_process(lock):
         lock.unlink(missing_ok=True)
 
 
-def _is_open(file: Path) -> bool:
+def _is_open_in_any_process(file: Path) -> bool:
     """Whether a process has the file open, as far as this user can see. Other users build in other folders."""
     target = os.path.realpath(file)
     for descriptor in Path("/proc").glob("[0-9]*/fd/*"):

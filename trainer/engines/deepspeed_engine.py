@@ -31,36 +31,36 @@ from transformers import PreTrainedModel
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
-from minrl.trainer.engines import WriteParts
-from minrl.trainer.engines.deepspeed_frozen import RankedFrozenModels
-from minrl.trainer.engines.deepspeed_shard import Shard
-from minrl.trainer.engines.deepspeed_state import part_file
-from minrl.trainer.engines.distributed.controller import Controller
+from minrl.trainer.engines import ShardWriter
+from minrl.trainer.engines.deepspeed_frozen import DistributedFrozenModels
+from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
+from minrl.trainer.engines.deepspeed_state import shard_file_name
+from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.frozen_models import FrozenModels
-from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parts
-from minrl.trainer.engines.sharded_checkpoints import from_parts
+from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
+from minrl.trainer.engines.sharded_checkpoints import join_tensor_shards
 from minrl.trainer.models.lora import has_adapters, trained
 from minrl.trainer.models.lora_files import save_adapted
 from minrl.trainer.models.saving import save_model
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 # `Scores.values` needs a critic, which only the torch engine has.
-_BY_MODELS = ("logprobs", "entropies", "ref_logprobs")
+_SCORE_FIELDS = ("logprobs", "entropies", "ref_logprobs")
 
 
 class DeepSpeedEngine:
     """Trains the shards that `controller` commands. Closing the engine ends the other ranks."""
 
-    def __init__(self, config: TrialConfig, controller: Controller) -> None:
+    def __init__(self, config: TrialConfig, controller: RankController) -> None:
         self._config = config
         self._controller = controller
-        self._shard: Shard = controller.served.shard
+        self._shard: DeepSpeedShard = controller.served.shard
 
     def build_frozen_models(self, base: Path, others: Mapping[str, Path], device: torch.device) -> FrozenModels:
         """The other models of a step function, on all ranks."""
         if self._config.engine.ranks == 1:
             return FrozenModels(self._config, base, others, device)
-        return RankedFrozenModels(self._config, base, others, device, self._controller)
+        return DistributedFrozenModels(self._config, base, others, device, self._controller)
 
     @property
     def policy(self) -> PreTrainedModel:
@@ -69,7 +69,7 @@ class DeepSpeedEngine:
 
     def score(self, rollouts: Sequence[Rollout], models: Scoring = Scoring.both) -> Scores:
         shares: list[tuple[list[int], Scores]] = self._controller.call("shard.score", list(rollouts), models)
-        return _merged(shares)
+        return _merge_rank_scores(shares)
 
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         rows = [sample.index for sample in mini.samples]  # the scores of other mini-batches are not sent
@@ -109,7 +109,7 @@ class DeepSpeedEngine:
 
     def average(self) -> dict[str, Tensor]:
         parts = partial(self._controller.call, "shard.state.part_of_average")
-        return {name: from_parts(parts(name), shape) for name, shape in self._parameter_shapes().items()}
+        return {name: join_tensor_shards(parts(name), shape) for name, shape in self._parameter_shapes().items()}
 
     def set_average(self, weights: Mapping[str, Tensor]) -> None:
         for name in trained(self._shard.policy):
@@ -129,12 +129,12 @@ class DeepSpeedEngine:
         weights = {name: policy[canonical] for name, canonical in self._canonical_parameter_names().items()}
         return {"policy": weights, "optimizer": {"state": moments, "param_groups": self._param_groups(len(policy))}}
 
-    def snapshot(self, trial: Path) -> tuple[dict[str, Any], WriteParts | None]:
+    def snapshot(self, trial: Path) -> tuple[dict[str, Any], ShardWriter | None]:
         if self._config.engine.ranks == 1 or not all(self._controller.call("shard.state.sees", trial)):
             return self.state(), None
         self._controller.call("shard.state.stage")
         layout = {
-            "files": [part_file(rank) for rank in range(self._config.engine.ranks)],
+            "files": [shard_file_name(rank) for rank in range(self._config.engine.ranks)],
             "names": self._canonical_parameter_names(),
             "shapes": self._parameter_shapes(),
             "updates": self._shard.state.updates,
@@ -147,7 +147,7 @@ class DeepSpeedEngine:
             self._shard.state.write(folder)
 
     def load_state(self, state: dict[str, Any]) -> None:
-        state = drop_frozen_parts(state, self._shard.policy)
+        state = drop_frozen_parameters(state, self._shard.policy)
         moments = state["optimizer"]["state"]
         self._controller.call("shard.state.set_updates", int(moments[0]["step"]) if moments else 0)
         for index, name in enumerate(trained(self._shard.policy)):
@@ -192,9 +192,9 @@ class DeepSpeedEngine:
         return groups
 
 
-def _merged(shares: Sequence[tuple[Sequence[int], Scores]]) -> Scores:
+def _merge_rank_scores(shares: Sequence[tuple[Sequence[int], Scores]]) -> Scores:
     """The scores of all rows in order, from each rank's rows and their scores."""
     by_row = {row: (scores, i) for rows, scores in shares for i, row in enumerate(rows)}
     order = [by_row[row] for row in sorted(by_row)]
-    logprobs, entropies, references = ([getattr(scores, name)[i] for scores, i in order] for name in _BY_MODELS)
+    logprobs, entropies, references = ([getattr(scores, name)[i] for scores, i in order] for name in _SCORE_FIELDS)
     return Scores(logprobs, entropies, references)

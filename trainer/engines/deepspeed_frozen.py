@@ -16,28 +16,30 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.engines.deepspeed_shard import Shard
-from minrl.trainer.engines.distributed.controller import Controller
-from minrl.trainer.engines.distributed.process_group import World
-from minrl.trainer.engines.forward_backward import Passes
-from minrl.trainer.engines.frozen_models import FrozenModels, check_positions, load_frozen
+from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
+from minrl.trainer.engines.distributed.controller import RankController
+from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
+from minrl.trainer.engines.frozen_models import FrozenModels, check_context_length, load_frozen_model
 from minrl.trainer.models.build import load_shape
 from minrl.trainer.rollout import Rollout
 
-MOVED = "reference"
+MOVED_REFERENCE = "reference"
 
 
-class FrozenShare:
+class FrozenModelsShard:
     """One rank's part of the frozen models. All ranks call the same method at the same time."""
 
-    def __init__(self, config: TrialConfig, shard: Shard, device: torch.device, world: World) -> None:
+    def __init__(
+        self, config: TrialConfig, shard: DeepSpeedShard, device: torch.device, world: TrialProcessGroup
+    ) -> None:
         self._config = config
         self._shard = shard
         self._device = device
         self._rank = world.rank
         self._ranks = world.ranks
         rollout = config.rollout
-        self._passes = Passes(
+        self._passes = MicroBatchRunner(
             config.engine, rollout.max_response_length, device, world.rank, world.ranks, temperature=rollout.temperature
         )
         self._others: dict[str, PreTrainedModel] = {}
@@ -45,10 +47,10 @@ class FrozenShare:
         self._moved_weights: dict[str, Tensor] = {}
 
     def load(self, name: str, path: Path) -> None:
-        self._others[name] = load_frozen(path, self._config, self._device)
+        self._others[name] = load_frozen_model(path, self._config, self._device)
 
     def score(self, name: str, rollouts: Sequence[Rollout]) -> dict[int, tuple[Tensor, Tensor]]:
-        if name != MOVED:
+        if name != MOVED_REFERENCE:
             return self._passes.score_local_rows(self._others[name], rollouts)
         with self._with_moved_weights() as model:
             return self._passes.score_local_rows(model, rollouts)
@@ -102,14 +104,19 @@ class FrozenShare:
             dist.broadcast(parameter.data, owner)
 
 
-class RankedFrozenModels(FrozenModels):
+class DistributedFrozenModels(FrozenModels):
     """The frozen models as rank 0 uses them: each call runs on all ranks.
 
     With LoRA the engine has no reference, so a moved one stays a complete model on rank 0.
     """
 
     def __init__(
-        self, config: TrialConfig, base: Path, others: Mapping[str, Path], device: torch.device, controller: Controller
+        self,
+        config: TrialConfig,
+        base: Path,
+        others: Mapping[str, Path],
+        device: torch.device,
+        controller: RankController,
     ) -> None:
         self._controller = controller
         self._moves_on_ranks = config.model.lora_rank == 0
@@ -122,12 +129,12 @@ class RankedFrozenModels(FrozenModels):
 
     @property
     def has_reference(self) -> bool:
-        return MOVED in self._distributed_paths or super().has_reference
+        return MOVED_REFERENCE in self._distributed_paths or super().has_reference
 
     def score(self, name: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
         if name not in self._distributed_paths:
             return super().score(name, rollouts)
-        check_positions(name, load_shape(self._distributed_paths[name]), rollouts)
+        check_context_length(name, load_shape(self._distributed_paths[name]), rollouts)
         shares = self._controller.call("frozen.score", name, list(rollouts))
         by_row = {row: scores for share in shares for row, scores in share.items()}
         rows = [by_row[row] for row in range(len(rollouts))]
@@ -138,10 +145,10 @@ class RankedFrozenModels(FrozenModels):
             super().reset_reference(weights, mix)
             return
         self._controller.call("frozen.move", mix)
-        self._distributed_paths[MOVED] = self._base
+        self._distributed_paths[MOVED_REFERENCE] = self._base
 
     def state(self) -> dict[str, Tensor]:
-        if MOVED not in self._distributed_paths:
+        if MOVED_REFERENCE not in self._distributed_paths:
             return super().state()
         weights = {}
         for name in self._controller.served.frozen.names():
@@ -153,7 +160,7 @@ class RankedFrozenModels(FrozenModels):
             super().load_state(weights)
             return
         self._controller.call("frozen.forget")
-        self._distributed_paths.pop(MOVED, None)
+        self._distributed_paths.pop(MOVED_REFERENCE, None)
         for name, weight in weights.items():
             self._controller.call("frozen.set_weight", name, weight)
-            self._distributed_paths[MOVED] = self._base
+            self._distributed_paths[MOVED_REFERENCE] = self._base

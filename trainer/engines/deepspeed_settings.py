@@ -9,10 +9,10 @@ from minrl.trainer.config import EngineConfig, OptimConfig
 from minrl.trainer.config.choices import Offload
 
 # With ZeRO-3, every rank keeps weights of at most this many values complete: norms and biases, but no matrix.
-PERSISTENT_VALUES = 10_000
+MAX_PERSISTENT_NUMEL = 10_000
 
 
-def deepspeed_settings(config: EngineConfig, optim: OptimConfig, bf16: bool) -> dict[str, Any]:
+def build_deepspeed_config(config: EngineConfig, optim: OptimConfig, bf16: bool) -> dict[str, Any]:
     """DeepSpeed's configuration of one rank.
 
     Its batch sizes stay 1, because the engine forms micro-batches by tokens and marks the last one itself. DeepSpeed
@@ -21,8 +21,8 @@ def deepspeed_settings(config: EngineConfig, optim: OptimConfig, bf16: bool) -> 
     settings: dict[str, Any] = {
         "train_micro_batch_size_per_gpu": 1,
         "gradient_accumulation_steps": 1,
-        "gradient_clipping": optim.grad_clip if clips_itself(config, bf16) else 0.0,
-        "zero_optimization": _zero(config),
+        "gradient_clipping": optim.grad_clip if deepspeed_clips_gradients(config, bf16) else 0.0,
+        "zero_optimization": _build_zero_config(config),
         "zero_allow_untested_optimizer": True,  # torch's AdamW works on each element alone, so it can use shards
         "zero_force_ds_cpu_optimizer": False,
         "steps_per_print": None,
@@ -36,20 +36,20 @@ def deepspeed_settings(config: EngineConfig, optim: OptimConfig, bf16: bool) -> 
     return settings
 
 
-def head_chunks(config: EngineConfig) -> int:
+def count_logit_chunks(config: EngineConfig) -> int:
     """The chunks of logits in a full micro-batch."""
     return math.ceil(config.micro_batch_tokens / config.logit_chunk_tokens)
 
 
-def clips_itself(config: EngineConfig, bf16: bool) -> bool:
+def deepspeed_clips_gradients(config: EngineConfig, bf16: bool) -> bool:
     """Whether DeepSpeed itself calculates and clips the gradient norm, and skips a step if it is not finite."""
     return config.zero_stage > 0 or bf16
 
 
-def _zero(config: EngineConfig) -> dict[str, Any]:
+def _build_zero_config(config: EngineConfig) -> dict[str, Any]:
     zero: dict[str, Any] = {"stage": config.zero_stage}
     if config.zero_stage == 3:
-        zero["stage3_param_persistence_threshold"] = PERSISTENT_VALUES
+        zero["stage3_param_persistence_threshold"] = MAX_PERSISTENT_NUMEL
         # This would replace torch's linear function in the whole process, even after the engine is closed.
         zero["memory_efficient_linear"] = False
     if config.offload is not Offload.none:

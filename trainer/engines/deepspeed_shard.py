@@ -26,19 +26,23 @@ from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Dtype, Offload
 from minrl.trainer.config.device import on_gpu
-from minrl.trainer.engines.compiled_ops import load_ops
-from minrl.trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings, head_chunks
-from minrl.trainer.engines.deepspeed_state import ShardState, gathered, without_padding
-from minrl.trainer.engines.distributed.process_group import World
-from minrl.trainer.engines.forward_backward import Passes
-from minrl.trainer.engines.update_metrics import actor_metrics, all_finite, joined
+from minrl.trainer.engines.compiled_ops import load_deepspeed_ops
+from minrl.trainer.engines.deepspeed_settings import (
+    build_deepspeed_config,
+    count_logit_chunks,
+    deepspeed_clips_gradients,
+)
+from minrl.trainer.engines.deepspeed_state import ShardState, gathered_parameter, strip_shard_padding
+from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
+from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite, merge_loss_totals
 from minrl.trainer.models.attention import compute_dtype
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.lora import adapter_autocast, policy_weights, trained, unmerged_layers
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 
-class _Root(torch.nn.Module):
+class _PolicyWrapper(torch.nn.Module):
     """The module that DeepSpeed wraps.
 
     ZeRO-3 gathers only weights that are used in its forward pass, so the head is here.
@@ -54,7 +58,7 @@ class _Root(torch.nn.Module):
             return logprobs_and_entropies(self.policy, *arguments, **options)
 
 
-class Shard:
+class DeepSpeedShard:
     """One rank's part of the DeepSpeed engine.
 
     `policy` and `reference` have the dtype in which the trial computes. DeepSpeed takes over the policy.
@@ -66,7 +70,7 @@ class Shard:
         reference: PreTrainedModel | None,
         config: TrialConfig,
         device: torch.device,
-        world: World,
+        world: TrialProcessGroup,
     ) -> None:
         self._world = world
         self._stage = config.engine.zero_stage
@@ -77,13 +81,13 @@ class Shard:
                 "engine.zero_stage=0 trains float32 weights, and these are bfloat16: "
                 "set engine.zero_stage to 1, 2 or 3, or engine.dtype=float32"
             )
-        self._deepspeed_clips = clips_itself(config.engine, bf16)
+        self._deepspeed_clips = deepspeed_clips_gradients(config.engine, bf16)
         self.policy = policy.eval()  # evaluation mode, for the same reasons as in the torch engine
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
         self._device = device
-        self._min_chunks = head_chunks(config.engine) if on_gpu(config) else 1
+        self._min_chunks = count_logit_chunks(config.engine) if on_gpu(config) else 1
         self._pass_config = replace(config.engine, dtype=Dtype.float32)  # no autocast: the weights themselves are bf16
-        self._passes = Passes(
+        self._passes = MicroBatchRunner(
             self._pass_config,
             config.rollout.max_response_length,
             device,
@@ -93,7 +97,7 @@ class Shard:
             world.gather,
             config.rollout.temperature,
         )
-        self._engine = _initialize(_Root(policy, device), config, bf16)
+        self._engine = _initialize_deepspeed(_PolicyWrapper(policy, device), config, bf16)
         uses_cpu_adam = config.engine.offload is not Offload.none
         self.state = ShardState(
             self.policy, self._engine, self._stage, not self._deepspeed_clips, uses_cpu_adam, device, world
@@ -114,9 +118,9 @@ class Shard:
         totals = self._passes.forward_backward(
             self.policy, mini_batch, scores, algorithm, self._make_backward_fn(num_passes)
         )
-        totals = joined(self._world.gather(totals))
+        totals = merge_loss_totals(self._world.gather(totals))
         norm = self._clip_grad_norm()
-        if not all_finite(norm, totals):
+        if not is_update_finite(norm, totals):
             raise DivergedError("the loss or its gradient is not finite")
         for group in self._engine.optimizer.param_groups:
             group["lr"] = lr
@@ -130,7 +134,7 @@ class Shard:
             all(torch.isfinite(shard).all().item() for shard in self._iter_local_weights())
         ):
             raise DivergedError("a weight is not finite")
-        return actor_metrics(totals, norm, lr, algorithm)
+        return compute_actor_metrics(totals, norm, lr, algorithm)
 
     def store_gradient(self, mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> Mapping[str, float]:
         """An `update` that changes no weight, and leaves its clipped gradient as Adam's first moment."""
@@ -187,7 +191,7 @@ class Shard:
         parameters: Iterable[Any] = trained(self.policy).values()  # which have more attributes with ZeRO-3
         for parameter in parameters:
             if self._stage == 3:
-                yield without_padding(parameter.ds_tensor, parameter.ds_numel, self._world.rank)
+                yield strip_shard_padding(parameter.ds_tensor, parameter.ds_numel, self._world.rank)
             else:
                 yield parameter.detach()
 
@@ -201,7 +205,7 @@ class Shard:
         return policy_weights(self.policy, self._gather_full_weight)
 
     def _gather_full_weight(self, parameter: torch.nn.Parameter) -> Tensor:
-        with gathered(parameter, self._stage):
+        with gathered_parameter(parameter, self._stage):
             return parameter.detach().clone() if self._stage == 3 else parameter.detach()
 
     def close(self) -> None:
@@ -209,7 +213,7 @@ class Shard:
         self._engine.destroy()
 
 
-def _initialize(root: _Root, config: TrialConfig, bf16: bool) -> Any:
+def _initialize_deepspeed(root: _PolicyWrapper, config: TrialConfig, bf16: bool) -> Any:
     """Creates DeepSpeed's engine. DeepSpeed is imported only here, because it reads its environment when imported."""
     if not on_gpu(config):
         os.environ.setdefault("DS_ACCELERATOR", "cpu")
@@ -219,8 +223,8 @@ def _initialize(root: _Root, config: TrialConfig, bf16: bool) -> Any:
     warnings.filterwarnings(
         "ignore", category=FutureWarning, module="torch.distributed"
     )  # about names that DeepSpeed uses
-    _count_from_zero()
-    load_ops(offloaded=config.engine.offload is not Offload.none)
+    _reset_deepspeed_counters()
+    load_deepspeed_ops(offloaded=config.engine.offload is not Offload.none)
     _import_muon()
     if config.engine.zero_stage == 3:  # it would gather a submodule's weights only when that is called
         for layer in unmerged_layers(root):
@@ -228,8 +232,8 @@ def _initialize(root: _Root, config: TrialConfig, bf16: bool) -> Any:
                 deepspeed.zero.register_external_parameter(layer, parameter)
     engine, *_ = deepspeed.initialize(
         model=root,
-        optimizer=_optimizer(root, config),
-        config=deepspeed_settings(config.engine, config.optim, bf16),
+        optimizer=_build_adamw(root, config),
+        config=build_deepspeed_config(config.engine, config.optim, bf16),
         dist_init_required=False,
     )
     return engine
@@ -251,7 +255,7 @@ def _import_muon() -> None:
         compiler.compile = compile_function
 
 
-def _count_from_zero() -> None:
+def _reset_deepspeed_counters() -> None:
     """Resets the numbers that DeepSpeed gives to modules and parameters.
 
     DeepSpeed compares them between ranks, and rank 0's process may already have counted those of another trial. There
@@ -264,7 +268,7 @@ def _count_from_zero() -> None:
     DeepSpeedZeRoOffload._register_deepspeed_module.__defaults__[0][0] = 0
 
 
-def _optimizer(root: _Root, config: TrialConfig) -> torch.optim.Optimizer:
+def _build_adamw(root: _PolicyWrapper, config: TrialConfig) -> torch.optim.Optimizer:
     """AdamW. With its state offloaded to the host, DeepSpeed's version, which is several times faster there."""
     optim = config.optim
     betas, decay = (optim.beta1, optim.beta2), optim.weight_decay

@@ -17,13 +17,13 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.core.files import atomic_path
-from minrl.trainer.engines.distributed.process_group import World
-from minrl.trainer.engines.sharded_checkpoints import AVERAGE, START, WEIGHT
-from minrl.trainer.engines.weight_average import add_to
+from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
+from minrl.trainer.engines.sharded_checkpoints import AVERAGE_KEY, START_KEY, WEIGHT_KEY
+from minrl.trainer.engines.weight_average import update_running_average
 from minrl.trainer.models.lora import trained
 
-MOMENTS = ("exp_avg", "exp_avg_sq")
-LEAVE_S = 1.0  # for a file that is complete: rank 0 waits for the others before it ends
+ADAM_MOMENTS = ("exp_avg", "exp_avg_sq")
+WRITER_JOIN_TIMEOUT_S = 1.0  # for a file that is complete: rank 0 waits for the others before it ends
 
 
 class ShardState:
@@ -41,7 +41,7 @@ class ShardState:
         plain: bool,
         steps_are_numbers: bool,
         device: torch.device,
-        world: World,
+        world: TrialProcessGroup,
     ) -> None:
         self._policy = policy
         self._engine = engine
@@ -99,7 +99,7 @@ class ShardState:
         for flat in self._list_optimizer_tensors(inner):
             inner.state[flat] = {
                 "step": updates if self._steps_are_numbers else torch.tensor(float(updates)),
-                **{k: torch.zeros_like(flat) for k in MOMENTS},
+                **{k: torch.zeros_like(flat) for k in ADAM_MOMENTS},
             }
         if is_linked:
             optimizer._lazy_init_hp_params_optimizer_state()
@@ -121,13 +121,13 @@ class ShardState:
 
         parameter = self._policy.get_parameter(name)
         device = self._device
-        with torch.no_grad(), gathered(parameter, self._stage, written=True):
+        with torch.no_grad(), gathered_parameter(parameter, self._stage, written=True):
             parameter.copy_(weight.to(device))
         if self._stage == 3:  # functions for complete tensors ignore the padding of the last rank's shard
             size, rank = parameter.ds_tensor.numel(), self._world.rank
-            safe_set_local_fp32_param(parameter, padded_shard(weight, size, rank).to(device))
+            safe_set_local_fp32_param(parameter, slice_padded_shard(weight, size, rank).to(device))
             for key, moment in moments.items():
-                safe_set_local_optimizer_state(parameter, padded_shard(moment, size, rank).to(device), key)
+                safe_set_local_optimizer_state(parameter, slice_padded_shard(moment, size, rank).to(device), key)
         elif self._is_unsharded:
             for key, moment in moments.items():
                 self._engine.optimizer.state[parameter][key].copy_(moment)
@@ -141,9 +141,10 @@ class ShardState:
     def add_to_average(self, kept: float) -> None:
         """Averages the optimizer's float32 weights: in bfloat16, most small updates are lost."""
         local = (
-            (name, self._get_local_shard(parameter, ())[1][WEIGHT]) for name, parameter in trained(self._policy).items()
+            (name, self._get_local_shard(parameter, ())[1][WEIGHT_KEY])
+            for name, parameter in trained(self._policy).items()
         )
-        add_to(self._average, local, kept)
+        update_running_average(self._average, local, kept)
 
     def part_of_average(self, name: str) -> tuple[int, Tensor]:
         """Where this rank's part starts in the flat parameter, and its values."""
@@ -151,7 +152,7 @@ class ShardState:
 
     def set_average(self, name: str, full: Tensor) -> None:
         start, local = self._get_local_shard(self._policy.get_parameter(name), ())
-        self._average[name] = full.flatten()[start : start + local[WEIGHT].numel()].clone()
+        self._average[name] = full.flatten()[start : start + local[WEIGHT_KEY].numel()].clone()
 
     # --- in parts, one file for each rank -----------------------------------------------------------------------------
 
@@ -165,8 +166,11 @@ class ShardState:
         for name, parameter in trained(self._policy).items():
             start, values = self._get_local_shard(parameter, self._moment_keys())
             if self._average:
-                values[AVERAGE] = self._average[name]
-            self._parts[name] = {START: start, **{key: tensor.to("cpu", copy=True) for key, tensor in values.items()}}
+                values[AVERAGE_KEY] = self._average[name]
+            self._parts[name] = {
+                START_KEY: start,
+                **{key: tensor.to("cpu", copy=True) for key, tensor in values.items()},
+            }
         if self._world.rank > 0:
             self._writer = Thread(target=self.write, name="checkpoint", daemon=True)
             self._writer.start()
@@ -178,7 +182,7 @@ class ShardState:
         self._parts = {}
         failure = None
         try:
-            with atomic_path(target / part_file(self._world.rank)) as temporary, open(temporary, "wb") as file:
+            with atomic_path(target / shard_file_name(self._world.rank)) as temporary, open(temporary, "wb") as file:
                 torch.save(parts, file)
         except (OSError, RuntimeError) as error:  # torch raises the second if it cannot close the file
             failure = error
@@ -195,34 +199,34 @@ class ShardState:
         if self._is_unsharded:
             size = -(-parameter.numel() // ranks)
             state = self._engine.optimizer.state[parameter]
-            full = {WEIGHT: parameter.detach(), **{key: state[key] for key in moment_keys}}
+            full = {WEIGHT_KEY: parameter.detach(), **{key: state[key] for key in moment_keys}}
             return size * rank, {key: tensor.flatten()[size * rank : size * (rank + 1)] for key, tensor in full.items()}
         if self._stage == 3:
             size, numel = parameter.ds_tensor.numel(), parameter.ds_numel
-            local = {WEIGHT: safe_get_local_fp32_param(parameter)}
+            local = {WEIGHT_KEY: safe_get_local_fp32_param(parameter)}
             local |= {key: safe_get_local_optimizer_state(parameter, key) for key in moment_keys}
-            return size * rank, {key: without_padding(tensor, numel, rank) for key, tensor in local.items()}
+            return size * rank, {key: strip_shard_padding(tensor, numel, rank) for key, tensor in local.items()}
         mapping = parameter._hp_mapping  # DeepSpeed's functions for ZeRO 1 and 2 gather the complete parameter
         if mapping is None:
-            return 0, {key: torch.empty(0) for key in (WEIGHT, *moment_keys)}
+            return 0, {key: torch.empty(0) for key in (WEIGHT_KEY, *moment_keys)}
         moments = {key: mapping.get_hp_fragment(key) for key in moment_keys}
-        return mapping.lp_fragment_address.start, {WEIGHT: mapping.get_hp_fragment(), **moments}
+        return mapping.lp_fragment_address.start, {WEIGHT_KEY: mapping.get_hp_fragment(), **moments}
 
     def _moment_keys(self) -> tuple[str, ...]:
-        return MOMENTS if self.updates else ()
+        return ADAM_MOMENTS if self.updates else ()
 
     def close(self) -> None:
         if self._writer is not None:
-            self._writer.join(LEAVE_S)
+            self._writer.join(WRITER_JOIN_TIMEOUT_S)
 
 
-def part_file(rank: int) -> str:
+def shard_file_name(rank: int) -> str:
     """The name of a rank's file in a checkpoint."""
     return f"rank_{rank}.pt"
 
 
 @contextmanager
-def gathered(parameter: torch.nn.Parameter, stage: int, written: bool = False) -> Iterator[None]:
+def gathered_parameter(parameter: torch.nn.Parameter, stage: int, written: bool = False) -> Iterator[None]:
     """Provides the complete parameter within the block.
 
     If `written`, rank 0's changes are distributed to the shards.
@@ -236,7 +240,7 @@ def gathered(parameter: torch.nn.Parameter, stage: int, written: bool = False) -
         yield
 
 
-def padded_shard(full: Tensor, size: int, rank: int) -> Tensor:
+def slice_padded_shard(full: Tensor, size: int, rank: int) -> Tensor:
     """The flat shard [size] of `full` on rank `rank`, padded with 0.
 
     Example: 5 values on 2 ranks have shards of 3. Rank 1 holds the last two, and a 0.
@@ -245,6 +249,6 @@ def padded_shard(full: Tensor, size: int, rank: int) -> Tensor:
     return torch.nn.functional.pad(local, (0, size - len(local)))
 
 
-def without_padding(shard: Tensor, numel: int, rank: int) -> Tensor:
+def strip_shard_padding(shard: Tensor, numel: int, rank: int) -> Tensor:
     """A shard without its padding, which was never written. `numel` is the number of values in the whole tensor."""
     return shard.flatten()[: max(0, numel - shard.numel() * rank)]

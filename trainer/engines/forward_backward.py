@@ -15,21 +15,21 @@ from torch.nn.utils.rnn import pad_sequence
 from transformers import PreTrainedModel
 
 from minrl.trainer.algorithm import LossInputs
-from minrl.trainer.algorithm.custom_functions import loss_function
-from minrl.trainer.algorithm.custom_loss import CustomTerms, custom_terms
+from minrl.trainer.algorithm.custom_functions import load_loss_function
+from minrl.trainer.algorithm.custom_loss import CustomLossTerms, compute_custom_loss
 from minrl.trainer.algorithm.loss import (
-    kl_terms,
-    preference_terms,
-    sampler_correction,
-    token_terms,
-    token_weights,
-    wins,
+    compute_dpo_loss,
+    compute_token_losses,
+    estimate_token_kl,
+    loss_aggregation_weights,
+    preference_accuracies,
+    truncated_importance_weights,
 )
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample, with_gradient
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
 from minrl.trainer.config import AlgorithmConfig, EngineConfig
 from minrl.trainer.config.choices import Objective
 from minrl.trainer.config.device import same_bits_backward
-from minrl.trainer.engines.update_metrics import joined
+from minrl.trainer.engines.update_metrics import merge_loss_totals
 from minrl.trainer.models.attention import compute_dtype, takes_packed, takes_shared
 from minrl.trainer.models.collate import TokenBatch, collate_for
 from minrl.trainer.models.logprobs import logprobs_alone, logprobs_and_entropies, of_states, response_states
@@ -38,15 +38,17 @@ from minrl.trainer.models.packing import MicroBatch, deal, pack_pairs
 from minrl.trainer.models.prompt_sharing import deal_shared
 from minrl.trainer.rollout import Rollout, Scores, Scoring, is_scored
 
-CHECKED = 16  # the policy scores one in this many of the responses whose log-probabilities the sampler has returned
+SYNC_CHECK_EVERY = (
+    16  # the policy scores one in this many of the responses whose log-probabilities the sampler has returned
+)
 
 
-def autocast(config: EngineConfig, device: torch.device) -> torch.autocast:
+def make_autocast(config: EngineConfig, device: torch.device) -> torch.autocast:
     """Uses bfloat16 if the configuration asks for it, or sets no type and the device is a GPU."""
     return torch.autocast(device.type, dtype=torch.bfloat16, enabled=compute_dtype(config, device) is torch.bfloat16)
 
 
-class Passes:
+class MicroBatchRunner:
     """Runs forward and backward passes on `device`, in micro-batches of at most `config.micro_batch_tokens`.
 
     The attention determines how sequences are laid out in them (`trainer.models.attention`).
@@ -75,7 +77,7 @@ class Passes:
         self._gather = gather
         self._max_response_length = max_response_length
         self._device = device
-        self._autocast = autocast(config, device)
+        self._autocast = make_autocast(config, device)
 
     @torch.no_grad()
     def score(
@@ -88,10 +90,11 @@ class Passes:
         """This rank's share of the rows of `rollouts`, ascending, with the scores by policy and reference.
 
         Without a `reference`, the policy with its adapters off takes its place. The sampler's log-probabilities are
-        used if it returned any. The policy then scores only one response in `CHECKED`, for `check_sampler_sync`.
+        used if it returned any. The policy then scores only one response in `SYNC_CHECK_EVERY`, for
+        `check_sampler_sync`.
         """
         with_scores = [row for row, rollout in enumerate(rollouts) if rollout.entropies is not None]
-        num_checked = -(-len(with_scores) // CHECKED)  # rounded up
+        num_checked = -(-len(with_scores) // SYNC_CHECK_EVERY)  # rounded up
         from_sampler = frozenset(with_scores[num_checked:])
         logprobs = {row: torch.tensor(rollouts[row].logprobs) for row in from_sampler}
         entropies = {row: torch.tensor(rollouts[row].entropies) for row in from_sampler}
@@ -116,7 +119,10 @@ class Passes:
                         by_row[row] = padded_row[mask]
         local_rows.sort()
         return local_rows, Scores(
-            _rows(logprobs, local_rows), _rows(entropies, local_rows), _rows(references, local_rows), told=from_sampler
+            _select_rows_or_empty(logprobs, local_rows),
+            _select_rows_or_empty(entropies, local_rows),
+            _select_rows_or_empty(references, local_rows),
+            told=from_sampler,
         )
 
     def score_with_model(
@@ -159,18 +165,20 @@ class Passes:
         """Calls `backward` on the loss of each micro-batch in this rank's share. Returns the share's totals.
 
         The losses of all micro-batches on all ranks add up to the mini-batch's loss, because their weights contain its
-        denominator. `joined` combines the totals of the shares for `actor_metrics`. Samples without a gradient
-        (`with_gradient`) need no pass, and rank 0 adds their totals from the scores.
+        denominator. `merge_loss_totals` combines the totals of the shares for `actor_metrics`. Samples without a
+        gradient (`find_rows_with_gradient`) need no pass, and rank 0 adds their totals from the scores.
         """
-        weights = token_weights(mini_batch.kept_lengths, mini_batch.all_lengths, algorithm, self._max_response_length)
+        weights = loss_aggregation_weights(
+            mini_batch.kept_lengths, mini_batch.all_lengths, algorithm, self._max_response_length
+        )
         totals = self._totals_of_skipped_samples(mini_batch, weights, scores, algorithm) if self._rank == 0 else {}
         batch_loss = (
             self._compute_mini_batch_loss(policy, mini_batch, weights, scores, algorithm)
-            if is_whole(algorithm)
+            if loss_compares_responses(algorithm)
             else None
         )
         if batch_loss is not None and self._rank == 0:
-            totals = joined([totals, batch_loss.totals])
+            totals = merge_loss_totals([totals, batch_loss.totals])
         for micro_batch in self.local_micro_batches(policy, mini_batch, algorithm):
             micro_weights = [weights[row] if micro_batch.counts else 0.0 for row in micro_batch.rows]
             loss, sums = self._micro_batch_loss(
@@ -178,7 +186,7 @@ class Passes:
             )
             with same_bits_backward():
                 backward(loss)
-            totals = joined(
+            totals = merge_loss_totals(
                 [totals, {name: value.item() if micro_batch.counts else 0.0 for name, value in sums.items()}]
             )
         return totals
@@ -190,10 +198,12 @@ class Passes:
 
         current: the policy's own scores, with a row for each sample. A step function may have changed `scores`.
         """
-        weights = token_weights(mini_batch.kept_lengths, mini_batch.all_lengths, algorithm, self._max_response_length)
+        weights = loss_aggregation_weights(
+            mini_batch.kept_lengths, mini_batch.all_lengths, algorithm, self._max_response_length
+        )
         logprobs, entropies = (self._padded(rows).requires_grad_() for rows in (current.logprobs, current.entropies))
         mask = self._padded([torch.ones(length) for length in mini_batch.kept_lengths])
-        with _seeded_by(mini_batch):
+        with _seed_rng_from_batch(mini_batch):
             loss, _ = self._loss_from_outputs(
                 mini_batch.samples, (logprobs, entropies, mask), weights, scores, algorithm
             )
@@ -229,7 +239,7 @@ class Passes:
 
         Both responses of a DPO pair stay together.
         """
-        rows = with_gradient(mini_batch.samples, algorithm)
+        rows = find_rows_with_gradient(mini_batch.samples, algorithm)
         if algorithm.objective is Objective.dpo:
             lengths = [mini_batch.samples[row].num_tokens for row in rows]
             packed = pack_pairs(lengths, self._config.micro_batch_tokens, padded=not takes_packed(policy))
@@ -254,7 +264,7 @@ class Passes:
         weights: Sequence[float],
         scores: Scores,
         algorithm: AlgorithmConfig,
-        batch_loss: WholeLoss | None,
+        batch_loss: MiniBatchLoss | None,
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """One micro-batch's share of the mini-batch's loss and sums."""
         samples = [mini_batch.samples[row] for row in micro_batch.rows]
@@ -270,12 +280,12 @@ class Passes:
 
     def _loss_from_outputs(
         self,
-        samples: Sequence[Sample],
+        samples: Sequence[TrainingSample],
         outputs: tuple[Tensor, Tensor, Tensor],
         weights: Sequence[float],
         scores: Scores,
         algorithm: AlgorithmConfig,
-        custom: CustomTerms | None = None,
+        custom: CustomLossTerms | None = None,
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """Computes the loss of these samples, and the sums for metrics.
 
@@ -285,7 +295,7 @@ class Passes:
         old_logprobs = self._stored_or_current_logprobs(scores.logprobs, samples, logprobs)
         references = self._stored_or_current_logprobs(scores.ref_logprobs, samples, logprobs)
         advantages = self._stack_advantages(samples)
-        terms = token_terms(logprobs, old_logprobs, references, advantages, mask, algorithm, custom)
+        terms = compute_token_losses(logprobs, old_logprobs, references, advantages, mask, algorithm, custom)
         weight = mask * torch.tensor(weights, device=self._device)[:, None]
         policy = terms.policy
         importance = self._importance_weights(samples, old_logprobs, algorithm)
@@ -294,9 +304,13 @@ class Passes:
         policy_loss, kl_loss, entropy = ((weight * term).sum() for term in (policy, terms.kl, entropies))
         pair_sums: dict[str, Tensor] = {}
         if algorithm.dpo_beta is not None:
-            losses, margins = preference_terms(logprobs, references, advantages, mask, algorithm.dpo_beta)
+            losses, margins = compute_dpo_loss(logprobs, references, advantages, mask, algorithm.dpo_beta)
             policy_loss = (weight[:, 0].view(-1, 2).sum(1) * losses).sum()  # 1 / pairs, the sum of the pair's rows
-            pair_sums = {"margin": margins.sum(), "won": wins(margins).sum(), "pairs": torch.ones_like(margins).sum()}
+            pair_sums = {
+                "margin": margins.sum(),
+                "won": preference_accuracies(margins).sum(),
+                "pairs": torch.ones_like(margins).sum(),
+            }
         loss = policy_loss + algorithm.kl_loss_coef * kl_loss - algorithm.entropy_coeff * entropy
         sums = {
             "policy": policy_loss.detach(),
@@ -323,7 +337,7 @@ class Passes:
         weights: Sequence[float],
         scores: Scores,
         algorithm: AlgorithmConfig,
-    ) -> WholeLoss:
+    ) -> MiniBatchLoss:
         """The custom loss over the whole mini-batch, equal on all ranks.
 
         Each rank first scores its share in one pass.
@@ -349,7 +363,9 @@ class Passes:
         )
         weight = mask * torch.tensor(weights, device=self._device)[:, None]
         importance = self._importance_weights(samples, inputs.old_logprobs, algorithm)
-        return whole_loss(mini_batch, inputs, weight if importance is None else weight * importance, algorithm)
+        return compute_mini_batch_loss(
+            mini_batch, inputs, weight if importance is None else weight * importance, algorithm
+        )
 
     @staticmethod
     def _totals_of_skipped_samples(
@@ -360,7 +376,7 @@ class Passes:
         They have no ratio, and count as tokens that are not clipped.
         """
         sums: dict[str, float] = {}
-        gradient_rows = set(with_gradient(mini_batch.samples, algorithm))
+        gradient_rows = set(find_rows_with_gradient(mini_batch.samples, algorithm))
         for row, sample in enumerate(mini_batch.samples):
             if row in gradient_rows:
                 continue
@@ -368,12 +384,12 @@ class Passes:
             logprobs = scores.logprobs[index]
             sample_totals: dict[str, float] = {}
             if is_scored(scores.ref_logprobs[index]):
-                kl = kl_terms(logprobs, scores.ref_logprobs[index], algorithm.kl_loss_type)
+                kl = estimate_token_kl(logprobs, scores.ref_logprobs[index], algorithm.kl_loss_type)
                 sample_totals["kl"] = weights[row] * kl.sum().item()
             sample_totals["entropy"] = weights[row] * scores.entropies[index].sum().item()
             sample_totals["tokens"] = len(rollout.response_ids)
             if algorithm.tis_clip is not None and is_scored(logprobs):
-                importance = sampler_correction(logprobs, torch.tensor(rollout.logprobs), algorithm.tis_clip)
+                importance = truncated_importance_weights(logprobs, torch.tensor(rollout.logprobs), algorithm.tis_clip)
                 sample_totals["truncated"] = (importance >= algorithm.tis_clip).sum().item()
             if algorithm.loss is not None:
                 old_logprobs = logprobs[None]
@@ -381,13 +397,15 @@ class Passes:
                 inputs = LossInputs(
                     old_logprobs, old_logprobs, reference, torch.zeros_like(old_logprobs), torch.ones_like(old_logprobs)
                 )
-                sample_totals |= {name: total.item() for name, total in custom_terms(inputs, algorithm).totals.items()}
+                sample_totals |= {
+                    name: total.item() for name, total in compute_custom_loss(inputs, algorithm).totals.items()
+                }
             for name, value in sample_totals.items():
                 sums[name] = sums.get(name, 0.0) + value
         return sums
 
     def _stored_or_current_logprobs(
-        self, scored: Sequence[Tensor], samples: Sequence[Sample], current: Tensor
+        self, scored: Sequence[Tensor], samples: Sequence[TrainingSample], current: Tensor
     ) -> Tensor:
         """The samples' rows of `scored`, [B, T]. Where one was left out, the policy's `current` values take its place.
 
@@ -402,15 +420,15 @@ class Passes:
         return torch.where(is_stored[:, None], stored, current.detach())
 
     def _importance_weights(
-        self, samples: Sequence[Sample], old_logprobs: Tensor, algorithm: AlgorithmConfig
+        self, samples: Sequence[TrainingSample], old_logprobs: Tensor, algorithm: AlgorithmConfig
     ) -> Tensor | None:
         """The importance weights [B, T]; None if truncated importance sampling is off."""
         if algorithm.tis_clip is None:
             return None
         sampler = self._padded([torch.tensor(sample.rollout.logprobs) for sample in samples])
-        return sampler_correction(old_logprobs, sampler, algorithm.tis_clip)
+        return truncated_importance_weights(old_logprobs, sampler, algorithm.tis_clip)
 
-    def _stack_advantages(self, samples: Sequence[Sample]) -> Tensor:
+    def _stack_advantages(self, samples: Sequence[TrainingSample]) -> Tensor:
         """The advantages: [B], one per response, or [B, T], one per token, if any sample has those."""
         if all(sample.tokens is None for sample in samples):
             return torch.tensor([sample.advantage for sample in samples], device=self._device)
@@ -427,7 +445,7 @@ class Passes:
         return torch.nn.utils.rnn.pad_sequence(list(rows), batch_first=True).to(self._device)
 
 
-def _rows(by_row: Mapping[int, Tensor], rows: Sequence[int]) -> list[Tensor]:
+def _select_rows_or_empty(by_row: Mapping[int, Tensor], rows: Sequence[int]) -> list[Tensor]:
     return [by_row[row] if row in by_row else torch.empty(0) for row in rows]
 
 
@@ -444,33 +462,33 @@ def num_tokens(rollout: Rollout) -> int:
 # over ranks.
 
 
-SMALLEST = 1e-30  # smallest weight to divide by
+MIN_WEIGHT = 1e-30  # smallest weight to divide by
 
 
 @dataclass(frozen=True, slots=True)
-class WholeLoss:
+class MiniBatchLoss:
     """The losses and slopes of each response's tokens in a mini-batch, [T] each, and the `totals` for metrics."""
 
     losses: Sequence[Tensor]
     slopes: Sequence[Tensor]
     totals: Mapping[str, float]
 
-    def terms(self, rows: Sequence[int], logprobs: Tensor) -> CustomTerms:
+    def terms(self, rows: Sequence[int], logprobs: Tensor) -> CustomLossTerms:
         """The terms of the responses `rows`. Their `logprobs` [B, T] must have a gradient."""
         losses, slopes = (
             pad_sequence([values[row] for row in rows], batch_first=True).to(logprobs.device)
             for values in (self.losses, self.slopes)
         )
-        return CustomTerms(losses + slopes * (logprobs - logprobs.detach()), {})
+        return CustomLossTerms(losses + slopes * (logprobs - logprobs.detach()), {})
 
 
-def is_whole(algorithm: AlgorithmConfig) -> bool:
+def loss_compares_responses(algorithm: AlgorithmConfig) -> bool:
     """Whether the algorithm's loss is custom and compares responses."""
-    return algorithm.loss is not None and loss_function(algorithm).compares_responses
+    return algorithm.loss is not None and load_loss_function(algorithm).compares_responses
 
 
 @contextmanager
-def _seeded_by(mini_batch: MiniBatch) -> Iterator[None]:
+def _seed_rng_from_batch(mini_batch: MiniBatch) -> Iterator[None]:
     drawn = [
         (sample.rollout.problem.id, sample.rollout.sample_index, sample.num_tokens) for sample in mini_batch.samples
     ]
@@ -479,19 +497,21 @@ def _seeded_by(mini_batch: MiniBatch) -> Iterator[None]:
         yield
 
 
-def whole_loss(mini_batch: MiniBatch, inputs: LossInputs, weights: Tensor, algorithm: AlgorithmConfig) -> WholeLoss:
+def compute_mini_batch_loss(
+    mini_batch: MiniBatch, inputs: LossInputs, weights: Tensor, algorithm: AlgorithmConfig
+) -> MiniBatchLoss:
     """The loss of all responses in `mini_batch`. `weights` [N, T] are those of their tokens in the sum.
 
     Random numbers in the function depend only on the mini-batch, so they are the same on each rank and after resuming.
     """
     logprobs = inputs.logprobs.detach().requires_grad_()
     leaf_inputs = LossInputs(logprobs, inputs.old_logprobs, inputs.ref_logprobs, inputs.advantages, inputs.mask)
-    with torch.enable_grad(), _seeded_by(mini_batch):
-        terms = custom_terms(leaf_inputs, algorithm)
+    with torch.enable_grad(), _seed_rng_from_batch(mini_batch):
+        terms = compute_custom_loss(leaf_inputs, algorithm)
         (slopes,) = torch.autograd.grad((weights * terms.loss).sum(), logprobs)
     lengths = [len(sample.rollout.response_ids) for sample in mini_batch.samples]
-    by_weight = slopes / weights.clamp(min=SMALLEST)
-    return WholeLoss(
+    by_weight = slopes / weights.clamp(min=MIN_WEIGHT)
+    return MiniBatchLoss(
         [row[:length] for row, length in zip(terms.loss.detach(), lengths, strict=True)],
         [row[:length] for row, length in zip(by_weight, lengths, strict=True)],
         {name: value.item() for name, value in terms.totals.items()},

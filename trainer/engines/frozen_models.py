@@ -18,7 +18,7 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Attention, Dtype
 from minrl.trainer.config.model import OWN_MODELS
-from minrl.trainer.engines.forward_backward import Passes, num_tokens
+from minrl.trainer.engines.forward_backward import MicroBatchRunner, num_tokens
 from minrl.trainer.models.adapter_weights import merge_adapters
 from minrl.trainer.models.attention import attend_by, compute_dtype
 from minrl.trainer.models.build import load_policy, load_tokenizer
@@ -29,7 +29,7 @@ from minrl.trainer.models.prompt_lengths import positions_of
 from minrl.trainer.rollout import Rollout
 
 
-def load_frozen(path: Path, config: TrialConfig, device: torch.device, is_base: bool = False) -> PreTrainedModel:
+def load_frozen_model(path: Path, config: TrialConfig, device: torch.device, is_base: bool = False) -> PreTrainedModel:
     """Loads a model for scoring only.
 
     A saved policy with LoRA keeps its adapter, unless it `is_base`: the engine loads only its merged weights.
@@ -47,7 +47,7 @@ def load_frozen(path: Path, config: TrialConfig, device: torch.device, is_base: 
     return frozen
 
 
-def check_positions(name: str, hf_config: PreTrainedConfig, rollouts: Sequence[Rollout]) -> None:
+def check_context_length(name: str, hf_config: PreTrainedConfig, rollouts: Sequence[Rollout]) -> None:
     """Raises `ConfigError` if a rollout exceeds the context length of the model `name`."""
     positions = positions_of(hf_config)
     longest = max(map(num_tokens, rollouts), default=0)
@@ -84,7 +84,7 @@ class FrozenModels:
         return load_tokenizer(self._base, self._config.model.chat_template_kwargs)
 
     def _add(self, name: str, path: Path) -> None:
-        self._models[name] = load_frozen(path, self._config, self._device)
+        self._models[name] = load_frozen_model(path, self._config, self._device)
 
     # --- scoring ------------------------------------------------------------------------------------------------------
 
@@ -92,17 +92,17 @@ class FrozenModels:
         """Log-probabilities and entropies under this model. Raises `ConfigError` for an unknown name."""
         name = "base" if name == "reference" and not self.has_reference else name
         if name == "base" and name not in self._models:
-            self._models[name] = load_frozen(self._base, self._config, self._device, is_base=True)
+            self._models[name] = load_frozen_model(self._base, self._config, self._device, is_base=True)
         if name not in self._models:
             known = [*OWN_MODELS, *self._config.model.others]
             raise ConfigError(
                 f"unknown model {name!r}{nearest(str(name), known)}: add model.others.{name}=PATH, or use one of "
                 f"{', '.join(known)}"
             )
-        check_positions(name, self._models[name].config, rollouts)
+        check_context_length(name, self._models[name].config, rollouts)
         engine = self._reference_engine if name == "reference" else self._config.engine
         rollout = self._config.rollout
-        passes = Passes(engine, rollout.max_response_length, self._device, temperature=rollout.temperature)
+        passes = MicroBatchRunner(engine, rollout.max_response_length, self._device, temperature=rollout.temperature)
         return passes.score_with_model(self._models[name], rollouts)
 
     # --- the reference ------------------------------------------------------------------------------------------------

@@ -11,7 +11,7 @@ from minrl.trainer.engines.optimizers import MORE_OPTIMIZERS
 from minrl.trainer.models.lora import has_adapters, trained
 
 
-def drop_frozen_parts(state: Mapping[str, Any], model: nn.Module, is_critic: bool = False) -> dict[str, Any]:
+def drop_frozen_parameters(state: Mapping[str, Any], model: nn.Module, is_critic: bool = False) -> dict[str, Any]:
     """An engine's `state`, with only the parameters that `model` trains in its optimizers and adapters."""
     weights_key, optimizer_key = ("critic", "critic_optimizer") if is_critic else ("policy", "optimizer")
     weights: Mapping[str, Tensor] = state[weights_key]

@@ -13,71 +13,73 @@ from torch.nn import Parameter
 from torch.optim import Optimizer
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.custom_functions import CustomFunction, bound, custom_function
+from minrl.trainer.algorithm.custom_functions import CustomFunction, bind_function_params, load_custom_function
 from minrl.trainer.config import OptimConfig
 from minrl.trainer.custom_code.loading import reported_at_line
 
-Named = Sequence[tuple[str, Parameter]]
-_IN_A_LAYER = re.compile(r"\.\d+\.")
+NamedParameters = Sequence[tuple[str, Parameter]]
+_LAYER_INDEX = re.compile(r"\.\d+\.")
 MORE_OPTIMIZERS = "more_optimizers"  # in a checkpoint, after the first one
 
 
-def adamw(parameters: Named, lr: float, weight_decay: float, beta1: float, beta2: float) -> Optimizer:
+def build_adamw(parameters: NamedParameters, lr: float, weight_decay: float, beta1: float, beta2: float) -> Optimizer:
     weights = [weight for _, weight in parameters]
     return torch.optim.AdamW(weights, lr, betas=(beta1, beta2), weight_decay=weight_decay, fused=True)
 
 
-def sgd(parameters: Named, lr: float, weight_decay: float, momentum: float = 0.0) -> Optimizer:
+def build_sgd(parameters: NamedParameters, lr: float, weight_decay: float, momentum: float = 0.0) -> Optimizer:
     return torch.optim.SGD([weight for _, weight in parameters], lr, momentum, weight_decay=weight_decay)
 
 
-def muon(
-    parameters: Named, lr: float, weight_decay: float, beta1: float, beta2: float, momentum: float = 0.95
+def build_muon(
+    parameters: NamedParameters, lr: float, weight_decay: float, beta1: float, beta2: float, momentum: float = 0.95
 ) -> list[Optimizer]:
     """Muon for the matrices of the layers, and AdamW for embeddings, head, norms and biases.
 
     Its updates have the size of AdamW's (arXiv 2502.16982, equation 4), so both take the same learning rate.
     """
-    matrices = {name: weight for name, weight in parameters if weight.ndim == 2 and _IN_A_LAYER.search(name)}
+    matrices = {name: weight for name, weight in parameters if weight.ndim == 2 and _LAYER_INDEX.search(name)}
     others = [(name, weight) for name, weight in parameters if name not in matrices]
     first = torch.optim.Muon(list(matrices.values()), lr, weight_decay, momentum, adjust_lr_fn="match_rms_adamw")
-    return [first, adamw(others, lr, weight_decay, beta1, beta2)] if others else [first]
+    return [first, build_adamw(others, lr, weight_decay, beta1, beta2)] if others else [first]
 
 
-BUILT_IN: Mapping[str, Callable[..., Any]] = {"adamw": adamw, "sgd": sgd, "muon": muon}
+BUILT_IN_OPTIMIZERS: Mapping[str, Callable[..., Any]] = {"adamw": build_adamw, "sgd": build_sgd, "muon": build_muon}
 
 
-def optimizer_function(optim: OptimConfig) -> CustomFunction:
+def load_optimizer_factory(optim: OptimConfig) -> CustomFunction:
     """Loads the function that `optim.optimizer` names.
 
     Raises `ConfigError` if it does not exist, or if its parameters do not fit.
     """
     settings = {"lr": optim.lr * optim.lr_scale, "weight_decay": optim.weight_decay}
     settings |= {"beta1": optim.beta1, "beta2": optim.beta2}
-    if optim.optimizer in BUILT_IN:
-        return bound("optim.optimizer", optim.optimizer, BUILT_IN[optim.optimizer], optim.optimizer_params, settings)
-    return custom_function("optim.optimizer", optim.optimizer, optim.optimizer_params, settings)
+    if optim.optimizer in BUILT_IN_OPTIMIZERS:
+        return bind_function_params(
+            "optim.optimizer", optim.optimizer, BUILT_IN_OPTIMIZERS[optim.optimizer], optim.optimizer_params, settings
+        )
+    return load_custom_function("optim.optimizer", optim.optimizer, optim.optimizer_params, settings)
 
 
-class Optimizers:
+class CombinedOptimizer:
     """One or several optimizers that share the parameters, and follow the trial's learning rate.
 
     Each group of parameters keeps its ratio to the function's argument `lr`, or else to the largest rate.
     warnings: about learning rates of the function that minrl replaces.
     """
 
-    def __init__(self, parameters: Named, optim: OptimConfig) -> None:
-        function = optimizer_function(optim)
+    def __init__(self, parameters: NamedParameters, optim: OptimConfig) -> None:
+        function = load_optimizer_factory(optim)
         with reported_at_line(function.given):
             created = function(list(parameters))
         self._all: list[Optimizer] = list(created) if isinstance(created, list | tuple) else [created]
         if not self._all or not all(isinstance(optimizer, Optimizer) for optimizer in self._all):
             raise ConfigError(f"{function.given} must return a torch.optim.Optimizer, or a list of them")
-        self._is_built_in = optim.optimizer in BUILT_IN
+        self._is_built_in = optim.optimizer in BUILT_IN_OPTIMIZERS
         lr = function.arguments.get("lr")
         rates = [[float(group.get("lr") or 0) for group in optimizer.param_groups] for optimizer in self._all]
         self.warnings: list[str] = []
-        if lr is None and any(_has_own_rate(optimizer, function) for optimizer in self._all):
+        if lr is None and any(_sets_learning_rate(optimizer, function) for optimizer in self._all):
             lr, configured = max(map(max, rates)), optim.lr * optim.lr_scale
             if lr and not math.isclose(lr, configured):
                 self.warnings.append(
@@ -103,7 +105,7 @@ class Optimizers:
             optimizer.load_state_dict({**saved, **current_settings})
 
 
-def _has_own_rate(optimizer: Optimizer, function: CustomFunction) -> bool:
+def _sets_learning_rate(optimizer: Optimizer, function: CustomFunction) -> bool:
     """Whether the function has chosen a learning rate, and not left it to the optimizer's class."""
     parameter = inspect.signature(type(optimizer)).parameters.get("lr")
     default = None if parameter is None else parameter.default

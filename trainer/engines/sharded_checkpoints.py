@@ -15,41 +15,44 @@ from typing import Any, TypeVar
 import torch
 from torch import Tensor
 
-FILES = "files"  # in the layout: the names of the ranks' files
-AVERAGE = "average"  # in the layout and in a complete state: that of `trainer.trial.averaging`, if there is one
-METHOD = "method"  # the same for `trainer.step.state`
-WEIGHT = "weight"
-START = "start"
+FILES_KEY = "files"  # in the layout: the names of the ranks' files
+AVERAGE_KEY = "average"  # in the layout and in a complete state: that of `trainer.trial.averaging`, if there is one
+STEP_STATE_KEY = "method"  # the same for `trainer.step.state`
+WEIGHT_KEY = "weight"
+START_KEY = "start"
 
 K = TypeVar("K")
 V = TypeVar("V")
 
 
-def joined(layout: Mapping[str, Any], files: Iterable[Path]) -> dict[str, Any]:
+def load_sharded_state(layout: Mapping[str, Any], files: Iterable[Path]) -> dict[str, Any]:
     """The complete state, as an engine with a single rank saves it. The ranks' files stay open as long as it exists."""
     shapes: Mapping[str, Sequence[int]] = layout["shapes"]
     shards = [torch.load(file, map_location="cpu", weights_only=True, mmap=True) for file in files]
 
     def join_shards(name: str, value: str) -> Tensor:
-        return from_parts([(shard[name][START], shard[name][value]) for shard in shards], shapes[name])
+        return join_tensor_shards([(shard[name][START_KEY], shard[name][value]) for shard in shards], shapes[name])
 
     names = list(shapes)
     step = torch.tensor(float(layout["updates"]))
 
     def join_moments(index: int) -> dict[str, Tensor]:
         name = names[index]
-        moment_keys = [key for key in shards[0][name] if key not in (WEIGHT, START, AVERAGE)]
+        moment_keys = [key for key in shards[0][name] if key not in (WEIGHT_KEY, START_KEY, AVERAGE_KEY)]
         return {"step": step.clone(), **{key: join_shards(name, key) for key in moment_keys}}
 
-    policy = _OnRead(layout["names"], lambda name: join_shards(layout["names"][name], WEIGHT))
-    state = _OnRead(range(len(names)) if layout["updates"] else (), join_moments)
-    others = {key: layout[key] for key in (AVERAGE, METHOD) if key in layout}
-    if AVERAGE in others and "weights" not in others[AVERAGE]:  # earlier releases have them in the layout
-        others[AVERAGE] = {**others[AVERAGE], "weights": _OnRead(names, lambda name: join_shards(name, AVERAGE))}
+    policy = _LazyMapping(layout["names"], lambda name: join_shards(layout["names"][name], WEIGHT_KEY))
+    state = _LazyMapping(range(len(names)) if layout["updates"] else (), join_moments)
+    others = {key: layout[key] for key in (AVERAGE_KEY, STEP_STATE_KEY) if key in layout}
+    if AVERAGE_KEY in others and "weights" not in others[AVERAGE_KEY]:  # earlier releases have them in the layout
+        others[AVERAGE_KEY] = {
+            **others[AVERAGE_KEY],
+            "weights": _LazyMapping(names, lambda name: join_shards(name, AVERAGE_KEY)),
+        }
     return {"policy": policy, "optimizer": {"state": state, "param_groups": layout["param_groups"]}, **others}
 
 
-def from_parts(shards: Iterable[tuple[int, Tensor]], shape: Sequence[int]) -> Tensor:
+def join_tensor_shards(shards: Iterable[tuple[int, Tensor]], shape: Sequence[int]) -> Tensor:
     """A float32 tensor from flat parts, each with its start."""
     flat = torch.empty(math.prod(shape))
     for start, shard in shards:
@@ -57,7 +60,7 @@ def from_parts(shards: Iterable[tuple[int, Tensor]], shape: Sequence[int]) -> Te
     return flat.view(tuple(shape))
 
 
-class _OnRead(Mapping[K, V]):
+class _LazyMapping(Mapping[K, V]):
     """Values that are made each time they are read."""
 
     def __init__(self, keys: Iterable[K], make: Callable[[K], V]) -> None:

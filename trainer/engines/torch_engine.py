@@ -20,15 +20,15 @@ from transformers import PreTrainedModel
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError
-from minrl.trainer.algorithm.gae import value_terms
+from minrl.trainer.algorithm.gae import compute_value_loss
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, OptimConfig
 from minrl.trainer.config.device import same_bits_backward
-from minrl.trainer.engines.forward_backward import Passes, autocast, num_tokens
-from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parts
-from minrl.trainer.engines.optimizers import Optimizers
-from minrl.trainer.engines.update_metrics import actor_metrics, all_finite
-from minrl.trainer.engines.weight_average import add_to
+from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast, num_tokens
+from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
+from minrl.trainer.engines.optimizers import CombinedOptimizer
+from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite
+from minrl.trainer.engines.weight_average import update_running_average
 from minrl.trainer.models.collate import collate
 from minrl.trainer.models.lora import has_adapters, load_own_state, own_state, policy_weights, trained
 from minrl.trainer.models.lora_files import save_adapted
@@ -37,7 +37,7 @@ from minrl.trainer.models.saving import save_model
 from minrl.trainer.models.value_model import Critic
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
-IN_ONE_PROCESS = StagingOptions(
+SYNCHRONOUS_STAGING = StagingOptions(
     use_pinned_memory=False, use_shared_memory=False, use_async_staging=False, use_non_blocking_copy=False
 )
 
@@ -63,13 +63,13 @@ class TorchEngine:
         # the first update would not be 1.
         self.policy = policy.to(device).eval()
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
-        self._passes = Passes(config, max_response_length, device, temperature=temperature)
+        self._passes = MicroBatchRunner(config, max_response_length, device, temperature=temperature)
         self._grad_clip = optim.grad_clip
         self._trainable = list(trained(policy).values())
-        self._optimizers = Optimizers(list(trained(policy).items()), optim)
+        self._optimizers = CombinedOptimizer(list(trained(policy).items()), optim)
         self.warnings = self._optimizers.warnings
         self._average: dict[str, Tensor] = {}
-        self._critic = None if critic is None else CriticUpdates(critic, config, optim, device)
+        self._critic = None if critic is None else CriticTrainer(critic, config, optim, device)
 
     def score(self, rollouts: Sequence[Rollout], models: Scoring = Scoring.both) -> Scores:
         _, scores = self._passes.score(self.policy, self.reference, rollouts, models)  # one rank: all rows
@@ -78,7 +78,7 @@ class TorchEngine:
     def update(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, lr: float) -> Mapping[str, float]:
         totals = self._passes.forward_backward(self.policy, mini, scores, algorithm, Tensor.backward)
         norm = torch.nn.utils.clip_grad_norm_(self._trainable, self._grad_clip).item()
-        if not all_finite(norm, totals):
+        if not is_update_finite(norm, totals):
             raise DivergedError("the loss or its gradient is not finite")
         critic_metrics: Mapping[str, float] = {}
         if self._critic is not None:  # before the policy's step: if the critic diverges, the policy stays as it is
@@ -86,9 +86,9 @@ class TorchEngine:
             critic_metrics = self._critic.update(mini, scores.values, algorithm, lr)
         self._optimizers.step(lr)
         self.policy.zero_grad(set_to_none=True)  # now, because sampling can use the memory
-        if not _finite(self._trainable):
+        if not _are_weights_finite(self._trainable):
             raise DivergedError("a weight is not finite")
-        return {**actor_metrics(totals, norm, lr, algorithm), **critic_metrics}
+        return {**compute_actor_metrics(totals, norm, lr, algorithm), **critic_metrics}
 
     def gradient(self, mini: MiniBatch, scores: Scores, algorithm: AlgorithmConfig) -> dict[str, Tensor]:
         try:
@@ -106,13 +106,13 @@ class TorchEngine:
         return policy_weights(self.policy)
 
     def add_to_average(self, kept: float) -> None:
-        add_to(self._average, trained(self.policy).items(), kept)
+        update_running_average(self._average, trained(self.policy).items(), kept)
 
     def average(self) -> dict[str, Tensor]:
         return {name: weight.clone() for name, weight in self._average.items()}
 
     def set_average(self, weights: Mapping[str, Tensor]) -> None:
-        add_to(self._average, weights.items(), 0.0)
+        update_running_average(self._average, weights.items(), 0.0)
 
     @torch.no_grad()
     def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:
@@ -122,7 +122,7 @@ class TorchEngine:
     def state(self) -> dict[str, Any]:
         critic = {} if self._critic is None else self._critic.state()
         state = {"policy": own_state(self.policy), **self._optimizers.state(), **critic}
-        with closing(DefaultStager(IN_ONE_PROCESS)) as stager:  # else it holds the copy until a garbage collection
+        with closing(DefaultStager(SYNCHRONOUS_STAGING)) as stager:  # else it holds the copy until a garbage collection
             copied = stager.stage(state)  # keeps tied weights tied
         assert isinstance(copied, dict)  # and no future, as it is not asynchronous
         return copied
@@ -131,7 +131,7 @@ class TorchEngine:
         return self.state(), None
 
     def load_state(self, state: dict[str, Any]) -> None:
-        state = drop_frozen_parts(state, self.policy)
+        state = drop_frozen_parameters(state, self.policy)
         load_own_state(self.policy, state["policy"])
         self._optimizers.load_state(state)
         self.policy.zero_grad(set_to_none=True)  # of an update that has diverged
@@ -148,7 +148,7 @@ class TorchEngine:
         """There is nothing to release."""
 
 
-def _finite(weights: Sequence[Tensor]) -> bool:
+def _are_weights_finite(weights: Sequence[Tensor]) -> bool:
     """Whether all weights are finite, mostly in one pass.
 
     The norm may also overflow for finite weights, so then each is checked.
@@ -162,7 +162,7 @@ def _finite(weights: Sequence[Tensor]) -> bool:
 # The GPU path has not been run on a GPU yet.
 
 
-class CriticUpdates:
+class CriticTrainer:
     """Holds `critic`, which is trained in place on `device`, and its AdamW optimizer."""
 
     def __init__(self, critic: Critic, config: EngineConfig, optim: OptimConfig, device: torch.device) -> None:
@@ -170,7 +170,7 @@ class CriticUpdates:
         self._config = config
         self._device = device
         self._grad_clip = optim.grad_clip
-        self._autocast = autocast(config, device)
+        self._autocast = make_autocast(config, device)
         self._trainable = list(trained(critic).values())
         self._optimizer = torch.optim.AdamW(
             self._trainable, betas=(optim.beta1, optim.beta2), weight_decay=optim.weight_decay, fused=True
@@ -238,13 +238,13 @@ class CriticUpdates:
         ]
         returns = pad_sequence(return_rows, batch_first=True)
         # Values, old values and returns are zero on padding, and so is their error.
-        return value_terms(values, old.to(self._device), returns.to(self._device), algorithm.value_clip)
+        return compute_value_loss(values, old.to(self._device), returns.to(self._device), algorithm.value_clip)
 
     def state(self) -> dict[str, Any]:
         return {"critic": own_state(self.critic), "critic_optimizer": self._optimizer.state_dict()}
 
     def load_state(self, state: dict[str, Any]) -> None:
-        state = drop_frozen_parts(state, self.critic, is_critic=True)
+        state = drop_frozen_parameters(state, self.critic, is_critic=True)
         load_own_state(self.critic, state["critic"])
         param_groups = self._optimizer.state_dict()["param_groups"]  # a trunk may have other settings
         self._optimizer.load_state_dict({**state["critic_optimizer"], "param_groups": param_groups})

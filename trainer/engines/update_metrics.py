@@ -6,30 +6,30 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 
 from minrl.core import keys
-from minrl.trainer.algorithm.custom_loss import COUNT, TOTAL, custom_metrics
+from minrl.trainer.algorithm.custom_loss import COUNT_PREFIX, TOTAL_PREFIX, average_custom_metrics
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import Objective
 
-_JOINED: Mapping[str, Callable[[Sequence[float]], float]] = {"highest": max, "lowest": min}
+_REDUCERS: Mapping[str, Callable[[Sequence[float]], float]] = {"highest": max, "lowest": min}
 
 
-def joined(shares: Sequence[Mapping[str, float]]) -> dict[str, float]:
+def merge_loss_totals(shares: Sequence[Mapping[str, float]]) -> dict[str, float]:
     """The totals of a mini-batch from those of its shares: extremes for the log-ratio, sums for everything else.
 
     A missing total adds nothing. For log-ratios, 0 is right, because it means no change.
     """
     names = dict.fromkeys(name for share in shares for name in share)
-    return {name: _JOINED.get(name, sum)([share.get(name, 0.0) for share in shares]) for name in names}
+    return {name: _REDUCERS.get(name, sum)([share.get(name, 0.0) for share in shares]) for name in names}
 
 
-def all_finite(norm: float, totals: Mapping[str, float]) -> bool:
+def is_update_finite(norm: float, totals: Mapping[str, float]) -> bool:
     """Whether an update can use these totals. The metrics of a custom loss do not count, so they cannot end a trial."""
     return math.isfinite(norm) and all(
-        math.isfinite(value) for name, value in totals.items() if not name.startswith((TOTAL, COUNT))
+        math.isfinite(value) for name, value in totals.items() if not name.startswith((TOTAL_PREFIX, COUNT_PREFIX))
     )
 
 
-def actor_metrics(
+def compute_actor_metrics(
     totals: Mapping[str, float], grad_norm: float, lr: float, algorithm: AlgorithmConfig
 ) -> dict[str, float]:
     """The actor/* metrics of one update, from the totals of `MicroBatchRunner.forward_backward`."""
@@ -42,7 +42,7 @@ def actor_metrics(
         keys.ACTOR_GRAD_NORM: grad_norm,
         keys.ACTOR_LR: lr,
     }
-    metrics |= {keys.actor(name): value for name, value in custom_metrics(totals).items()}
+    metrics |= {keys.actor(name): value for name, value in average_custom_metrics(totals).items()}
     if algorithm.clip_ratio_low is not None and algorithm.loss is None:  # otherwise nothing is clipped here
         metrics[keys.ACTOR_PG_CLIPFRAC] = totals["clipped"] / totals["tokens"]
     if algorithm.tis_clip is not None:

@@ -8,7 +8,7 @@ import torch
 from torch import Tensor
 
 
-def add_to(average: dict[str, Tensor], weights: Iterable[tuple[str, Tensor]], kept: float) -> None:
+def update_running_average(average: dict[str, Tensor], weights: Iterable[tuple[str, Tensor]], kept: float) -> None:
     """Sets average = kept * average + (1 - kept) * weight, in place. With `kept` 0, the average begins again."""
     for name, weight in weights:
         if kept and name in average:

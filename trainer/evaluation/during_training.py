@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 from minrl.core import keys
 from minrl.core.seeds import derive
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.kl_reward import kl_penalties
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.sampling import evaluation_sampling, training_sampling
 from minrl.trainer.custom_code.task_protocols import Task
@@ -22,7 +22,7 @@ from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem, Scores
 from minrl.trainer.sampling import Sampler
 from minrl.trainer.sampling.multi_turn.metrics import episode_metrics
-from minrl.trainer.step.rollout_metrics import divergence, sample_rows
+from minrl.trainer.step.rollout_metrics import build_sample_rows, compute_entropy_and_kl
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -89,9 +89,9 @@ def recorded_samples(
     """The responses to the first problems, with the advantages that they would have in a training batch."""
     groups = result.scored[: config.evaluation.record_problems]
     count = sum(len(group.rollouts) for group in groups)
-    penalty_sums = [penalty.sum().item() for penalty in kl_penalties(result.scores, config.algorithm)[:count]]
-    advantages = assign(groups, config.algorithm, derive(config.seed, "assign", step), penalty_sums)
-    return sample_rows(step, groups, advantages, result.scores, partial(pieces, tokenizer))
+    penalty_sums = [penalty.sum().item() for penalty in compute_kl_penalties(result.scores, config.algorithm)[:count]]
+    advantages = compute_advantages(groups, config.algorithm, derive(config.seed, "assign", step), penalty_sums)
+    return build_sample_rows(step, groups, advantages, result.scores, partial(pieces, tokenizer))
 
 
 def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
@@ -113,7 +113,7 @@ def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:
 def _divergences(scored: Sequence[Group], scores: Scores, k: int) -> dict[str, float]:
     metrics: dict[str, float] = {}
     for name, rows in _by_set(scored).items():
-        stats = divergence(scores, [row * k + i for row in rows for i in range(k)])
+        stats = compute_entropy_and_kl(scores, [row * k + i for row in rows for i in range(k)])
         metrics |= {keys.val(name, "entropy"): stats.entropy, keys.val(name, "kl_k3"): stats.kl_k3}
     return metrics
 

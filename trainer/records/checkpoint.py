@@ -17,7 +17,7 @@ from typing import Any
 import torch
 
 from minrl.core.files import atomic_folder, atomic_path
-from minrl.trainer.engines.sharded_checkpoints import FILES, joined
+from minrl.trainer.engines.sharded_checkpoints import FILES_KEY, load_sharded_state
 from minrl.trainer.records.directory import steps_in
 
 log = logging.getLogger(__name__)
@@ -96,10 +96,10 @@ def read_checkpoint(checkpoint: Path, mmap: bool = False) -> tuple[TrialProgress
         return fault
     content = torch.load(checkpoint / "state.pt", map_location="cpu", weights_only=True, mmap=mmap)
     state = content["engine"]
-    files = [checkpoint / name for name in state.get(FILES, ())]
+    files = [checkpoint / name for name in state.get(FILES_KEY, ())]
     if fault := next(filter(None, map(_fault, files)), None):
         return fault
-    return TrialProgress(**content["progress"]), joined(state, files) if files else state
+    return TrialProgress(**content["progress"]), load_sharded_state(state, files) if files else state
 
 
 def _fault(file: Path) -> str | None:

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from torch import Tensor
 
 from minrl.trainer.config.sampling import Sampling
-from minrl.trainer.engines.distributed.controller import Controller
-from minrl.trainer.engines.distributed.process_group import World
+from minrl.trainer.engines.distributed.controller import RankController
+from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling import Generator, set_awake
 
@@ -27,7 +27,9 @@ class RankSampler:
     `weights` returns the policy's weights, in a collective of all ranks if they are sharded.
     """
 
-    def __init__(self, sampler: Generator, weights: Callable[[], Iterator[tuple[str, Tensor]]], world: World) -> None:
+    def __init__(
+        self, sampler: Generator, weights: Callable[[], Iterator[tuple[str, Tensor]]], world: TrialProcessGroup
+    ) -> None:
         self._sampler = sampler
         self._weights = weights
         self._rank, self._ranks = world.rank, world.ranks
@@ -51,7 +53,7 @@ class RankSampler:
 class RankedGenerator:
     """Samples on all ranks, at rank 0's command. `local` is rank 0's part, which is closed after the others."""
 
-    def __init__(self, controller: Controller, local: RankSampler) -> None:
+    def __init__(self, controller: RankController, local: RankSampler) -> None:
         self._controller = controller
         self._local = local
 

@@ -11,8 +11,8 @@ from itertools import accumulate, islice
 
 from minrl.core import keys
 from minrl.core.seeds import derive
-from minrl.trainer.algorithm.advantage import as_rewarded, passes_filter, reads_verdicts
-from minrl.trainer.algorithm.custom_functions import advantage_function
+from minrl.trainer.algorithm.advantage import apply_random_rewards, depends_on_verdicts, passes_group_filter
+from minrl.trainer.algorithm.custom_functions import load_advantage_function
 from minrl.trainer.config import TrialConfig, dynamic_sampling
 from minrl.trainer.config.choices import GeneratorBackend, Rejected
 from minrl.trainer.config.required_passes import spares_passes
@@ -21,11 +21,11 @@ from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
 from minrl.trainer.sampling.multi_turn.branches import ParentIndex
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.partial_scoring import sampled_problems, score_sample
-from minrl.trainer.step.response import Response, as_scores, as_spared_scores, responses_of
-from minrl.trainer.step.sync_check import check_sync
-from minrl.trainer.step.timer import Clock
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.partial_scoring import score_metric_problems, select_metric_problems
+from minrl.trainer.step.response import Response, build_responses, responses_to_partial_scores, responses_to_scores
+from minrl.trainer.step.sync_check import check_sampler_sync
+from minrl.trainer.step.timer import PhaseTimer
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,12 +37,12 @@ class MeasuredSamples:
     rewards: Sequence[tuple[float, ...]]
 
 
-def refresh_interval(config: TrialConfig) -> int:
+def get_refresh_interval(config: TrialConfig) -> int:
     """The number of steps between two refreshes of the policy that samples."""
     return config.rollout.refresh_every or config.trainer.steps
 
 
-class Collector:
+class RolloutCollector:
     """Samples, grades and scores the responses of one step. A `sampling` of None means the settings of training.
 
     Attributes:
@@ -51,7 +51,7 @@ class Collector:
         scores_partially: Responses get only the scores that metrics need. `Step.update` adds those for the loss.
     """
 
-    def __init__(self, number: int, components: Parts, progress: TrialProgress, clock: Clock) -> None:
+    def __init__(self, number: int, components: TrialComponents, progress: TrialProgress, clock: PhaseTimer) -> None:
         self.number = number
         self.clock = clock
         self._parts = components
@@ -76,7 +76,7 @@ class Collector:
             return None
         if self._config.algorithm.step is None:
             return self.measurable[0]
-        return _first_groups(self.measurable, self._parts.order.batch(self.number))
+        return _first_group_per_problem(self.measurable, self._parts.order.batch(self.number))
 
     def sample_batch(self, n: int, sampling: Sampling | None = None) -> list[list[Response]]:
         """Samples the problems that all variants of the seed get in this step, with dynamic sampling if it is set."""
@@ -156,12 +156,12 @@ class Collector:
         return responses
 
     def _passes(self, group: Group) -> bool:
-        return passes_filter(self._apply_reward_settings(group), self._config.algorithm)
+        return passes_group_filter(self._apply_reward_settings(group), self._config.algorithm)
 
     def _apply_reward_settings(self, group: Group) -> Group:
-        if group.undecided and reads_verdicts(self._config.algorithm):  # otherwise they would be punished as wrong
+        if group.undecided and depends_on_verdicts(self._config.algorithm):  # otherwise they would be punished as wrong
             group = replace(group, unscored=group.unscored | group.undecided)
-        return as_rewarded(group, self._config.algorithm, self._reward_seed)
+        return apply_random_rewards(group, self._config.algorithm, self._reward_seed)
 
     def _next_seed(self, sampling: Sampling | None) -> int:
         if sampling != GREEDY:
@@ -177,7 +177,7 @@ class Collector:
         if self.is_sampler_stale:
             self.sync_sampler_weights()
         sampled: dict[int, list[Rollout]] = {}
-        distinct = _with_own_draws(problems)
+        distinct = _number_repeated_problems(problems)
         sampling = sampling or self._sampling_with_few_logprobs()
         sampling_args = () if sampling is None else (sampling,)
         with self._time_sampling():
@@ -219,7 +219,7 @@ class Collector:
 
     @cached_property
     def _metric_problem_ids(self) -> frozenset[str]:
-        return sampled_problems(self._parts.order.batch(self.number), self._config, self.number)
+        return select_metric_problems(self._parts.order.batch(self.number), self._config, self.number)
 
     def grade_rollouts(self, sampled: Sequence[Sequence[Rollout]]) -> list[Group]:
         with self.clock("verify"):
@@ -242,16 +242,16 @@ class Collector:
         if not groups:
             return []
         algorithm = self._config.algorithm
-        if sampling != GREEDY and algorithm.advantage is not None and advantage_function(algorithm).needs_greedy:
+        if sampling != GREEDY and algorithm.advantage is not None and load_advantage_function(algorithm).needs_greedy:
             greedy = self.sample_and_grade([group.problem for group in groups], [1] * len(groups), 0, GREEDY)
             groups = [replace(group, greedy=greedy_group) for group, greedy_group in zip(groups, greedy, strict=True)]
         responses, scores = self.score(groups)
         if sampling is None and not self.measurable:
             rollouts = [rollout for group in groups for rollout in group.rollouts]
-            self.metrics |= check_sync(rollouts, scores, self._progress, self._parts.dtype)
+            self.metrics |= check_sampler_sync(rollouts, scores, self._progress, self._parts.dtype)
         if sampling is None and measurable and not (self.measurable and self.has_updated):
             rewards = [tuple(response.reward for response in group) for group in responses]
-            self.measurable.append(_of_places(MeasuredSamples(groups, scores, rewards), measurable))
+            self.measurable.append(_select_groups(MeasuredSamples(groups, scores, rewards), measurable))
         return responses
 
     def score(self, groups: Sequence[Group]) -> tuple[list[list[Response]], Scores]:
@@ -264,20 +264,20 @@ class Collector:
             rollouts = [rollout for group in groups for rollout in group.rollouts]
             frozen = self._parts.frozen
             if self.scores_partially:
-                scores = training_scores = score_sample(self._parts.engine, groups, self._metric_problem_ids)
+                scores = training_scores = score_metric_problems(self._parts.engine, groups, self._metric_problem_ids)
             else:
                 scores = training_scores = self._parts.engine.score(rollouts)
             if frozen is not None and frozen.has_reference:
                 training_scores = replace(scores, ref_logprobs=frozen.score("reference", rollouts)[0])
-            return responses_of(
+            return build_responses(
                 list(map(self._apply_reward_settings, groups)), training_scores, self._config.algorithm
             ), scores
 
     def collect_scores(self, responses: Sequence[Response]) -> Scores:
-        return as_spared_scores(responses) if self.scores_partially else as_scores(responses)
+        return responses_to_partial_scores(responses) if self.scores_partially else responses_to_scores(responses)
 
 
-def _of_places(measured: MeasuredSamples, indices: Sequence[int]) -> MeasuredSamples:
+def _select_groups(measured: MeasuredSamples, indices: Sequence[int]) -> MeasuredSamples:
     starts = [0, *accumulate(map(len, measured.rewards))]
     rows = [row for index in indices for row in range(starts[index], starts[index + 1])]
     groups = [measured.groups[index] for index in indices]
@@ -285,7 +285,7 @@ def _of_places(measured: MeasuredSamples, indices: Sequence[int]) -> MeasuredSam
     return MeasuredSamples(groups, measured.scores.of_rows(rows), rewards)
 
 
-def _first_groups(calls: Sequence[MeasuredSamples], batch: Sequence[Problem]) -> MeasuredSamples:
+def _first_group_per_problem(calls: Sequence[MeasuredSamples], batch: Sequence[Problem]) -> MeasuredSamples:
     groups = [group for call in calls for group in call.groups]
     batch_counts = Counter(problem.id for problem in batch)
     seen = Counter[str]()
@@ -301,10 +301,12 @@ def _first_groups(calls: Sequence[MeasuredSamples], batch: Sequence[Problem]) ->
         [row for call in calls for row in call.scores.entropies],
         [row for call in calls for row in call.scores.ref_logprobs],
     )
-    return _of_places(MeasuredSamples(groups, scores, [rewards for call in calls for rewards in call.rewards]), indices)
+    return _select_groups(
+        MeasuredSamples(groups, scores, [rewards for call in calls for rewards in call.rewards]), indices
+    )
 
 
-def _with_own_draws(problems: Sequence[Problem]) -> list[Problem]:
+def _number_repeated_problems(problems: Sequence[Problem]) -> list[Problem]:
     """Sets `Problem.draw` for repeated problems, which would otherwise get the same random numbers."""
     seen = Counter[str]()
     distinct = []

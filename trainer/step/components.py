@@ -17,11 +17,11 @@ from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rollout import Group
 from minrl.trainer.sampling import Generator
 from minrl.trainer.sampling.multi_turn.rules import Rules
-from minrl.trainer.step.effect_tracking import Effects
+from minrl.trainer.step.effect_tracking import EffectTracker
 
 
 @dataclass(frozen=True)
-class Parts:
+class TrialComponents:
     """Everything that a step needs except its number."""
 
     config: TrialConfig
@@ -35,5 +35,5 @@ class Parts:
     state: dict[Any, Any] = field(default_factory=dict)  # of a step function
     data: CheckedData | None = None
     regrade: Callable[[list[Group]], list[Group]] | None = None  # a rehearsal chooses the verdicts of training with it
-    effects: Effects = field(default_factory=Effects)  # of a step function
+    effects: EffectTracker = field(default_factory=EffectTracker)  # of a step function
     rules: Rules | None = None

@@ -13,18 +13,18 @@ from os.path import basename
 from types import FrameType
 from typing import NamedTuple
 
-_OWN_PACKAGES = ("minrl.trainer.", "minrl.api.", "minrl.sweeps.studies.explain.")
-PATIENCE = 10  # steps after which an action is reported that might still have an effect with other samples
+_MINRL_PACKAGES = ("minrl.trainer.", "minrl.api.", "minrl.sweeps.studies.explain.")
+STEPS_BEFORE_WARNING = 10  # steps after which an action is reported that might still have an effect with other samples
 
 
-class Action(NamedTuple):
+class StepAction(NamedTuple):
     """What a line of custom code does, such as setting ``reward``. `place` is its location; empty for a setting."""
 
     place: str
     what: str
 
 
-class Effects:
+class EffectTracker:
     """Tracks which actions of a step function have reached an update.
 
     Attributes:
@@ -33,31 +33,31 @@ class Effects:
     """
 
     def __init__(self) -> None:
-        self.seen: set[Action] = set()
-        self._warning_texts: dict[Action, str] = {}
-        self._current_actions: set[Action] = set()
-        self._steps: dict[Action, set[int]] = defaultdict(set)
-        self._sources: dict[Action, set[Action]] = defaultdict(set)
-        self._used: set[Action] = set()
-        self._missed: set[Action] = set()
-        self._certainly_missed: set[Action] = set()
+        self.seen: set[StepAction] = set()
+        self._warning_texts: dict[StepAction, str] = {}
+        self._current_actions: set[StepAction] = set()
+        self._steps: dict[StepAction, set[int]] = defaultdict(set)
+        self._sources: dict[StepAction, set[StepAction]] = defaultdict(set)
+        self._used: set[StepAction] = set()
+        self._missed: set[StepAction] = set()
+        self._certainly_missed: set[StepAction] = set()
         self._faults: dict[str, None] = {}
         self.has_state = self._has_first_step = False
         self._deferred_check: Callable[[], None] | None = None
 
-    def expect_effect(self, action: Action, text: str) -> None:
+    def expect_effect(self, action: StepAction, text: str) -> None:
         """Registers an action that should have an effect. `text` is the warning if it has none."""
         self._warning_texts[action] = text
         self._current_actions.add(action)
 
-    def mark_used(self, actions: Iterable[Action]) -> None:
+    def mark_used(self, actions: Iterable[StepAction]) -> None:
         self._used.update(actions)
 
-    def add_dependencies(self, sources: Iterable[Action], action: Action) -> None:
+    def add_dependencies(self, sources: Iterable[StepAction], action: StepAction) -> None:
         """Records that `sources` have an effect if `action` has one."""
         self._sources[action].update(sources)
 
-    def mark_ignored(self, action: Action, is_certain: bool) -> None:
+    def mark_ignored(self, action: StepAction, is_certain: bool) -> None:
         """Records that a call has ignored or overwritten the value; `is_certain` if it would with any samples."""
         self._missed.add(action)
         if is_certain:
@@ -87,7 +87,7 @@ class Effects:
 
     def warnings(self, is_over: bool = False) -> list[str]:
         """The warnings so far. `is_over` means that no step will follow."""
-        min_steps = PATIENCE
+        min_steps = STEPS_BEFORE_WARNING
         if is_over and self._has_first_step:  # a resumed trial does not know the effects in its earlier steps
             min_steps = 2 if self.has_state else 1
         lines = list(self._faults)
@@ -99,7 +99,7 @@ class Effects:
                 lines.append(text)
         return lines
 
-    def _find_effective_actions(self) -> set[Action]:
+    def _find_effective_actions(self) -> set[StepAction]:
         effective, pending = set(self._used), list(self._used)
         while pending:
             new = self._sources[pending.pop()] - effective
@@ -108,19 +108,19 @@ class Effects:
         return effective
 
 
-def is_own(frame: FrameType) -> bool:
+def is_minrl_frame(frame: FrameType) -> bool:
     """Whether the code is minrl's."""
-    return str(frame.f_globals.get("__name__")).startswith(_OWN_PACKAGES)
+    return str(frame.f_globals.get("__name__")).startswith(_MINRL_PACKAGES)
 
 
-def is_copying(frame: FrameType) -> bool:
+def is_replace_frame(frame: FrameType) -> bool:
     """Whether the code is that of `dataclasses.replace` or `copy.replace`."""
     return frame.f_globals.get("__name__") in ("dataclasses", "copy") and frame.f_code.co_name.endswith("replace")
 
 
-def calling_line() -> str:
+def find_caller_location() -> str:
     """The line of custom code that is running: ``mine.py line 3``."""
     frame = sys._getframe()
-    while frame.f_back is not None and (is_own(frame) or is_copying(frame)):
+    while frame.f_back is not None and (is_minrl_frame(frame) or is_replace_frame(frame)):
         frame = frame.f_back
     return f"{basename(frame.f_code.co_filename)} line {frame.f_lineno}"

@@ -17,24 +17,31 @@ from torch import Tensor
 from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.gae import critique
-from minrl.trainer.algorithm.kl_reward import kl_penalties
-from minrl.trainer.algorithm.mini_batches import MiniBatch, cut, with_gradient
-from minrl.trainer.algorithm.zero_variance import weigh_zero_variance
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.gae import add_gae_advantages
+from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
+from minrl.trainer.algorithm.mini_batches import MiniBatch, find_rows_with_gradient, split_into_mini_batches
+from minrl.trainer.algorithm.zero_variance import add_zero_variance_advantages
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.sampling.multi_turn.given_responses import attach_to_problems
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.partial_scoring import completed, measured_only
-from minrl.trainer.step.response import Response, as_credit, as_group, finite, number, set_credit
-from minrl.trainer.step.rollout_metrics import credit_metrics
-from minrl.trainer.step.settings import OF_ASSIGN, OF_UPDATE, learning_rate, with_settings
-from minrl.trainer.step.step_metrics import Tally, over_updates
-from minrl.trainer.step.timer import DOING
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.partial_scoring import add_scores_for_loss, drop_unmeasured_metrics
+from minrl.trainer.step.response import (
+    Response,
+    collect_advantages,
+    require_finite_float,
+    require_float,
+    responses_to_group,
+    set_advantages,
+)
+from minrl.trainer.step.rollout_metrics import compute_advantage_metrics
+from minrl.trainer.step.settings import ASSIGN_SETTINGS, UPDATE_SETTINGS, override_algorithm, scheduled_learning_rate
+from minrl.trainer.step.step_metrics import StepTracker, aggregate_update_metrics
+from minrl.trainer.step.timer import PHASE_LABELS
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -58,7 +65,7 @@ class Step:
         >>> train_on_correct(step)
     """
 
-    def __init__(self, parts: Parts, tally: Tally) -> None:
+    def __init__(self, parts: TrialComponents, tally: StepTracker) -> None:
         self._parts = parts
         self._tally = tally
         self._collector = tally.collector
@@ -173,19 +180,19 @@ class Step:
         if n is None:
             n = 1 if sampling and sampling.is_greedy else self._config.rollout.n
         if problems is None and not isinstance(n, Iterable):
-            return self._collector.sample_batch(_whole(n, "n", minimum=1), sampling)
-        requested = self.batch if problems is None else _problems(problems)
+            return self._collector.sample_batch(_require_integer(n, "n", minimum=1), sampling)
+        requested = self.batch if problems is None else _require_problems(problems)
         sizes = list(n) if isinstance(n, Iterable) else [n] * len(requested)
         if len(sizes) != len(requested):
             raise ConfigError(
                 f"n has {len(sizes)} numbers for {len(requested)} problems: give one number, or one for each"
             )
-        return self._collector.sample(requested, [_whole(size, "n", minimum=0) for size in sizes], sampling)
+        return self._collector.sample(requested, [_require_integer(size, "n", minimum=0) for size in sizes], sampling)
 
     def _sampling_for_temperature(self, temperature: float | None) -> Sampling | None:
         if temperature is None or temperature == self._config.rollout.temperature:
             return None
-        if (value := finite(temperature, "temperature")) < 0:
+        if (value := require_finite_float(temperature, "temperature")) < 0:
             raise ConfigError(f"temperature={value} must not be negative: 0 gives the greedy response")
         return Sampling(value)
 
@@ -208,16 +215,16 @@ class Step:
             >>> response.text
             '12'
         """
-        inputs: list[Any] = _listed(responses, Response | str, "responses")  # type: ignore[arg-type]
+        inputs: list[Any] = _require_list_of(responses, Response | str, "responses")  # type: ignore[arg-type]
         rollouts = self._rollouts_for_scoring(inputs, problems)
         texts = [[rollout] for response, rollout in zip(inputs, rollouts, strict=True) if isinstance(response, str)]
         graded = iter(self._collector.grade_rollouts(texts) if texts else ())
         groups = [
-            next(graded) if isinstance(response, str) else replace(as_group([response]), rollouts=(rollout,))
+            next(graded) if isinstance(response, str) else replace(responses_to_group([response]), rollouts=(rollout,))
             for response, rollout in zip(inputs, rollouts, strict=True)
         ]
         scored = [group[0] for group in self._collector.score(groups)[0]] if groups else []
-        copies = [_with_scores(response, rescored) for response, rescored in zip(inputs, scored, strict=True)]
+        copies = [_copy_with_scores(response, rescored) for response, rescored in zip(inputs, scored, strict=True)]
         return [self._audit.track_response(response) for response in copies] if self._audit else copies
 
     def logprobs(
@@ -242,7 +249,7 @@ class Step:
             >>> logprobs[0].shape == group[0].logprobs.shape
             True
         """
-        rollouts = self._rollouts_for_scoring(_listed(responses, Response, "responses"), problems)
+        rollouts = self._rollouts_for_scoring(_require_list_of(responses, Response, "responses"), problems)
         if model == "base" or (model == "reference" and not self._frozen.has_reference):
             if self._audit:
                 self._audit.mark_model_used(model)
@@ -266,7 +273,7 @@ class Step:
             ConfigError: If the model is unknown, or the numbers of problems and responses differ.
         """
         return self._score_with_model(
-            model, self._rollouts_for_scoring(_listed(responses, Response, "responses"), problems)
+            model, self._rollouts_for_scoring(_require_list_of(responses, Response, "responses"), problems)
         )[1]
 
     def _score_with_engine(self, rollouts: Sequence[Rollout]) -> Scores:
@@ -296,7 +303,7 @@ class Step:
             return [item for item in inputs if isinstance(item, Rollout)]
         if self._audit:
             self._audit.mark_reads_as_used()
-        new_problems = _problems(problems)
+        new_problems = _require_problems(problems)
         if len(new_problems) != len(inputs):
             raise ConfigError(
                 f"there are {len(new_problems)} problems for {len(inputs)} responses: give one for each response"
@@ -325,8 +332,8 @@ class Step:
         Example:
             >>> groups = step.assign(step.sample(), normalize="none")
         """
-        algorithm = with_settings(self._config, settings, OF_ASSIGN)
-        nonempty_groups = [group for group in _groups(groups) if group]
+        algorithm = override_algorithm(self._config, settings, ASSIGN_SETTINGS)
+        nonempty_groups = [group for group in _require_groups(groups) if group]
         members = [response for group in nonempty_groups for response in set(group)]
         if len(members) > len(set(members)):
             raise ConfigError(
@@ -336,25 +343,25 @@ class Step:
             scores = self._collector.collect_scores([response for group in nonempty_groups for response in group])
             if self._audit:
                 self._audit.before_assign(nonempty_groups, algorithm, settings)
-            penalties = kl_penalties(scores, algorithm)
+            penalties = compute_kl_penalties(scores, algorithm)
             penalty_sums = [penalty.sum().item() for penalty in penalties]
             without_random_reward = replace(
                 algorithm, random_reward=None
             )  # the responses have their random rewards already
-            advantages = assign(
-                list(map(as_group, nonempty_groups)),
+            advantages = compute_advantages(
+                list(map(responses_to_group, nonempty_groups)),
                 without_random_reward,
                 self._tally.next_seed("assign"),
                 penalty_sums,
             )
-            advantages = critique(advantages, scores.values or [], algorithm, penalties)
-            advantages = weigh_zero_variance(advantages, scores.entropies, algorithm)
+            advantages = add_gae_advantages(advantages, scores.values or [], algorithm, penalties)
+            advantages = add_zero_variance_advantages(advantages, scores.entropies, algorithm)
             for group, group_advantages in zip(nonempty_groups, advantages, strict=True):
-                set_credit(group, group_advantages)
+                set_advantages(group, group_advantages)
             if self._audit:
                 self._audit.after_assign(nonempty_groups, algorithm)
             self._tally.assigned_with = algorithm
-            self._tally.log(credit_metrics(advantages, scores.values))
+            self._tally.log(compute_advantage_metrics(advantages, scores.values))
         return groups
 
     def update(
@@ -386,10 +393,10 @@ class Step:
         """
         config = self._config
         tracker = self._tally
-        algorithm = with_settings(config, settings, OF_UPDATE)
+        algorithm = override_algorithm(config, settings, UPDATE_SETTINGS)
         default_updates = config.trainer.updates_per_step
-        num_updates = default_updates if updates is None else _whole(updates, "updates", minimum=1)
-        if (scale := finite(lr_scale, "lr_scale")) < 0:
+        num_updates = default_updates if updates is None else _require_integer(updates, "updates", minimum=1)
+        if (scale := require_finite_float(lr_scale, "lr_scale")) < 0:
             raise ConfigError(f"lr_scale={scale} must not be negative")
         if self._audit:
             self._audit.record_update_options(scale, is_usual=num_updates == default_updates and scale == 1)
@@ -397,21 +404,21 @@ class Step:
         batches, scores = self._mini_batches(groups, algorithm, num_updates, shuffle_seed)
         if self._collector.scores_partially:
             with self._collector.clock("score"):
-                scores = completed(self._parts.engine, batches, scores, algorithm)
+                scores = add_scores_for_loss(self._parts.engine, batches, scores, algorithm)
         update_metrics = []
         with self._collector.clock("update"):
             for index, mini_batch in enumerate(batches):
-                self._collector.clock.on_phase(f"{DOING['update']} {index + 1} of {num_updates}")
+                self._collector.clock.on_phase(f"{PHASE_LABELS['update']} {index + 1} of {num_updates}")
                 if mini_batch.samples:  # without kept samples there is no optimizer step
                     schedule_index = (self.number - 1) * default_updates + index * default_updates // num_updates
-                    lr = learning_rate(config, schedule_index) * scale
+                    lr = scheduled_learning_rate(config, schedule_index) * scale
                     metrics = self._parts.engine.update(mini_batch, scores, algorithm, lr)
                     if self._collector.scores_partially:
-                        metrics = measured_only(metrics, mini_batch, scores, algorithm, num_updates)
+                        metrics = drop_unmeasured_metrics(metrics, mini_batch, scores, algorithm, num_updates)
                     update_metrics.append(metrics)
-                    tracker.record_update(mini_batch, with_gradient(mini_batch.samples, algorithm), metrics)
+                    tracker.record_update(mini_batch, find_rows_with_gradient(mini_batch.samples, algorithm), metrics)
         tracker.planned_updates += num_updates
-        return over_updates(update_metrics)
+        return aggregate_update_metrics(update_metrics)
 
     def gradient(self, groups: Sequence[Sequence[Response]] | Sequence[Response], **settings: Any) -> dict[str, Tensor]:
         """Computes the gradient of the loss, without updating the policy. DeepSpeed does not support this.
@@ -426,7 +433,7 @@ class Step:
         Raises:
             ConfigError: As in `update`.
         """
-        algorithm = with_settings(self._config, settings, OF_UPDATE)
+        algorithm = override_algorithm(self._config, settings, UPDATE_SETTINGS)
         with self._collector.clock("update"):
             [mini_batch], scores = self._mini_batches(groups, algorithm, 1, None)
             return self._parts.engine.gradient(mini_batch, scores, algorithm)
@@ -435,12 +442,14 @@ class Step:
         self, inputs: Sequence[Any], algorithm: AlgorithmConfig, num_updates: int, shuffle_seed: int | None
     ) -> tuple[list[MiniBatch], Scores]:
         nested = [[item] if isinstance(item, Response) else item for item in inputs]
-        groups = [group for group in _groups(nested) if group]
+        groups = [group for group in _require_groups(nested) if group]
         responses = [response for group in groups for response in group]
         needs_returns = algorithm.baseline is Baseline.critic
         if needs_returns and any(response.returns is None and response.advantage is not None for response in responses):
             raise ConfigError("the critic needs the returns of all trained responses: call step.assign on them first")
-        batches = cut(list(map(as_group, groups)), list(map(as_credit, groups)), num_updates, shuffle_seed)
+        batches = split_into_mini_batches(
+            list(map(responses_to_group, groups)), list(map(collect_advantages, groups)), num_updates, shuffle_seed
+        )
         trained = (sample.rollout for mini_batch in batches for sample in mini_batch.samples)
         if algorithm.tis_clip is not None and any(rollout.logprobs is None for rollout in trained):
             raise ConfigError("tis_clip needs a sampler that returns log-probabilities: set rollout=native or vllm")
@@ -460,7 +469,7 @@ class Step:
         Raises:
             ConfigError: If ``mix`` is not between 0 and 1.
         """
-        if not 0 <= (share := finite(mix, "mix")) <= 1:
+        if not 0 <= (share := require_finite_float(mix, "mix")) <= 1:
             raise ConfigError(f"mix={share} must be between 0 and 1")
         if self._audit:
             self._audit.record_reference_reset()
@@ -479,17 +488,19 @@ class Step:
         Example:
             >>> step.log(retries=3)
         """
-        self._tally.log({keys.method(name): number(value, f"the metric {name}") for name, value in numbers.items()})
+        self._tally.log(
+            {keys.method(name): require_float(value, f"the metric {name}") for name, value in numbers.items()}
+        )
 
 
-def _with_scores(original: Response | str, scored: Response) -> Response:
+def _copy_with_scores(original: Response | str, scored: Response) -> Response:
     if isinstance(original, str):  # no sampler wrote it, so there is nothing for `algorithm.tis_clip` to correct
         return replace(scored, rollout=replace(scored.rollout, logprobs=tuple(scored.logprobs.tolist())))
     names = ("rollout", "logprobs", "entropies", "ref_logprobs", "values")
     return replace(original, **{name: getattr(scored, name) for name in names})
 
 
-def _listed(value: Iterable[Any], item_type: type[Item], name: str) -> list[Item]:
+def _require_list_of(value: Iterable[Any], item_type: type[Item], name: str) -> list[Item]:
     items = list(value) if isinstance(value, Iterable) and not isinstance(value, str) else None
     if items is None or not all(isinstance(item, item_type) for item in items):
         wrong = value if items is None else next(item for item in items if not isinstance(item, item_type))
@@ -500,8 +511,8 @@ def _listed(value: Iterable[Any], item_type: type[Item], name: str) -> list[Item
     return items
 
 
-def _problems(value: Iterable[Problem]) -> list[Problem]:
-    problems = _listed(value, Problem, "problems")
+def _require_problems(value: Iterable[Problem]) -> list[Problem]:
+    problems = _require_list_of(value, Problem, "problems")
     for problem in problems:
         if not (isinstance(problem.prompt, str) and problem.prompt):
             raise ConfigError(
@@ -510,14 +521,14 @@ def _problems(value: Iterable[Problem]) -> list[Problem]:
     return problems
 
 
-def _groups(value: Sequence[Sequence[Response]]) -> list[list[Response]]:
+def _require_groups(value: Sequence[Sequence[Response]]) -> list[list[Response]]:
     if not isinstance(value, Sequence) or any(isinstance(item, Response) for item in value):
         raise ConfigError("groups must be a list of lists of responses, as step.sample returns it")
-    return [_listed(group, Response, "responses") for group in value]
+    return [_require_list_of(group, Response, "responses") for group in value]
 
 
-def _whole(value: Any, name: str, minimum: int) -> int:
-    parsed = finite(value, name)
+def _require_integer(value: Any, name: str, minimum: int) -> int:
+    parsed = require_finite_float(value, name)
     if parsed != int(parsed) or parsed < minimum:
         raise ConfigError(f"{name}={parsed:g} must be a whole number of at least {minimum}")
     return int(parsed)

@@ -14,29 +14,29 @@ import torch
 
 from minrl.core import keys
 from minrl.core.seeds import derive
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample, with_gradient
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, find_rows_with_gradient
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.required_passes import needs_old_logprobs, needs_reference
 from minrl.trainer.engines import Engine
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, is_scored
 
-OF_RATIOS = (keys.ACTOR_PPO_KL, keys.ACTOR_RATIO_MAX, keys.ACTOR_RATIO_MIN)
-OF_ALL_KEPT = (keys.TRAINED_ENTROPY, keys.ACTOR_TIS_CLIPFRAC)  # they also cover responses without a gradient
+RATIO_METRICS = (keys.ACTOR_PPO_KL, keys.ACTOR_RATIO_MAX, keys.ACTOR_RATIO_MIN)
+KEPT_SAMPLE_METRICS = (keys.TRAINED_ENTROPY, keys.ACTOR_TIS_CLIPFRAC)  # they also cover responses without a gradient
 
 
-def sampled_problems(problems: Sequence[Problem], config: TrialConfig, step: int) -> frozenset[str]:
+def select_metric_problems(problems: Sequence[Problem], config: TrialConfig, step: int) -> frozenset[str]:
     """The ids of the problems for entropy and KL. The choice depends only on the seed, the step and the ids."""
     ids = {problem.id for problem in problems}
     in_random_order = sorted(ids, key=lambda name: derive(config.seed, "measure", step, name))
     return frozenset(in_random_order[: config.rollout.score_problems])
 
 
-def score_sample(engine: Engine, groups: Sequence[Group], problem_ids: Collection[str]) -> Scores:
+def score_metric_problems(engine: Engine, groups: Sequence[Group], problem_ids: Collection[str]) -> Scores:
     """Scores the responses to `problem_ids`. The rows of other responses have the sampler's values, or are empty."""
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     rows = [row for row, rollout in enumerate(rollouts) if rollout.problem.id in problem_ids]
-    logprobs = [_from_sampler(rollout, rollout.logprobs) for rollout in rollouts]
-    entropies = [_from_sampler(rollout, rollout.entropies) for rollout in rollouts]
+    logprobs = [_exact_scores_or_empty(rollout, rollout.logprobs) for rollout in rollouts]
+    entropies = [_exact_scores_or_empty(rollout, rollout.entropies) for rollout in rollouts]
     references = [torch.empty(0) for _ in rollouts]
     from_sampler = set(range(len(rollouts))) - set(rows)
     if rows:
@@ -49,7 +49,7 @@ def score_sample(engine: Engine, groups: Sequence[Group], problem_ids: Collectio
     return Scores(logprobs, entropies, references, told=frozenset(from_sampler))
 
 
-def _from_sampler(rollout: Rollout, values: tuple[float, ...] | None) -> torch.Tensor:
+def _exact_scores_or_empty(rollout: Rollout, values: tuple[float, ...] | None) -> torch.Tensor:
     """The sampler's `values` [T] if they equal the engine's, else an empty tensor.
 
     Only a sampler that computes exactly like the engine returns entropies.
@@ -57,24 +57,30 @@ def _from_sampler(rollout: Rollout, values: tuple[float, ...] | None) -> torch.T
     return torch.empty(0) if rollout.entropies is None else torch.tensor(values)
 
 
-def completed(engine: Engine, batches: Sequence[MiniBatch], scores: Scores, algorithm: AlgorithmConfig) -> Scores:
+def add_scores_for_loss(
+    engine: Engine, batches: Sequence[MiniBatch], scores: Scores, algorithm: AlgorithmConfig
+) -> Scores:
     """Adds the scores that the updates on these mini-batches need. Call it before the first of them."""
-    by_update = [_learning(mini_batch, algorithm) for mini_batch in batches if mini_batch.samples]
+    by_update = [_samples_with_gradient(mini_batch, algorithm) for mini_batch in batches if mini_batch.samples]
     logprobs = list(scores.logprobs)
     references = list(scores.ref_logprobs)
     if needs_old_logprobs(algorithm):
         later = [sample for samples in by_update[1:] for sample in samples]
-        _fill(logprobs, later, engine, Scoring.policy)
+        _fill_missing_scores(logprobs, later, engine, Scoring.policy)
     if needs_reference(algorithm):
-        _fill(references, [sample for samples in by_update for sample in samples], engine, Scoring.reference)
+        _fill_missing_scores(
+            references, [sample for samples in by_update for sample in samples], engine, Scoring.reference
+        )
     return replace(scores, logprobs=logprobs, ref_logprobs=references)
 
 
-def _learning(mini_batch: MiniBatch, algorithm: AlgorithmConfig) -> list[Sample]:
-    return [mini_batch.samples[row] for row in with_gradient(mini_batch.samples, algorithm)]
+def _samples_with_gradient(mini_batch: MiniBatch, algorithm: AlgorithmConfig) -> list[TrainingSample]:
+    return [mini_batch.samples[row] for row in find_rows_with_gradient(mini_batch.samples, algorithm)]
 
 
-def _fill(rows: list[torch.Tensor], samples: Sequence[Sample], engine: Engine, model: Scoring) -> None:
+def _fill_missing_scores(
+    rows: list[torch.Tensor], samples: Sequence[TrainingSample], engine: Engine, model: Scoring
+) -> None:
     unscored = [sample for sample in samples if not is_scored(rows[sample.index])]
     if not unscored:
         return
@@ -84,7 +90,7 @@ def _fill(rows: list[torch.Tensor], samples: Sequence[Sample], engine: Engine, m
         rows[sample.index] = row
 
 
-def measured_only(
+def drop_unmeasured_metrics(
     metrics: Mapping[str, float], mini_batch: MiniBatch, scores: Scores, algorithm: AlgorithmConfig, updates: int
 ) -> dict[str, float]:
     """The metrics of an update, without those that would need scores which were left out."""
@@ -92,9 +98,9 @@ def measured_only(
     if not needs_reference(algorithm):
         unmeasured.append(keys.ACTOR_KL_LOSS)
     if updates > 1 and not needs_old_logprobs(algorithm):
-        unmeasured += OF_RATIOS
-    gradient_rows = set(with_gradient(mini_batch.samples, algorithm))
+        unmeasured += RATIO_METRICS
+    gradient_rows = set(find_rows_with_gradient(mini_batch.samples, algorithm))
     skipped = [sample for row, sample in enumerate(mini_batch.samples) if row not in gradient_rows]
     if not all(is_scored(scores.entropies[sample.index]) for sample in skipped):
-        unmeasured += OF_ALL_KEPT
+        unmeasured += KEPT_SAMPLE_METRICS
     return {key: value for key, value in metrics.items() if key not in unmeasured}

@@ -11,7 +11,7 @@ import torch
 from torch import Tensor
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.advantage import Credit, TokenCredit, rewards_of
+from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages, compute_group_rewards
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.rollout import Episode, Group, PlayedTurn, Problem, Rollout, Scores, Verdict
 
@@ -122,7 +122,7 @@ class Response:
         return f"<Response {self.text!r}: {self.verdict}, reward {self.reward}, advantage {advantage}>"
 
 
-def responses_of(groups: Sequence[Group], scores: Scores, algorithm: AlgorithmConfig) -> list[list[Response]]:
+def build_responses(groups: Sequence[Group], scores: Scores, algorithm: AlgorithmConfig) -> list[list[Response]]:
     """Builds a `Response` for each rollout of the groups. `scores` has a row for each.
 
     The tensors are copied, so that changes to them reach no metric.
@@ -147,12 +147,12 @@ def responses_of(groups: Sequence[Group], scores: Scores, algorithm: AlgorithmCo
         )
 
     return [
-        [build_response(group, index, reward) for index, reward in enumerate(rewards_of(group, algorithm))]
+        [build_response(group, index, reward) for index, reward in enumerate(compute_group_rewards(group, algorithm))]
         for group in groups
     ]
 
 
-def as_group(responses: Sequence[Response]) -> Group:
+def responses_to_group(responses: Sequence[Response]) -> Group:
     """Converts responses to a `Group`. Raises `ConfigError` for a reward that is not a finite number."""
     scores = [response.score for response in responses if response.score is not None]
     return Group(
@@ -163,22 +163,22 @@ def as_group(responses: Sequence[Response]) -> Group:
         greedy=next((response.greedy for response in responses if response.greedy is not None), None),
         parts=tuple(response.parts for response in responses) if any(response.parts for response in responses) else (),
         unscored=frozenset(index for index, response in enumerate(responses) if not response.is_graded),
-        rewards=tuple(finite(response.reward, "a reward") for response in responses),
+        rewards=tuple(require_finite_float(response.reward, "a reward") for response in responses),
     )
 
 
-def as_scores(responses: Sequence[Response]) -> Scores:
+def responses_to_scores(responses: Sequence[Response]) -> Scores:
     """Collects the responses' scores. Raises `ConfigError` unless each tensor has one value for each token."""
     logprobs, entropies, references = (
-        [_per_token(getattr(response, name), response, name) for response in responses]
+        [_require_per_token_tensor(getattr(response, name), response, name) for response in responses]
         for name in ("logprobs", "entropies", "ref_logprobs")
     )
     values = [response.values for response in responses if response.values is not None]
     return Scores(logprobs, entropies, references, values or None)
 
 
-def as_spared_scores(responses: Sequence[Response]) -> Scores:
-    """`as_scores` for minrl's own step, which may have left scores out."""
+def responses_to_partial_scores(responses: Sequence[Response]) -> Scores:
+    """`responses_to_scores` for minrl's own step, which may have left scores out."""
     return Scores(
         [response.logprobs for response in responses],
         [response.entropies for response in responses],
@@ -186,13 +186,13 @@ def as_spared_scores(responses: Sequence[Response]) -> Scores:
     )
 
 
-def as_credit(responses: Sequence[Response]) -> Credit:
+def collect_advantages(responses: Sequence[Response]) -> GroupAdvantages:
     """Collects the rewards and advantages of one group's responses.
 
     Raises `ConfigError` for an advantage that is not finite, or has another length than its response.
     """
-    advantages = [_advantage(response) for response in responses]
-    group_advantages = Credit(
+    advantages = [_validate_advantage(response) for response in responses]
+    group_advantages = GroupAdvantages(
         tuple(response.reward for response in responses),
         tuple(advantage if isinstance(advantage, float) else 0.0 for advantage in advantages),
         tuple(advantage is not None for advantage in advantages),
@@ -203,16 +203,16 @@ def as_credit(responses: Sequence[Response]) -> Credit:
     ):
         return group_advantages
     tokens = (
-        TokenCredit(
+        TokenAdvantages(
             advantage if isinstance(advantage, Tensor) else torch.full((len(response.tokens),), advantage or 0.0),
             response.returns,
         )
         for advantage, response in zip(advantages, responses, strict=True)
     )
-    return Credit(group_advantages.rewards, group_advantages.advantages, group_advantages.kept, tuple(tokens))
+    return GroupAdvantages(group_advantages.rewards, group_advantages.advantages, group_advantages.kept, tuple(tokens))
 
 
-def set_credit(responses: Sequence[Response], group_advantages: Credit) -> None:
+def set_advantages(responses: Sequence[Response], group_advantages: GroupAdvantages) -> None:
     for index, response in enumerate(responses):
         tokens = group_advantages.tokens[index] if group_advantages.tokens else None
         advantage = group_advantages.advantages[index] if tokens is None else tokens.advantages
@@ -220,14 +220,14 @@ def set_credit(responses: Sequence[Response], group_advantages: Credit) -> None:
         response.returns = None if tokens is None else tokens.returns
 
 
-def finite(value: Any, label: str) -> float:
+def require_finite_float(value: Any, label: str) -> float:
     """Converts a finite number, NumPy scalar or one-element tensor to a float. Otherwise raises `ConfigError`."""
-    if not math.isfinite(parsed := number(value, label)):
+    if not math.isfinite(parsed := require_float(value, label)):
         raise ConfigError(f"{label} is {parsed}: check for a division by zero")
     return parsed
 
 
-def number(value: Any, label: str) -> float:
+def require_float(value: Any, label: str) -> float:
     try:
         if not isinstance(value, str):
             return float(value.detach() if isinstance(value, Tensor) else value)
@@ -237,19 +237,19 @@ def number(value: Any, label: str) -> float:
     raise ConfigError(f"{label} must be one number, not {description}")
 
 
-def _advantage(response: Response) -> float | Tensor | None:
+def _validate_advantage(response: Response) -> float | Tensor | None:
     advantage = response.advantage
     if advantage is None:
         return None
     if not isinstance(advantage, list | tuple) and getattr(advantage, "ndim", 0) == 0:
-        return finite(advantage, "an advantage")
-    per_token = _per_token(advantage, response, "advantage")
+        return require_finite_float(advantage, "an advantage")
+    per_token = _require_per_token_tensor(advantage, response, "advantage")
     if response.returns is None and not per_token.isfinite().all():  # a critic that diverges is no mistake
         raise ConfigError("an advantage is not finite: check for a division by zero")
     return per_token
 
 
-def _per_token(values: Any, response: Response, name: str) -> Tensor:
+def _require_per_token_tensor(values: Any, response: Response, name: str) -> Tensor:
     tensor = torch.as_tensor(values).detach().to("cpu", torch.float32)
     if tensor.shape != (len(response.tokens),):
         raise ConfigError(

@@ -8,11 +8,11 @@ from itertools import compress
 from statistics import fmean
 
 from minrl.core import keys
-from minrl.trainer.algorithm.advantage import Credit
+from minrl.trainer.algorithm.advantage import GroupAdvantages
 from minrl.trainer.rollout import Group
 
 
-def varied_shares(groups: Sequence[Group], advantages: Sequence[Credit]) -> dict[str, float]:
+def reward_variation_metrics(groups: Sequence[Group], advantages: Sequence[GroupAdvantages]) -> dict[str, float]:
     """The metrics group/varied/*. A group counts for a metric if at least two of its responses have a value."""
     is_single = all(len(group.rollouts) == 1 for group in groups)
     values: dict[str, dict[int, list[float]]] = defaultdict(lambda: defaultdict(list))

@@ -15,21 +15,21 @@ from dataclasses import dataclass
 import torch
 
 from minrl.core import keys
-from minrl.trainer.algorithm.advantage import Credit
+from minrl.trainer.algorithm.advantage import GroupAdvantages
 from minrl.trainer.algorithm.gae import explained_variance
-from minrl.trainer.algorithm.loss import kl_terms
+from minrl.trainer.algorithm.loss import estimate_token_kl
 from minrl.trainer.config.choices import KlLossType
 from minrl.trainer.records.samples import SampleRow, earlier_messages
 from minrl.trainer.rewards.accuracy import mean_scores, unclosed_thinking
 from minrl.trainer.rollout import Group, Scores, Verdict, is_scored
 from minrl.trainer.sampling.multi_turn.metrics import episode_metrics, recorded_turns
-from minrl.trainer.step.reward_variance import varied_shares
+from minrl.trainer.step.reward_variance import reward_variation_metrics
 
-Pieces = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
+TokenDecoder = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
 
 
 @dataclass(frozen=True, slots=True)
-class Divergence:
+class EntropyAndKl:
     """Means over all tokens of the scored responses, in nats."""
 
     entropy: float
@@ -37,43 +37,43 @@ class Divergence:
     kl_k3: float
 
 
-def divergence(scores: Scores, rows: Sequence[int] | None = None) -> Divergence:
+def compute_entropy_and_kl(scores: Scores, rows: Sequence[int] | None = None) -> EntropyAndKl:
     """Entropy of the policy and its divergence from the base model, over all responses or those in `rows`."""
     chosen = range(len(scores.logprobs)) if rows is None else rows
     logprobs, entropies, references = (
         torch.cat([values[row] for row in chosen]).double()
         for values in (scores.logprobs, scores.entropies, scores.ref_logprobs)
     )
-    return Divergence(
+    return EntropyAndKl(
         entropy=entropies.mean().item(),
-        kl_k1=kl_terms(logprobs, references, KlLossType.k1).mean().item(),
-        kl_k3=kl_terms(logprobs, references, KlLossType.k3).mean().item(),
+        kl_k1=estimate_token_kl(logprobs, references, KlLossType.k1).mean().item(),
+        kl_k3=estimate_token_kl(logprobs, references, KlLossType.k3).mean().item(),
     )
 
 
-def measure(
-    groups: Sequence[Group], advantages: Sequence[Credit], scores: Scores, max_response_length: int
+def compute_rollout_metrics(
+    groups: Sequence[Group], advantages: Sequence[GroupAdvantages], scores: Scores, max_response_length: int
 ) -> Mapping[str, float]:
     """The metrics of one step's samples. In means, all problems weigh the same, whatever the sizes of their groups."""
-    metrics = _over_responses(groups, advantages, scores)
+    metrics = _pooled_response_metrics(groups, advantages, scores)
     if len({len(group.rollouts) for group in groups}) == 1:
         return metrics
     totals = defaultdict[str, float](float)
     weights = defaultdict[str, float](float)
     start = 0
     for group, group_advantages in zip(groups, advantages, strict=True):
-        group_metrics = _over_responses(
+        group_metrics = _pooled_response_metrics(
             [group], [group_advantages], scores.of_rows(range(start, start + len(group.rollouts)))
         )
         group_metrics.setdefault(keys.VERIFY_UNCLOSED_THINKING, 0.0)
         start += len(group.rollouts)
-        for key, weight in _weights(group_metrics).items():
+        for key, weight in _group_weights_by_metric(group_metrics).items():
             totals[key] += weight * group_metrics.get(key, 0.0)
             weights[key] += weight
     return metrics | {key: totals[key] / weights[key] for key in metrics if weights[key]}
 
 
-def _weights(group_metrics: Mapping[str, float]) -> dict[str, float]:
+def _group_weights_by_metric(group_metrics: Mapping[str, float]) -> dict[str, float]:
     """The weight of a group in each mean over responses or tokens, as if it had one response."""
     length = group_metrics[keys.RESPONSE_LENGTH_MEAN]
     accuracy = group_metrics[keys.REWARD_ACCURACY]
@@ -87,35 +87,37 @@ def _weights(group_metrics: Mapping[str, float]) -> dict[str, float]:
     }
 
 
-def _over_responses(groups: Sequence[Group], advantages: Sequence[Credit], scores: Scores) -> dict[str, float]:
+def _pooled_response_metrics(
+    groups: Sequence[Group], advantages: Sequence[GroupAdvantages], scores: Scores
+) -> dict[str, float]:
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     verdicts = [verdict for group in groups for verdict in group.verdicts]
     lengths = [len(rollout.response_ids) for rollout in rollouts]
     penalties = [penalty for group_advantages in advantages for penalty in group_advantages.penalties]
     correct_lengths = [length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is Verdict.correct]
     unclosed = unclosed_thinking(groups)
-    kept_advantages = list(_advantages(advantages))
+    kept_advantages = list(_iter_kept_advantages(advantages))
     wrong_lengths = [
         length for length, verdict in zip(lengths, verdicts, strict=True) if verdict is not Verdict.correct
     ]
     return {
         **{keys.reward(name): score for name, score in mean_scores(groups).items()},
-        **_divergence_metrics(scores),
+        **_entropy_and_kl_metrics(scores),
         keys.REWARD_MEAN: _mean([reward for group_advantages in advantages for reward in group_advantages.rewards]),
         **({keys.REWARD_KL_PENALTY: _mean(penalties)} if penalties else {}),
         keys.REWARD_ACCURACY: _mean([verdict is Verdict.correct for verdict in verdicts]),
         keys.GROUP_ALL_CORRECT: _mean([group.all_correct for group in groups]),
         keys.GROUP_ALL_WRONG: _mean([group.all_wrong for group in groups]),
         keys.GROUP_MIXED: _mean([group.mixed for group in groups]),
-        **varied_shares(groups, advantages),
+        **reward_variation_metrics(groups, advantages),
         keys.VERIFY_UNPARSABLE: _mean([verdict is Verdict.unparsable for verdict in verdicts]),
         **({} if unclosed is None else {keys.VERIFY_UNCLOSED_THINKING: unclosed}),
         keys.VERIFY_TIMEOUT: _mean([verdict is Verdict.timed_out for verdict in verdicts]),
         keys.RESPONSE_LENGTH_MEAN: _mean(lengths),
         keys.RESPONSE_LENGTH_MAX: float(max(lengths)),
         keys.RESPONSE_LENGTH_CLIP_RATIO: _mean([rollout.finish_reason == "length" for rollout in rollouts]),
-        **_spread(keys.RESPONSE_LENGTH_CORRECT, correct_lengths),
-        **_spread(keys.RESPONSE_LENGTH_WRONG, wrong_lengths),
+        **_summarize_lengths(keys.RESPONSE_LENGTH_CORRECT, correct_lengths),
+        **_summarize_lengths(keys.RESPONSE_LENGTH_WRONG, wrong_lengths),
         **episode_metrics(groups),
         keys.BATCH_KEPT: _mean([kept for group_advantages in advantages for kept in group_advantages.kept]),
         **(
@@ -126,10 +128,10 @@ def _over_responses(groups: Sequence[Group], advantages: Sequence[Credit], score
     }
 
 
-def _divergence_metrics(scores: Scores) -> dict[str, float]:
+def _entropy_and_kl_metrics(scores: Scores) -> dict[str, float]:
     if not any(map(is_scored, scores.ref_logprobs)):
         return {}
-    stats = divergence(scores)
+    stats = compute_entropy_and_kl(scores)
     return {
         keys.ROLLOUT_ENTROPY: stats.entropy,
         keys.ROLLOUT_KL_K1: stats.kl_k1,
@@ -137,7 +139,7 @@ def _divergence_metrics(scores: Scores) -> dict[str, float]:
     }
 
 
-def only_of(problem_ids: Collection[str], groups: Sequence[Group], scores: Scores) -> Scores:
+def keep_scores_of_problems(problem_ids: Collection[str], groups: Sequence[Group], scores: Scores) -> Scores:
     """Leaves out the scores of problems that are not in the sample, so that all variants measure the same ones."""
     in_sample = [group.problem.id in problem_ids for group in groups for _ in group.rollouts]
 
@@ -147,7 +149,7 @@ def only_of(problem_ids: Collection[str], groups: Sequence[Group], scores: Score
     return Scores(keep_selected(scores.logprobs), keep_selected(scores.entropies), keep_selected(scores.ref_logprobs))
 
 
-def sampling_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]:
+def entropy_kl_standard_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]:
     """The standard errors of entropy and KL over the scored groups, as estimates of those over all groups.
 
     Each is a ratio of two sums over a sample of groups without replacement (Cochran, Sampling Techniques, 6.3).
@@ -158,7 +160,7 @@ def sampling_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]
         rows = range(start, start + len(group.rollouts))
         start = rows.stop
         if is_scored(scores.ref_logprobs[rows[0]]):
-            stats = divergence(scores, rows)
+            stats = compute_entropy_and_kl(scores, rows)
             tokens.append(sum(len(rollout.response_ids) for rollout in group.rollouts) / len(rows))
             entropies.append(stats.entropy)
             kls.append(stats.kl_k3)
@@ -175,7 +177,9 @@ def sampling_errors(groups: Sequence[Group], scores: Scores) -> dict[str, float]
     return {keys.ROLLOUT_ENTROPY_ERROR: standard_error(entropies), keys.ROLLOUT_KL_K3_ERROR: standard_error(kls)}
 
 
-def credit_metrics(advantages: Sequence[Credit], values: Sequence[torch.Tensor] | None) -> dict[str, float]:
+def compute_advantage_metrics(
+    advantages: Sequence[GroupAdvantages], values: Sequence[torch.Tensor] | None
+) -> dict[str, float]:
     """A critic's explained variance, and the mean of a custom advantage's metrics over the groups that have them."""
     variance = explained_variance(advantages, values) if values else None
     names = dict.fromkeys(name for group in advantages for name in group.metrics)
@@ -186,7 +190,7 @@ def credit_metrics(advantages: Sequence[Credit], values: Sequence[torch.Tensor] 
     return custom if variance is None else {keys.CRITIC_EXPLAINED_VARIANCE: variance, **custom}
 
 
-def _advantages(advantages: Sequence[Credit]) -> Iterator[float]:
+def _iter_kept_advantages(advantages: Sequence[GroupAdvantages]) -> Iterator[float]:
     """The advantages in the update. For a response with one per token, these are the largest and the smallest."""
     for group in advantages:
         for index, kept in enumerate(group.kept):
@@ -195,8 +199,12 @@ def _advantages(advantages: Sequence[Credit]) -> Iterator[float]:
                 yield from map(float, values)
 
 
-def sample_rows(
-    step: int, groups: Sequence[Group], advantages: Sequence[Credit], scores: Scores, decode_tokens: Pieces
+def build_sample_rows(
+    step: int,
+    groups: Sequence[Group],
+    advantages: Sequence[GroupAdvantages],
+    scores: Scores,
+    decode_tokens: TokenDecoder,
 ) -> list[SampleRow]:
     """Builds one record for each response of `groups`.
 
@@ -232,7 +240,7 @@ def sample_rows(
     return rows
 
 
-def _spread(key: str, lengths: Sequence[int]) -> dict[str, float]:
+def _summarize_lengths(key: str, lengths: Sequence[int]) -> dict[str, float]:
     """Mean, 10th and 90th percentile of lengths. Empty without any response."""
     if not lengths:
         return {}

@@ -12,9 +12,9 @@ from minrl.core.errors import ConfigError, nearest
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Schedule
 from minrl.trainer.config.validate import algorithm_errors
-from minrl.trainer.step.response import finite
+from minrl.trainer.step.response import require_finite_float
 
-OF_ASSIGN = (
+ASSIGN_SETTINGS = (
     "baseline",
     "normalize",
     "std_epsilon",
@@ -28,7 +28,7 @@ OF_ASSIGN = (
     "gae_lambda",
     "advantage_params",
 )
-OF_UPDATE = (
+UPDATE_SETTINGS = (
     "ratio",
     "clip_ratio_low",
     "clip_ratio_high",
@@ -45,7 +45,7 @@ OF_UPDATE = (
 )
 
 
-def with_settings(config: TrialConfig, settings: Mapping[str, Any], allowed: Sequence[str]) -> AlgorithmConfig:
+def override_algorithm(config: TrialConfig, settings: Mapping[str, Any], allowed: Sequence[str]) -> AlgorithmConfig:
     """Returns `config.algorithm` with `settings` applied.
 
     Raises `ConfigError` for a setting that is not `allowed`, and for an invalid combination.
@@ -57,7 +57,9 @@ def with_settings(config: TrialConfig, settings: Mapping[str, Any], allowed: Seq
             is_known = hasattr(config.algorithm, name)
             fault = f"{name} cannot be set here" if is_known else f"unknown setting {name!r}{nearest(name, allowed)}"
             raise ConfigError(f"{fault}; this call takes {', '.join(allowed)}")
-    values = {name: _typed(name, value, getattr(config.algorithm, name)) for name, value in settings.items()}
+    values = {
+        name: _convert_setting_value(name, value, getattr(config.algorithm, name)) for name, value in settings.items()
+    }
     algorithm = replace(config.algorithm, **values)
     error = next(algorithm_errors(replace(config, algorithm=algorithm)), None)
     if error is not None:
@@ -65,7 +67,7 @@ def with_settings(config: TrialConfig, settings: Mapping[str, Any], allowed: Seq
     return algorithm
 
 
-def _typed(name: str, value: Any, configured: Any) -> Any:
+def _convert_setting_value(name: str, value: Any, configured: Any) -> Any:
     if isinstance(configured, StrEnum):
         if value not in (choices := list(map(str, type(configured)))):
             raise ConfigError(f"{name}={value!r} must be one of {', '.join(choices)}")
@@ -76,10 +78,10 @@ def _typed(name: str, value: Any, configured: Any) -> Any:
         if isinstance(value, str):
             raise ConfigError(f"{name}={value!r} must be True or False")
         return bool(value)
-    return None if value is None and not name.endswith(("coef", "coeff")) else finite(value, name)
+    return None if value is None and not name.endswith(("coef", "coeff")) else require_finite_float(value, name)
 
 
-def learning_rate(config: TrialConfig, update: int) -> float:
+def scheduled_learning_rate(config: TrialConfig, update: int) -> float:
     """The learning rate of update 0, 1, ...: linear warm-up, then `optim.schedule`.
 
     It depends only on the update's number. The decays are those of transformers.

@@ -17,12 +17,12 @@ from torch import Tensor
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.custom_code.dependencies import imported_modules, local_modules
-from minrl.trainer.engines.sharded_checkpoints import METHOD
-from minrl.trainer.step.components import Parts
+from minrl.trainer.engines.sharded_checkpoints import STEP_STATE_KEY
+from minrl.trainer.step.components import TrialComponents
 
-_BUILT_IN = (set, frozenset, complex, range, slice, list, dict, tuple, int, float, bool, str)
-_NAMES = {
-    "builtins": tuple(kind.__name__ for kind in _BUILT_IN),
+_BUILT_IN_TYPES = (set, frozenset, complex, range, slice, list, dict, tuple, int, float, bool, str)
+_ALLOWED_NAMES = {
+    "builtins": tuple(kind.__name__ for kind in _BUILT_IN_TYPES),
     "collections": ("defaultdict", "deque", "Counter", "OrderedDict"),
     "random": ("Random",),
     "types": ("SimpleNamespace",),
@@ -30,56 +30,59 @@ _NAMES = {
     "numpy._core.multiarray": ("_reconstruct", "scalar"),
     "numpy.core.multiarray": ("_reconstruct", "scalar"),
 }
-_CLASSES_OF = ("minrl.trainer.rollout", "minrl.trainer.step.response", "torch.nn.modules.", "torch.optim.")
+_ALLOWED_MODULE_PREFIXES = ("minrl.trainer.rollout", "minrl.trainer.step.response", "torch.nn.modules.", "torch.optim.")
 _ADVICE = "keep numbers, texts, containers, tensors, arrays, responses, problems, torch modules or your own classes"
 
 
-def method_state(components: Parts) -> dict[str, Any]:
+def serialize_step_state(components: TrialComponents) -> dict[str, Any]:
     """The entries to add to the engine's state. They are copies. Raises `ConfigError` for what cannot be saved."""
     if components.config.algorithm.step is None:
         return {}
     assert components.frozen is not None
     try:
-        saved = _pickled(components.state, "step.state", components)
+        saved = _pickle_state(components.state, "step.state", components)
     except ConfigError:
         for key, value in components.state.items():
-            _pickled(value, f"step.state[{key!r}]", components)
+            _pickle_state(value, f"step.state[{key!r}]", components)
         raise
-    return {METHOD: saved | {"of": components.config.algorithm.step, "reference": components.frozen.state()}}
+    return {STEP_STATE_KEY: saved | {"of": components.config.algorithm.step, "reference": components.frozen.state()}}
 
 
-def _pickled(value: object, name: str, components: Parts) -> dict[str, Any]:
+def _pickle_state(value: object, name: str, components: TrialComponents) -> dict[str, Any]:
     buffer = io.BytesIO()
     tensors: list[Tensor] = []
     try:
-        _Pickler(buffer, tensors).dump(value)
+        _StepStatePickler(buffer, tensors).dump(value)
         saved = {"state": torch.frombuffer(bytearray(buffer.getvalue()), dtype=torch.uint8), "tensors": tensors}
-        _unpickled(saved, components)  # fails now, and not when the trial resumes
+        _unpickle_state(saved, components)  # fails now, and not when the trial resumes
     except (pickle.PickleError, TypeError, AttributeError, RecursionError) as error:
         raise ConfigError(f"{name} cannot be saved in a checkpoint ({error}): {_ADVICE}") from error
     return saved
 
 
-def load_method_state(components: Parts, state: Mapping[str, Any]) -> None:
-    """Restores what `method_state` returned. The state of another function, as in a trunk, is not taken over."""
-    saved = state.get(METHOD)
+def restore_step_state(components: TrialComponents, state: Mapping[str, Any]) -> None:
+    """Restores what `serialize_step_state` returned.
+
+    The state of another function, as in a trunk, is not taken over.
+    """
+    saved = state.get(STEP_STATE_KEY)
     is_same_function = saved is not None and saved["of"] == components.config.algorithm.step
     components.state.clear()
     if saved is not None and is_same_function:
         try:
-            components.state.update(_unpickled(saved, components))
+            components.state.update(_unpickle_state(saved, components))
         except pickle.UnpicklingError as error:
             raise ConfigError(f"step.state cannot be read from the checkpoint ({error})") from error
     if components.frozen is not None:
         components.frozen.load_state(saved["reference"] if saved is not None and is_same_function else {})
 
 
-def _unpickled(saved: Mapping[str, Any], components: Parts) -> Any:
+def _unpickle_state(saved: Mapping[str, Any], components: TrialComponents) -> Any:
     custom_modules = {*local_modules(components.config), *imported_modules(components.config)}
-    return _Unpickler(io.BytesIO(saved["state"].numpy().tobytes()), saved["tensors"], custom_modules).load()
+    return _StepStateUnpickler(io.BytesIO(saved["state"].numpy().tobytes()), saved["tensors"], custom_modules).load()
 
 
-class _Pickler(pickle.Pickler):
+class _StepStatePickler(pickle.Pickler):
     """Leaves tensors to `torch.save`, whose files are safe to read."""
 
     def __init__(self, file: io.BytesIO, tensors: list[Tensor]) -> None:
@@ -97,7 +100,7 @@ class _Pickler(pickle.Pickler):
         return self._by_id[id(value)][0], str(value.device), is_parameter, value.requires_grad and value.is_leaf
 
 
-class _Unpickler(pickle.Unpickler):
+class _StepStateUnpickler(pickle.Unpickler):
     def __init__(self, file: io.BytesIO, tensors: list[Tensor], custom_modules: Collection[str]) -> None:
         super().__init__(file)
         self._tensors = tensors
@@ -114,9 +117,9 @@ class _Unpickler(pickle.Unpickler):
         return self._loaded[index]
 
     def find_class(self, module: str, name: str) -> Any:
-        if name in _NAMES.get(module, ()):
+        if name in _ALLOWED_NAMES.get(module, ()):
             return super().find_class(module, name)
-        if (module in self._custom_modules or module.startswith(_CLASSES_OF)) and "." not in name:
+        if (module in self._custom_modules or module.startswith(_ALLOWED_MODULE_PREFIXES)) and "." not in name:
             loaded = super().find_class(module, name)
             if isinstance(loaded, type) and loaded.__module__ == module:
                 return loaded

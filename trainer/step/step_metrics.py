@@ -12,21 +12,25 @@ import torch
 
 from minrl.core import keys
 from minrl.core.seeds import derive
-from minrl.trainer.algorithm.advantage import Credit, TokenCredit
-from minrl.trainer.algorithm.kl_reward import kl_penalties
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
+from minrl.trainer.algorithm.kl_reward import compute_kl_penalties
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.step.collect import Collector, MeasuredSamples
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.partial_scoring import sampled_problems
+from minrl.trainer.step.collect import MeasuredSamples, RolloutCollector
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.partial_scoring import select_metric_problems
 from minrl.trainer.step.response import Response
-from minrl.trainer.step.rollout_metrics import measure, only_of, sampling_errors
-from minrl.trainer.step.step_checks import Audit
+from minrl.trainer.step.rollout_metrics import (
+    compute_rollout_metrics,
+    entropy_kl_standard_errors,
+    keep_scores_of_problems,
+)
+from minrl.trainer.step.step_checks import StepChecker
 
-_EXTREMES: Mapping[str, Callable[[Sequence[float]], float]] = {keys.ACTOR_RATIO_MAX: max, keys.ACTOR_RATIO_MIN: min}
+_REDUCERS: Mapping[str, Callable[[Sequence[float]], float]] = {keys.ACTOR_RATIO_MAX: max, keys.ACTOR_RATIO_MIN: min}
 
 
-class Tally:
+class StepTracker:
     """Records the samples, updates and logged values of one step, and computes the step's metrics.
 
     Attributes:
@@ -35,17 +39,17 @@ class Tally:
         audit: Checks a custom step function. None for the built-in step.
     """
 
-    def __init__(self, components: Parts, collector: Collector) -> None:
+    def __init__(self, components: TrialComponents, collector: RolloutCollector) -> None:
         self._parts = components
         self._config = components.config
         self.collector = collector
         self.ahead: list[list[Response]] | None = None
         self.assigned_with: AlgorithmConfig | None = None
-        self.audit = None if components.config.algorithm.step is None else Audit(components, collector.number)
+        self.audit = None if components.config.algorithm.step is None else StepChecker(components, collector.number)
         self.planned_updates = self.trained_tokens = 0
         self._update_metrics: list[Mapping[str, float]] = []
         # The keys are the identities of the token tuples, which copies of a response share.
-        self._trained_samples: dict[int, Sample] = {}
+        self._trained_samples: dict[int, TrainingSample] = {}
         self._logged: dict[str, list[float]] = defaultdict(list)
         self._seeds = Counter[str]()
 
@@ -90,7 +94,7 @@ class Tally:
         return {
             **sample_metrics,
             **self.collector.metrics,
-            **over_updates(self._update_metrics),
+            **aggregate_update_metrics(self._update_metrics),
             keys.BATCH_EMPTY_UPDATES: float(self.planned_updates - len(self._update_metrics)),
             **{key: sum(values) / len(values) for key, values in self._logged.items() if values},
             **({} if self._config.algorithm.step is None else self._custom_step_metrics()),
@@ -100,17 +104,19 @@ class Tally:
         config, groups = self._config, measured.groups
         limit = config.rollout.max_response_length
         if config.rollout.score_problems is None:
-            return dict(measure(groups, self._collect_trained_advantages(measured), measured.scores, limit))
-        sample = sampled_problems([group.problem for group in groups], config, self.collector.number)
-        scores = only_of(sample, groups, measured.scores)
+            return dict(
+                compute_rollout_metrics(groups, self._collect_trained_advantages(measured), measured.scores, limit)
+            )
+        sample = select_metric_problems([group.problem for group in groups], config, self.collector.number)
+        scores = keep_scores_of_problems(sample, groups, measured.scores)
         return {
-            **measure(groups, self._collect_trained_advantages(measured), scores, limit),
-            **sampling_errors(groups, scores),
+            **compute_rollout_metrics(groups, self._collect_trained_advantages(measured), scores, limit),
+            **entropy_kl_standard_errors(groups, scores),
         }
 
-    def _collect_trained_advantages(self, measured: MeasuredSamples) -> list[Credit]:
+    def _collect_trained_advantages(self, measured: MeasuredSamples) -> list[GroupAdvantages]:
         """The rewards of the measured samples as they were earned, with the advantages that they were trained with."""
-        penalties = iter(kl_penalties(measured.scores, self.assigned_with) if self.assigned_with else ())
+        penalties = iter(compute_kl_penalties(measured.scores, self.assigned_with) if self.assigned_with else ())
         by_group = []
         for group, rewards in zip(measured.groups, measured.rewards, strict=True):
             samples = [self._trained_samples.get(id(rollout.response_ids)) for rollout in group.rollouts]
@@ -120,8 +126,12 @@ class Tally:
             ]
             advantages = tuple(sample.advantage if sample else 0.0 for sample in samples)
             kept = tuple(map(bool, samples))
-            tokens = tuple(map(_of_tokens, samples)) if any(sample and sample.tokens for sample in samples) else ()
-            by_group.append(Credit(rewards, advantages, kept, tokens, penalties=tuple(penalty_sums)))
+            tokens = (
+                tuple(map(_get_token_advantages, samples))
+                if any(sample and sample.tokens for sample in samples)
+                else ()
+            )
+            by_group.append(GroupAdvantages(rewards, advantages, kept, tokens, penalties=tuple(penalty_sums)))
         return by_group
 
     def _custom_step_metrics(self) -> dict[str, float]:
@@ -147,11 +157,11 @@ class Tally:
         }
 
 
-def _of_tokens(sample: Sample | None) -> TokenCredit:
-    return (sample and sample.tokens) or TokenCredit(torch.tensor([sample.advantage if sample else 0.0]))
+def _get_token_advantages(sample: TrainingSample | None) -> TokenAdvantages:
+    return (sample and sample.tokens) or TokenAdvantages(torch.tensor([sample.advantage if sample else 0.0]))
 
 
-def over_updates(updates: Sequence[Mapping[str, float]]) -> dict[str, float]:
+def aggregate_update_metrics(updates: Sequence[Mapping[str, float]]) -> dict[str, float]:
     """The extremes of the ratio, and the means of all other metrics over these updates. Empty without an update."""
     names = dict.fromkeys(key for update in updates for key in update)  # a custom metric may be missing in some updates
-    return {key: _EXTREMES.get(key, fmean)([update[key] for update in updates if key in update]) for key in names}
+    return {key: _REDUCERS.get(key, fmean)([update[key] for update in updates if key in update]) for key in names}

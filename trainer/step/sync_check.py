@@ -16,17 +16,17 @@ from minrl.core.errors import DivergedError, SyncError
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Rollout, Scores
 
-TOLERANCE = 1e-4  # nats; two float32 implementations differ by about 1e-6
+FLOAT32_TOLERANCE = 1e-4  # nats; two float32 implementations differ by about 1e-6
 # In bfloat16, the base model's first samples can agree to the last bit by chance, so the floor alone is not enough.
 BFLOAT16_TOLERANCE = torch.finfo(torch.bfloat16).eps
 FLOOR_FACTOR = 5.0  # bfloat16 adds rounding, which the untrained base model shows
 # Rounded logits move the log-probability of a token with probability p in proportion to 1 - p, so the difference grows
 # with the entropy. This factor allows 0.15 at 2 nats, where SmolLM2 in emulated bfloat16 has about 0.06.
-PER_UNCERTAINTY = 0.2
-FLOOR_LIMIT = 0.1  # more than rounding: vLLM has another model, or computes it differently
+UNCERTAINTY_FACTOR = 0.2
+MAX_FLOOR = 0.1  # more than rounding: vLLM has another model, or computes it differently
 
 
-def check_sync(
+def check_sampler_sync(
     rollouts: Sequence[Rollout], scores: Scores, progress: TrialProgress, dtype: torch.dtype = torch.float32
 ) -> dict[str, float]:
     """Compares both log-probabilities on samples drawn since the last weight transfer and scored before any update.
@@ -52,11 +52,11 @@ def check_sync(
     is_first = progress.sync_floor is None
     if progress.sync_floor is None:
         progress.sync_floor = mean
-    tolerance = BFLOAT16_TOLERANCE if dtype is torch.bfloat16 else TOLERANCE
-    bound = FLOOR_LIMIT if is_first else max(tolerance, FLOOR_FACTOR * progress.sync_floor)
+    tolerance = BFLOAT16_TOLERANCE if dtype is torch.bfloat16 else FLOAT32_TOLERANCE
+    bound = MAX_FLOOR if is_first else max(tolerance, FLOOR_FACTOR * progress.sync_floor)
     if dtype is torch.bfloat16:
         # The sampler's p: tokens that it sampled from stale weights are unlikely for the engine.
-        bound = max(bound, PER_UNCERTAINTY * (1 - sampled.exp().mean().item()))
+        bound = max(bound, UNCERTAINTY_FACTOR * (1 - sampled.exp().mean().item()))
     if not mean <= bound:  # also true for NaN
         raise SyncError(
             f"the sampler's log-probabilities differ from the engine's by {mean:.2g} a token (bound {bound:.2g}): "

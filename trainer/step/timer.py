@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 OnPhase = Callable[[str], None]
-DOING = {
+PHASE_LABELS = {
     "sample": "sampling",
     "verify": "checking answers",
     "score": "scoring",
@@ -16,7 +16,7 @@ DOING = {
 }
 
 
-class Clock:
+class PhaseTimer:
     """Measures seconds per phase; a phase may occur several times. Calls `on_phase` when one begins."""
 
     def __init__(self, on_phase: OnPhase) -> None:
@@ -27,7 +27,7 @@ class Clock:
     @contextmanager
     def __call__(self, phase: str) -> Iterator[None]:
         if phase != self._current_phase:
-            self.on_phase(DOING[phase])
+            self.on_phase(PHASE_LABELS[phase])
         self._current_phase = phase
         start = time.perf_counter()
         yield

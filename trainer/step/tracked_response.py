@@ -11,11 +11,17 @@ from typing import Any, ClassVar, Self
 from torch import Tensor
 
 from minrl.trainer.rollout import Verdict
-from minrl.trainer.step.effect_tracking import Action, Effects, calling_line, is_copying, is_own
+from minrl.trainer.step.effect_tracking import (
+    EffectTracker,
+    StepAction,
+    find_caller_location,
+    is_minrl_frame,
+    is_replace_frame,
+)
 from minrl.trainer.step.response import Response
 
 _SET_REWARD = "Advantages come from response.reward: change that before step.assign"
-ADVICE = {
+ADVICE_BY_FIELD = {
     "reward": "Set it before step.assign, and train on these advantages. DPO reads only response.correct",
     "verdict": "Only filters and DPO read it, in step.assign. To change advantages, set response.reward before that",
     "score": _SET_REWARD,
@@ -26,11 +32,11 @@ ADVICE = {
     "ref_logprobs": "Set it after step.score and before step.update, with algorithm.kl_loss_coef above 0",
     "entropies": "The entropy bonus uses the policy's own entropies. To weight tokens, change response.advantage",
 }
-REFERENCE = Action("", "reference")  # the model that `Step.reset_reference` moves
+REFERENCE_ACTION = StepAction("", "reference")  # the model that `Step.reset_reference` moves
 _SLOTS = {field.name: vars(Response)[field.name] for field in fields(Response)}
 
 
-class WatchedResponse(Response):
+class TrackedResponse(Response):
     """A response that records the reads and writes of its fields. A checkpoint stores it as a plain `Response`.
 
     Attributes:
@@ -38,34 +44,34 @@ class WatchedResponse(Response):
     """
 
     __slots__ = ("_effects", "writes")
-    _effects: Effects
-    writes: dict[str, Action]
-    _original: ClassVar[WatchedResponse | None] = None  # `dataclasses.replace` reads it, and then calls the constructor
+    _effects: EffectTracker
+    writes: dict[str, StepAction]
+    _original: ClassVar[TrackedResponse | None] = None  # `dataclasses.replace` reads it, and then calls the constructor
 
     def __init__(self, *values: Any, **keywords: Any) -> None:
-        original, WatchedResponse._original = WatchedResponse._original, None
+        original, TrackedResponse._original = TrackedResponse._original, None
         plain = Response(*values, **keywords)
         if original is None:
-            self._copy_fields_from(plain, Effects())
+            self._copy_fields_from(plain, EffectTracker())
             return
         self._copy_fields_from(original, original._effects)
         caller = sys._getframe(1)
-        while caller.f_back is not None and is_copying(caller):
+        while caller.f_back is not None and is_replace_frame(caller):
             caller = caller.f_back
-        for name, value in _values(plain).items():
+        for name, value in _get_field_values(plain).items():
             if value is not getattr(original, name):
-                self._set_field(name, value, is_own(caller))
+                self._set_field(name, value, is_minrl_frame(caller))
 
     @classmethod
-    def from_response(cls, response: Response, effects: Effects) -> Self:
+    def from_response(cls, response: Response, effects: EffectTracker) -> Self:
         tracked = cls.__new__(cls)
         tracked._copy_fields_from(response, effects)
         return tracked
 
-    def _copy_fields_from(self, response: Response, effects: Effects) -> None:
+    def _copy_fields_from(self, response: Response, effects: EffectTracker) -> None:
         effects.run_deferred_check()
-        self._effects, self.writes = effects, dict(writes_of(response))
-        for name, value in _values(response).items():
+        self._effects, self.writes = effects, dict(get_field_writes(response))
+        for name, value in _get_field_values(response).items():
             _SLOTS[name].__set__(self, value)
 
     def __copy__(self) -> Self:
@@ -73,18 +79,18 @@ class WatchedResponse(Response):
 
     def __deepcopy__(self, memo: dict[int, Any]) -> Self:
         copied = memo[id(self)] = copy.copy(self)
-        for name, value in _values(self).items():
+        for name, value in _get_field_values(self).items():
             _SLOTS[name].__set__(copied, copy.deepcopy(value, memo))
         return copied
 
     def __reduce_ex__(self, protocol: object) -> tuple[Any, ...]:
-        if not is_own(sys._getframe(1)):  # the copy cannot be followed
+        if not is_minrl_frame(sys._getframe(1)):  # the copy cannot be followed
             self._effects.mark_used(self.writes.values())
-        return Response, (None,) * len(_SLOTS), (None, _values(self))
+        return Response, (None,) * len(_SLOTS), (None, _get_field_values(self))
 
     @property
     def correct(self) -> bool:
-        if not is_own(sys._getframe(1)):
+        if not is_minrl_frame(sys._getframe(1)):
             self._record_read("verdict")
         return self.verdict is Verdict.correct
 
@@ -98,66 +104,66 @@ class WatchedResponse(Response):
             value = Verdict.__members__.get(value, value)
         if by_minrl:
             self.writes.pop(name, None)
-        elif name in ADVICE:
-            self._record_write(name, calling_line(), _differs(getattr(self, name), value))
+        elif name in ADVICE_BY_FIELD:
+            self._record_write(name, find_caller_location(), _differs(getattr(self, name), value))
         _SLOTS[name].__set__(self, value)
 
     def _record_write(self, name: str, location: str, is_change: bool) -> None:
-        action = self.writes[name] = Action(location, name)
+        action = self.writes[name] = StepAction(location, name)
         self._effects.add_dependencies(self._effects.seen, action)
         if is_change:
             public_name = "correct" if name == "verdict" else name
             self._effects.expect_effect(
-                action, f"{location} sets response.{public_name}, but no update has used it. {ADVICE[name]}"
+                action, f"{location} sets response.{public_name}, but no update has used it. {ADVICE_BY_FIELD[name]}"
             )
 
     def _record_read(self, name: str) -> None:
         self._effects.run_deferred_check()
-        self._effects.seen.update(written(self, [name]))
+        self._effects.seen.update(list_writes_to_fields(self, [name]))
         if name == "ref_logprobs":
-            self._effects.mark_used([REFERENCE])
+            self._effects.mark_used([REFERENCE_ACTION])
         value = getattr(self, name)
-        if (before := _version(value)) is None:
+        if (before := _get_mutation_stamp(value)) is None:
             return
-        location = calling_line()
+        location = find_caller_location()
 
         def note_change_in_place() -> None:
-            if _version(value) != before:
+            if _get_mutation_stamp(value) != before:
                 self._record_write(name, location, is_change=True)
 
         self._effects.defer(note_change_in_place)
 
 
-def _watched_field(name: str) -> property:
-    def read(response: WatchedResponse) -> Any:
+def _make_tracked_property(name: str) -> property:
+    def read(response: TrackedResponse) -> Any:
         caller = sys._getframe(1)
-        if is_copying(caller):
-            WatchedResponse._original = response
-        elif not is_own(caller):
+        if is_replace_frame(caller):
+            TrackedResponse._original = response
+        elif not is_minrl_frame(caller):
             response._record_read(name)
         return _SLOTS[name].__get__(response)
 
-    def write(response: WatchedResponse, value: Any) -> None:
-        response._set_field(name, value, is_own(sys._getframe(1)))
+    def write(response: TrackedResponse, value: Any) -> None:
+        response._set_field(name, value, is_minrl_frame(sys._getframe(1)))
 
     return property(read, write)
 
 
-for _name in ADVICE:
-    setattr(WatchedResponse, _name, _watched_field(_name))
+for _name in ADVICE_BY_FIELD:
+    setattr(TrackedResponse, _name, _make_tracked_property(_name))
 
 
-def writes_of(response: Response) -> dict[str, Action]:
-    return response.writes if isinstance(response, WatchedResponse) else {}
+def get_field_writes(response: Response) -> dict[str, StepAction]:
+    return response.writes if isinstance(response, TrackedResponse) else {}
 
 
-def written(response: Response, names: Iterable[str]) -> list[Action]:
+def list_writes_to_fields(response: Response, names: Iterable[str]) -> list[StepAction]:
     """The actions that have set these fields."""
-    writes = writes_of(response)
+    writes = get_field_writes(response)
     return [writes[name] for name in names if name in writes]
 
 
-def _values(response: Response) -> dict[str, Any]:
+def _get_field_values(response: Response) -> dict[str, Any]:
     return {name: slot.__get__(response) for name, slot in _SLOTS.items()}
 
 
@@ -167,7 +173,7 @@ def _differs(old: Any, new: Any) -> bool:
     return old is not new
 
 
-def _version(value: Any) -> object:
+def _get_mutation_stamp(value: Any) -> object:
     """A stamp that changes if `value` is modified in place; None if it cannot be modified."""
     if isinstance(value, Tensor) and not value.is_inference():
         return value._version

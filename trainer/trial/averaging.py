@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from minrl.trainer.engines import Engine
-from minrl.trainer.engines.sharded_checkpoints import AVERAGE
+from minrl.trainer.engines.sharded_checkpoints import AVERAGE_KEY
 
 log = logging.getLogger(__name__)
 
@@ -34,11 +34,11 @@ class WeightAverage:
         """The entries to add to the engine's state in a checkpoint. in_parts: the ranks write the weights."""
         if not self.exists:
             return {}
-        return {AVERAGE: {"power": self.power, **({} if in_parts else {"weights": engine.average()})}}
+        return {AVERAGE_KEY: {"power": self.power, **({} if in_parts else {"weights": engine.average()})}}
 
     def load_state(self, state: Mapping[str, Any], engine: Engine) -> None:
         """Resumes from a checkpoint. If its steps were not averaged with this power, the trial has no average."""
-        saved = state.get(AVERAGE, {})
+        saved = state.get(AVERAGE_KEY, {})
         if saved and saved["power"] == self.power:
             engine.set_average(saved["weights"])
             self.exists = True

@@ -21,8 +21,8 @@ from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.check import check_data
 from minrl.trainer.data.order import ProblemOrder
-from minrl.trainer.engines.distributed.controller import Controller
-from minrl.trainer.engines.distributed.launch import Launcher, Seat
+from minrl.trainer.engines.distributed.controller import RankController
+from minrl.trainer.engines.distributed.launch import RankConfig, RankLauncher
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import compute_dtype
@@ -37,13 +37,15 @@ from minrl.trainer.sampling.build import build_generator
 from minrl.trainer.sampling.episodes import Episodes
 from minrl.trainer.sampling.multi_turn.rules import Rules
 from minrl.trainer.sampling.weight_reloading import Reloading
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.unread_settings import unread_settings
 
 log = logging.getLogger(__name__)
 
 
-def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Mapping[str, Path] | None = None) -> Parts:
+def build_parts(
+    config: TrialConfig, base: Path, launcher: RankLauncher, trunks: Mapping[str, Path] | None = None
+) -> TrialComponents:
     """The parts of a trial that starts from the model in the folder `base`. `launcher` starts the other ranks.
 
     trunks: the folders of those of `model.others` that are policies of other variants.
@@ -73,7 +75,7 @@ def build_parts(config: TrialConfig, base: Path, launcher: Launcher, trunks: Map
         raise
 
 
-def _frozen_models(parts: Parts, base: Path, others: Mapping[str, Path]) -> FrozenModels:
+def _frozen_models(parts: TrialComponents, base: Path, others: Mapping[str, Path]) -> FrozenModels:
     device = pick_device(parts.config)
     if parts.config.engine.backend is not EngineBackend.deepspeed:
         return FrozenModels(parts.config, base, others, device)
@@ -83,7 +85,7 @@ def _frozen_models(parts: Parts, base: Path, others: Mapping[str, Path]) -> Froz
     return parts.engine.build_frozen_models(base, others, device)
 
 
-def close_parts(parts: Parts) -> None:
+def close_parts(parts: TrialComponents) -> None:
     """Closes all parts, including processes of the answer checker, so that this process can run another trial."""
     with ExitStack() as stack:  # closes each of them, even if another fails
         stack.callback(close_task, parts.task)
@@ -91,7 +93,7 @@ def close_parts(parts: Parts) -> None:
         stack.callback(parts.engine.close)
 
 
-def _of_policy(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
+def _of_policy(config: TrialConfig, base: Path, launcher: RankLauncher) -> TrialComponents:
     torch.set_num_threads(config.engine.threads)
     ask_for_same_bits(config)
     device = pick_device(config)
@@ -113,12 +115,12 @@ def _of_policy(config: TrialConfig, base: Path, launcher: Launcher) -> Parts:
 def _with_models(
     config: TrialConfig,
     base: Path,
-    launcher: Launcher,
+    launcher: RankLauncher,
     task: Task,
     order: ProblemOrder,
     device: torch.device,
     max_prompt_tokens: int,
-) -> Parts:
+) -> TrialComponents:
     """Loads the models, and returns the trial's components with their engine and sampler."""
     dtype = compute_dtype(config.engine, device)
     if config.engine.backend is EngineBackend.deepspeed:
@@ -126,13 +128,13 @@ def _with_models(
     if config.rollout.backend is GeneratorBackend.vllm:  # first, because it measures the free memory of the GPU
         sampler = build_generator(config, base, None, device, max_prompt_tokens)
         try:
-            return Parts(config, task, order, sampler, _torch_engine(config, base, device), dtype=dtype)
+            return TrialComponents(config, task, order, sampler, _torch_engine(config, base, device), dtype=dtype)
         except BaseException:
             sampler.close()
             raise
     engine = _torch_engine(config, base, device)
     sampler = build_generator(config, base, engine.policy, device, max_prompt_tokens)
-    return Parts(config, task, order, sampler, engine, dtype=dtype)
+    return TrialComponents(config, task, order, sampler, engine, dtype=dtype)
 
 
 def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> TorchEngine:
@@ -155,12 +157,12 @@ def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> Torc
 def _with_deepspeed(
     config: TrialConfig,
     base: Path,
-    launcher: Launcher,
+    launcher: RankLauncher,
     task: Task,
     order: ProblemOrder,
     device: torch.device,
     prompt_tokens: int,
-) -> Parts:
+) -> TrialComponents:
     check_installed(config)
     # Imported here because most runs do not need it and it takes seconds.
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
@@ -168,8 +170,8 @@ def _with_deepspeed(
     from minrl.trainer.trial.rank_worker import build_member
 
     local_sampler = None if every_rank_samples(config) else build_generator(config, base, None, device, prompt_tokens)
-    rank_config = Seat(config, base, 0, config.engine.ranks, prompt_tokens)
-    controller = Controller(rank_config, launcher, lambda world: build_member(rank_config, world))
+    rank_config = RankConfig(config, base, 0, config.engine.ranks, prompt_tokens)
+    controller = RankController(rank_config, launcher, lambda world: build_member(rank_config, world))
     sampler = local_sampler or RankedGenerator(controller, controller.served.sampler)
     dtype = compute_dtype(config.engine, device)
-    return Parts(config, task, order, sampler, DeepSpeedEngine(config, controller), dtype=dtype)
+    return TrialComponents(config, task, order, sampler, DeepSpeedEngine(config, controller), dtype=dtype)

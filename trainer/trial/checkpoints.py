@@ -12,9 +12,9 @@ from minrl.core.files import as_made_here, atomic_folder
 from minrl.trainer.models.saving import copy_settings
 from minrl.trainer.records.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
 from minrl.trainer.records.directory import POLICIES, TrialRecord
-from minrl.trainer.step.collect import refresh_interval
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.state import method_state
+from minrl.trainer.step.collect import get_refresh_interval
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.state import serialize_step_state
 from minrl.trainer.trial.averaging import WeightAverage
 
 log = logging.getLogger(__name__)
@@ -27,7 +27,7 @@ class Saver:
     waits for it. If the process dies meanwhile, the trial resumes from the checkpoint before.
     """
 
-    def __init__(self, parts: Parts, record: TrialRecord, base: Path, average: WeightAverage) -> None:
+    def __init__(self, parts: TrialComponents, record: TrialRecord, base: Path, average: WeightAverage) -> None:
         self._parts = parts
         self._config = parts.config
         self._base = base
@@ -47,9 +47,9 @@ class Saver:
     def save_checkpoint(self, progress: TrialProgress) -> None:
         """Starts to save a checkpoint, except between two refreshes, because waiting samples would be lost."""
         self.wait()
-        if progress.step % refresh_interval(self._config) or has_checkpoint(self._folder, progress.step):
+        if progress.step % get_refresh_interval(self._config) or has_checkpoint(self._folder, progress.step):
             return
-        method = method_state(self._parts)  # first, because it may fail, and other ranks would wait
+        method = serialize_step_state(self._parts)  # first, because it may fail, and other ranks would wait
         state, write_parts = self._parts.engine.snapshot(self._path)
         state |= self._average.state(self._parts.engine, in_parts=write_parts is not None) | method
         self._pending_write = self._thread.submit(save_checkpoint, self._folder, replace(progress), state, write_parts)
@@ -79,5 +79,5 @@ class Saver:
 
     def _is_checkpoint_due(self, step: int, every: int) -> bool:
         """Whether a checkpoint is due after `step`. Samples that were drawn ahead must all have been used."""
-        interval = refresh_interval(self._config)
+        interval = get_refresh_interval(self._config)
         return step > 0 and step % interval == 0 and step // every > (step - interval) // every

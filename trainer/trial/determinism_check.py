@@ -20,8 +20,8 @@ from minrl.core.errors import DivergedError
 from minrl.trainer.custom_code.isolation import seed_generators
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.state import load_method_state, method_state
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.state import restore_step_state, serialize_step_state
 
 NOT_CHECKED = "not checked"  # recorded for a trial that did not ask for the check
 
@@ -42,7 +42,7 @@ class DeterminismCheck:
         return f"did not hold: {', '.join(self.differs[:3])}" + (" and more" if len(self.differs) > 3 else "")
 
 
-def check_determinism(parts: Parts, step: int = 1, times: int = 2) -> DeterminismCheck:
+def check_determinism(parts: TrialComponents, step: int = 1, times: int = 2) -> DeterminismCheck:
     """Takes this step twice from the current state of `parts`, and then restores that state.
 
     times: with 1, nothing is compared, but mistakes of a step function still raise their errors.
@@ -50,7 +50,7 @@ def check_determinism(parts: Parts, step: int = 1, times: int = 2) -> Determinis
     start = time.perf_counter()
     rollout = replace(parts.config.rollout, refresh_every=1)  # one step's samples are enough
     parts = replace(parts, config=replace(parts.config, rollout=rollout), ahead={})
-    saved_state = parts.engine.state() | method_state(parts)
+    saved_state = parts.engine.state() | serialize_step_state(parts)
     results = []
     for _ in range(times):
         results.append(_take(parts, step))
@@ -61,27 +61,27 @@ def check_determinism(parts: Parts, step: int = 1, times: int = 2) -> Determinis
     return DeterminismCheck(tuple(differs), time.perf_counter() - start)
 
 
-def _take(parts: Parts, step: int) -> dict[str, float | str]:
+def _take(parts: TrialComponents, step: int) -> dict[str, float | str]:
     """The step's metrics, without those of time and machine, and a digest of the updated weights."""
     seed_generators(parts.config, "step", step)
     try:
         metrics = train_step(step, parts, TrialProgress(), lambda phase: None)
     except DivergedError as error:  # the trial will report it
         return {"error": str(error)}
-    method_state(parts)  # raises an error now if no checkpoint could hold it
+    serialize_step_state(parts)  # raises an error now if no checkpoint could hold it
     comparable: dict[str, float | str] = {
         key: value for key, value in metrics.items() if not keys.is_machine_metric(key)
     }
     return {**comparable, "the weights": weights_digest(parts)}
 
 
-def _put_back(parts: Parts, saved_state: dict[str, Any]) -> None:
+def _put_back(parts: TrialComponents, saved_state: dict[str, Any]) -> None:
     parts.engine.load_state(copy.deepcopy(saved_state))
-    load_method_state(parts, saved_state)
+    restore_step_state(parts, saved_state)
     parts.generator.load_weights(parts.engine.weights())
 
 
-def weights_digest(parts: Parts) -> str:
+def weights_digest(parts: TrialComponents) -> str:
     """A hash of the policy's weights."""
     digest = hashlib.sha256()
     for name, weight in parts.engine.weights():

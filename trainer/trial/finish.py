@@ -34,13 +34,13 @@ from minrl.trainer.records.tracking.background import BackgroundMirror
 from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem
 from minrl.trainer.sampling.for_evaluation import evaluating
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.checkpoints import Saver
 
 
 def finish_policies(
-    parts: Parts,
+    parts: TrialComponents,
     record: TrialRecord,
     step: int,
     average: WeightAverage,
@@ -82,7 +82,7 @@ def finish_policies(
         mirror.log_artifacts(record.final_files())
 
 
-def _evaluate_base(parts: Parts, base: Path, size: Size, tokenizer: PreTrainedTokenizerBase) -> list[Group]:
+def _evaluate_base(parts: TrialComponents, base: Path, size: Size, tokenizer: PreTrainedTokenizerBase) -> list[Group]:
     """The verified groups of the base model. The engine gets its weights back, because a rehearsal checks them."""
     parts.engine.add_to_average(kept=0.0)  # the average now holds the present weights
     _set_weights(parts, _load_untrained_weights(base, parts.config))
@@ -92,7 +92,7 @@ def _evaluate_base(parts: Parts, base: Path, size: Size, tokenizer: PreTrainedTo
     return groups
 
 
-def _set_weights(parts: Parts, weights: Mapping[str, torch.Tensor]) -> None:
+def _set_weights(parts: TrialComponents, weights: Mapping[str, torch.Tensor]) -> None:
     parts.engine.set_trained_weights(weights)
     parts.generator.load_weights(parts.engine.weights())
 
@@ -107,12 +107,12 @@ def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.
     return {name: parameter.detach() for name, parameter in trained(model).items()}
 
 
-def _select_problems(parts: Parts, size: Size) -> Sequence[Problem]:
+def _select_problems(parts: TrialComponents, size: Size) -> Sequence[Problem]:
     return fixed_sample(evaluated(parts.task, parts.config.evaluation.tuning), size.problems)
 
 
 def _evaluate(
-    parts: Parts, size: Size | None, tokenizer: PreTrainedTokenizerBase, seed: int
+    parts: TrialComponents, size: Size | None, tokenizer: PreTrainedTokenizerBase, seed: int
 ) -> tuple[list[Group], float]:
     """Evaluates the sampler's current weights. Returns the graded groups (none without a `size`) and the seconds."""
     if size is None:

@@ -13,8 +13,8 @@ from pathlib import Path
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.core.former import hint
-from minrl.trainer.algorithm.advantage import NO_SCORES
-from minrl.trainer.algorithm.custom_functions import advantage_function, loss_function, step_function
+from minrl.trainer.algorithm.advantage import NO_SCORES_HINT
+from minrl.trainer.algorithm.custom_functions import load_advantage_function, load_loss_function, load_step_function
 from minrl.trainer.config import ModelConfig, TrialConfig, is_given
 from minrl.trainer.config.choices import GeneratorBackend, Reward
 from minrl.trainer.config.compose import flatten
@@ -119,7 +119,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
         refuse_missing(config.task)
     task = load_task(config.task)
     if config.algorithm.reward is Reward.score and not (config.task.reward or isinstance(task, GradingTask)):
-        raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES}")
+        raise ConfigError(f"algorithm.reward=score, but task {config.task.name} does not grade: {NO_SCORES_HINT}")
     check_reward(task, config.task)
     if config.task.reward is not None and config.algorithm.reward is not Reward.score:
         hint(f"algorithm.reward={config.algorithm.reward} trains on right and wrong, not on the scores of task.reward")
@@ -154,20 +154,20 @@ def check_custom(config: TrialConfig) -> None:
     """Raises `ConfigError` for a custom step, advantage, loss or optimizer that cannot be used for training."""
     algorithm, optim = config.algorithm, config.optim
     if algorithm.step is not None:
-        step_function(algorithm)
+        load_step_function(algorithm)
     if not custom_functions(config).keys() - {"algorithm.step"} and not optim.optimizer_params:
         return
     # Imported here, because they bring torch.
-    from minrl.trainer.algorithm.smoke_test import check_functions, warn_once
+    from minrl.trainer.algorithm.smoke_test import check_custom_functions, warn_once
     from minrl.trainer.custom_code.isolation import Watch
-    from minrl.trainer.engines.optimizers import optimizer_function
+    from minrl.trainer.engines.optimizers import load_optimizer_factory
 
-    optimizer_function(optim)
-    for name, load in ((algorithm.advantage, advantage_function), (algorithm.loss, loss_function)):
+    load_optimizer_factory(optim)
+    for name, load in ((algorithm.advantage, load_advantage_function), (algorithm.loss, load_loss_function)):
         if name is not None:
             load(algorithm)  # before the watch begins
     monitor = Watch(config)
-    check_functions(algorithm, (config.rollout.n, config.evaluation.k), config.resources.gpus > 0)
+    check_custom_functions(algorithm, (config.rollout.n, config.evaluation.k), config.resources.gpus > 0)
     for line in monitor.warnings():
         warn_once(line)
 

@@ -12,11 +12,11 @@ import torch
 from minrl.core.nonfatal import protect_output
 from minrl.trainer.config import every_rank_samples
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.engines.deepspeed_frozen import FrozenShare
-from minrl.trainer.engines.deepspeed_shard import Shard
-from minrl.trainer.engines.distributed.controller import follow_commands
-from minrl.trainer.engines.distributed.launch import Seat, read_seat
-from minrl.trainer.engines.distributed.process_group import World
+from minrl.trainer.engines.deepspeed_frozen import FrozenModelsShard
+from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
+from minrl.trainer.engines.distributed.controller import run_command_loop
+from minrl.trainer.engines.distributed.launch import RankConfig, read_rank_config
+from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.models.attention import compute_dtype
 from minrl.trainer.models.lora import load_models
 from minrl.trainer.sampling.build import build_generator
@@ -27,12 +27,12 @@ from minrl.trainer.sampling.distributed import RankSampler
 class Member:
     """The object that runs rank 0's commands. `sampler` is None if only rank 0 samples."""
 
-    shard: Shard
+    shard: DeepSpeedShard
     sampler: RankSampler | None
-    frozen: FrozenShare
+    frozen: FrozenModelsShard
 
 
-def build_member(rank_config: Seat, world: World) -> Member:
+def build_member(rank_config: RankConfig, world: TrialProcessGroup) -> Member:
     """Builds one rank's engine shard and sampler. Policy, reference and sampler start from the base model."""
     config = rank_config.config
     torch.set_num_threads(config.engine.threads)
@@ -45,20 +45,20 @@ def build_member(rank_config: Seat, world: World) -> Member:
     try:
         dtype = compute_dtype(config.engine, device)
         policy, reference = load_models(rank_config.base, dtype, config, device)
-        shard = Shard(policy, reference, config, device, world)
+        shard = DeepSpeedShard(policy, reference, config, device, world)
     except BaseException:
         if generator is not None:
             generator.close()
         raise
     sampler = None if generator is None else RankSampler(generator, shard.weights, world)
-    return Member(shard, sampler, FrozenShare(config, shard, device, world))
+    return Member(shard, sampler, FrozenModelsShard(config, shard, device, world))
 
 
-def follow(rank_config: Seat) -> None:
+def follow(rank_config: RankConfig) -> None:
     """Runs a rank other than 0. Returns when rank 0 ends the trial, and raises an error if rank 0 is gone."""
-    with World(rank_config) as world:
+    with TrialProcessGroup(rank_config) as world:
         worker = build_member(rank_config, world)
-        follow_commands(worker, world)
+        run_command_loop(worker, world)
         worker.shard.close()
         if worker.sampler is not None:
             worker.sampler.close()
@@ -66,4 +66,4 @@ def follow(rank_config: Seat) -> None:
 
 if __name__ == "__main__":
     with protect_output():
-        follow(read_seat())
+        follow(read_rank_config())

@@ -33,7 +33,7 @@ from minrl.trainer.custom_code.loading import custom_errors
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
 from minrl.trainer.custom_code.undeclared_files import describe_undeclared_files
 from minrl.trainer.data.heldout_sample import evaluated_in_training
-from minrl.trainer.engines.distributed.launch import Launcher, LocalLauncher
+from minrl.trainer.engines.distributed.launch import LocalLauncher, RankLauncher
 from minrl.trainer.evaluation.base_model import BaseEvaluation
 from minrl.trainer.evaluation.during_training import evaluate, recorded_samples, to_score
 from minrl.trainer.loop import train_step
@@ -64,10 +64,10 @@ from minrl.trainer.records.trial_ids import base_hash, given_hash
 from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.episodes import Episodes
 from minrl.trainer.sampling.for_evaluation import evaluating
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.state import load_method_state
-from minrl.trainer.step.sync_check import check_sync
-from minrl.trainer.step.timer import Clock
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.state import restore_step_state
+from minrl.trainer.step.sync_check import check_sampler_sync
+from minrl.trainer.step.timer import PhaseTimer
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.base_models.ensure import ensure_base
@@ -90,7 +90,7 @@ def run_trial(
     path: Path,
     bases_dir: Path,
     tracking: Tracking | None,
-    launcher: Launcher | None = None,
+    launcher: RankLauncher | None = None,
     on_phase: Callable[[int, str], None] | None = None,
     base: str | None = None,
     forks: Forks = NO_FORKS,
@@ -113,13 +113,13 @@ def run_owned(
     path: Path,
     bases_dir: Path,
     tracking: Tracking | None,
-    launcher: Launcher | None = None,
+    launcher: RankLauncher | None = None,
     on_phase: Callable[[int, str], None] | None = None,
     given: Sequence[str] | None = None,
     base: str | None = None,
     forks: Forks = NO_FORKS,
     until: int | None = None,
-    on_parts: Callable[[Parts], Parts] | None = None,
+    on_parts: Callable[[TrialComponents], TrialComponents] | None = None,
 ) -> Generator[Status, None, None]:
     """`run_trial` for a caller that has locked the directory. `given` are the overrides as the user wrote them.
 
@@ -179,11 +179,11 @@ class _Trial:
         record: TrialRecord,
         bases_dir: Path,
         tracking: Tracking | None,
-        launcher: Launcher,
+        launcher: RankLauncher,
         previous: Status | None,
         on_phase: Callable[[int, str], None] | None,
         base: str,
-        on_parts: Callable[[Parts], Parts] | None,
+        on_parts: Callable[[TrialComponents], TrialComponents] | None,
     ) -> None:
         self._config, self._record = config, record
         self._bases_dir, self._base_id = bases_dir, base
@@ -197,7 +197,7 @@ class _Trial:
         self._started_at = previous.started_at if previous else time.time()
         self._furthest_step = previous.step if previous else 0  # shown until a resumed trial has come as far again
         self._latest_metrics = dict(previous.metrics) if previous else {}
-        self._parts: Parts | None = None
+        self._parts: TrialComponents | None = None
         self._monitor: Watch | None = None
         self._no_effect_warnings: list[str] = []
         self._base: Path
@@ -276,7 +276,7 @@ class _Trial:
         self._has_ended = True
         return status
 
-    def _finish_trial(self, parts: Parts, early_stop: End | None) -> Status:
+    def _finish_trial(self, parts: TrialComponents, early_stop: End | None) -> Status:
         """Writes what remains of the trial: its policies, and the state from which it can take more steps."""
         if self._config.trainer.keep_state:
             self._saver.save_checkpoint(self._progress)
@@ -297,7 +297,9 @@ class _Trial:
         write_sums(self._record.path, self._record.permanent_files())
         return self.end(State.done, None) if early_stop is None else self.end(early_stop.state, early_stop.reason)
 
-    def _run_step(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> tuple[dict[str, float], End | None]:
+    def _run_step(
+        self, step: int, parts: TrialComponents, heldout: Sequence[Problem]
+    ) -> tuple[dict[str, float], End | None]:
         """Runs a step, and returns its metrics and the early stop, if any. Step 0 only evaluates the base model."""
         if step == 0:
             metrics = self._evaluate(0, parts, heldout)
@@ -315,7 +317,7 @@ class _Trial:
             metrics |= self._evaluate(step, parts, heldout)
         return metrics, early_stop
 
-    def _build_and_restore(self, policies: Mapping[str, Path]) -> Parts:
+    def _build_and_restore(self, policies: Mapping[str, Path]) -> TrialComponents:
         """Loads or trains the base model, and restores the newest checkpoint."""
         self._report_phase(0, "loading the model")
         self._base = ensure_base(self._config, self._bases_dir, base=self._base_id)
@@ -341,7 +343,7 @@ class _Trial:
             self._progress, state = checkpoint
             parts.engine.load_state(state)
             self._average.load_state(state, parts.engine)
-            load_method_state(parts, state)
+            restore_step_state(parts, state)
         if checkpoint is None and self._config.trainer.start_from is not None:
             raise MachineError(f"the checkpoint of {self._record.path} was damaged: run the same command again")
         parts.generator.load_weights(parts.engine.weights())
@@ -351,7 +353,7 @@ class _Trial:
         self._run_determinism_check(parts)
         return parts
 
-    def _run_determinism_check(self, parts: Parts) -> None:
+    def _run_determinism_check(self, parts: TrialComponents) -> None:
         """Takes a step twice and undoes it: for `trainer.deterministic`, and once to test a step function."""
         config = self._config
         environment = self._record.environment()
@@ -429,8 +431,8 @@ class _Trial:
         self._record_effect_warnings()
         return self._update_status(State.running)
 
-    def _evaluate(self, step: int, parts: Parts, heldout: Sequence[Problem]) -> dict[str, float]:
-        timer = Clock(partial(self._report_phase, step))
+    def _evaluate(self, step: int, parts: TrialComponents, heldout: Sequence[Problem]) -> dict[str, float]:
+        timer = PhaseTimer(partial(self._report_phase, step))
         give_back()  # updates leave free memory in pieces, too small for an evaluation's larger tensors
         with timer("evaluate"):
             seed = derive(self._config.seed, "evaluate", step)
@@ -442,7 +444,7 @@ class _Trial:
             result = evaluate(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)
         rollouts = [rollout for group in result.scored for rollout in group.rollouts]
         # Also after the last update. The first call sets the floor.
-        check_sync(rollouts, result.scores, self._progress, parts.dtype)
+        check_sampler_sync(rollouts, result.scores, self._progress, parts.dtype)
         rows = recorded_samples(step, result, self._config, self._tokenizer)
         write_samples(self._record.path / "samples" / f"step_{step}.parquet", rows)
         write_json(self._record.path / "eval" / f"step_{step}.json", result.metrics)

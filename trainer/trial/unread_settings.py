@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from minrl.trainer.algorithm.custom_functions import advantage_function, loss_function, step_function
+from minrl.trainer.algorithm.custom_functions import load_advantage_function, load_loss_function, load_step_function
 from minrl.trainer.config import OptimConfig, TrialConfig
 from minrl.trainer.config.choices import OPTIMIZERS, Baseline
-from minrl.trainer.engines.optimizers import optimizer_function
+from minrl.trainer.engines.optimizers import load_optimizer_factory
 
 
 def unread_settings(config: TrialConfig) -> Iterator[str]:
@@ -15,11 +15,15 @@ def unread_settings(config: TrialConfig) -> Iterator[str]:
     algorithm = config.algorithm
     optim = config.optim
     expected = []
-    for kind, load in {"step": step_function, "advantage": advantage_function, "loss": loss_function}.items():
+    for kind, load in {
+        "step": load_step_function,
+        "advantage": load_advantage_function,
+        "loss": load_loss_function,
+    }.items():
         for name in getattr(algorithm, f"{kind}_params"):
             expected.append((load(algorithm), f"algorithm.{kind}_params", name))
     if optim.optimizer not in OPTIMIZERS:
-        function = optimizer_function(optim)
+        function = load_optimizer_factory(optim)
         expected += [(function, "optim.optimizer_params", name) for name in optim.optimizer_params]
         if "lr" in function.arguments:
             expected.append((function, "optim", "lr"))

@@ -28,8 +28,8 @@ from minrl.sweeps.studies.audit.arrays import (
 )
 from minrl.sweeps.studies.audit.evidence import Evidence
 from minrl.sweeps.studies.audit.formula import BASELINES, COUNTS, FILTERS, SIGNS, Advantage, Average, Ratio, Selection
-from minrl.trainer.algorithm.advantage import STD_EPSILON, assign, divisors
-from minrl.trainer.algorithm.loss import kl_terms, token_weights
+from minrl.trainer.algorithm.advantage import STD_EPSILON, compute_advantages, normalization_divisors
+from minrl.trainer.algorithm.loss import estimate_token_kl, loss_aggregation_weights
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import Baseline, Denominator, KlLossType, LossAggMode, Normalize, Sign
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
@@ -134,10 +134,10 @@ class Candidates:
                 replace(self._groups[group_id], rewards=tuple(rewards[indices].tolist()))
                 for group_id, indices in batch.items()
             ]
-            assignments = assign(groups, undivided, seed=0)
+            assignments = compute_advantages(groups, undivided, seed=0)
             advantages = [assignment.advantages for assignment in assignments]
             passes = [any(assignment.kept) for assignment in assignments]
-            spreads = divisors(
+            spreads = normalization_divisors(
                 [assignment.rewards for assignment in assignments], advantages, passes, algorithm.normalize, 0.0
             )
             for indices, assignment, spread in zip(batch.values(), assignments, spreads, strict=True):
@@ -307,7 +307,7 @@ class Candidates:
             trained = uses[kept[source[uses]] & (use_lengths[uses] > 0)]
             if len(trained):
                 weights[trained] = share * np.array(
-                    token_weights(use_lengths[trained].tolist(), counted.tolist(), algorithm, 1)
+                    loss_aggregation_weights(use_lengths[trained].tolist(), counted.tolist(), algorithm, 1)
                 )
         return weights
 
@@ -375,9 +375,10 @@ class Candidates:
             current = torch.tensor(evidence.logprobs["current"], requires_grad=True)
             reference = torch.tensor(logprobs)
             terms = {
-                str(form): kl_terms(current, reference, form) for form in (KlLossType.k3, KlLossType.k2, KlLossType.k1)
+                str(form): estimate_token_kl(current, reference, form)
+                for form in (KlLossType.k3, KlLossType.k2, KlLossType.k1)
             }
-            terms["k3_reversed"] = kl_terms(reference, current, KlLossType.k3)
+            terms["k3_reversed"] = estimate_token_kl(reference, current, KlLossType.k3)
             slopes = {form: -torch.autograd.grad(term.sum(), current)[0].numpy() for form, term in terms.items()}
             k3 = terms["k3"].detach().numpy()
             slopes["k3_ratio"] = ratio * (slopes["k3"] - k3)

@@ -34,7 +34,7 @@ from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.machine import other_model
 from minrl.trainer.custom_code.isolation import seed_generators
 from minrl.trainer.data.order import ProblemOrder
-from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.trial.build import close_parts
@@ -74,7 +74,9 @@ class Laboratory:
         self.parts, base = load(self.source, self.runs_dir)
         config, device = self.parts.config, pick_device(self.parts.config)
         rollout = config.rollout
-        self._passes = Passes(config.engine, rollout.max_response_length, device, temperature=rollout.temperature)
+        self._passes = MicroBatchRunner(
+            config.engine, rollout.max_response_length, device, temperature=rollout.temperature
+        )
         assert isinstance(self.parts.engine, TorchEngine)
         self.sketch = Sketch(self.parts.engine.policy, self._passes, self.weights, derive(config.seed, "sketch"))
         self._variants: dict[str, Variant] = {}

@@ -10,7 +10,7 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.models.lora import trained
 from minrl.trainer.rollout import Rollout
 
@@ -25,7 +25,7 @@ class Sketch:
     gradient is cut into pieces, which are added with random signs. scale: the weights that one entry stands for.
     """
 
-    def __init__(self, policy: PreTrainedModel, passes: Passes, size: int, seed: int) -> None:
+    def __init__(self, policy: PreTrainedModel, passes: MicroBatchRunner, size: int, seed: int) -> None:
         self._policy = policy
         self._passes = passes
         self._weights = list(trained(policy).values())
@@ -55,7 +55,7 @@ class Sketch:
         return norms
 
     def compute_gradients(self, rollouts: Sequence[Rollout], slopes: Tensor) -> Tensor:
-        """The vectors [rows, width] for rows of slopes [rows, 2, tokens of all rollouts] (`Passes.slopes`).
+        """The vectors [rows, width] for rows of slopes [rows, 2, tokens of all rollouts] (`MicroBatchRunner.slopes`).
 
         Most methods weigh the responses in similar ways. So only a basis of the rows needs backward passes.
         """

@@ -20,7 +20,7 @@ from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.schema import AlgorithmConfig, is_trained_first
 from minrl.trainer.custom_code.permission import check_code
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parts
+from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.evaluated_model import find_subject
 from minrl.trainer.models.build import load_policy
@@ -28,7 +28,7 @@ from minrl.trainer.models.lora import load_own_state
 from minrl.trainer.records.base_model import kept_base
 from minrl.trainer.records.checkpoint import read_checkpoint
 from minrl.trainer.records.directory import State, TrialRecord
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.build import build_parts
 from minrl.trainer.trial.forecast.estimate import estimate
@@ -133,7 +133,7 @@ def _with_all_scores(config: TrialConfig) -> TrialConfig:
     return replace(config, rollout=replace(config.rollout, score_problems=None))
 
 
-def load(source: Source, runs_dir: Path) -> tuple[Parts, Path]:
+def load(source: Source, runs_dir: Path) -> tuple[TrialComponents, Path]:
     """The checkpoint's policy in this process, with its reference, and the reference's folder."""
     config = _in_one_process(source.config)
     bases = runs_dir / ".bases"
@@ -158,7 +158,7 @@ def _weights(path: Path, policy: torch.nn.Module) -> Mapping[str, torch.Tensor]:
         return dict(load_policy(path, torch.float32).state_dict())
     if isinstance(checkpoint := read_checkpoint(path, mmap=True), str):
         raise ConfigError(f"{checkpoint}. If the trial is running, try again; otherwise run `minrl doctor`")
-    return dict(drop_frozen_parts(checkpoint[1], policy)["policy"])
+    return dict(drop_frozen_parameters(checkpoint[1], policy)["policy"])
 
 
 def _in_one_process(config: TrialConfig) -> TrialConfig:

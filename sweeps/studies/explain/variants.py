@@ -9,7 +9,7 @@ from typing import Any, NoReturn, cast
 from torch import Tensor
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.custom_functions import step_function
+from minrl.trainer.algorithm.custom_functions import load_step_function
 from minrl.trainer.algorithm.mini_batches import MiniBatch
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Baseline, GeneratorBackend, Rejected
@@ -20,17 +20,17 @@ from minrl.trainer.config.schema import operational_settings, references
 from minrl.trainer.custom_code.loading import reported_at_line
 from minrl.trainer.custom_code.static_analysis import names_in_code
 from minrl.trainer.engines import Engine
-from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.loop import default_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
-from minrl.trainer.step.collect import Collector
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.effect_tracking import Effects
+from minrl.trainer.step.collect import RolloutCollector
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.effect_tracking import EffectTracker
 from minrl.trainer.step.interface import Step
-from minrl.trainer.step.step_metrics import Tally
-from minrl.trainer.step.timer import Clock
+from minrl.trainer.step.step_metrics import StepTracker
+from minrl.trainer.step.timer import PhaseTimer
 
 Loss = dict[int, Tensor]  # the slopes [2, T] of one mini-batch, by the index of each response in the batch
 
@@ -97,7 +97,7 @@ def why_not(config: TrialConfig) -> str | None:
 class Batch:
     """One batch of the checkpoint's policy. Each sampling, checking and scoring is done once for all variants."""
 
-    parts: Parts
+    parts: TrialComponents
     number: int
     drawn: dict[object, list[Group]] = field(default_factory=dict)
     scored: dict[object, tuple[Sequence[Rollout], Scores]] = field(default_factory=dict)
@@ -105,7 +105,7 @@ class Batch:
     def draw(self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None) -> list[Group]:
         key = tuple(problem.id for problem in problems), n, sampling
         if key not in self.drawn:
-            collector = Collector(self.number, self.parts, TrialProgress(), Clock(lambda doing: None))
+            collector = RolloutCollector(self.number, self.parts, TrialProgress(), PhaseTimer(lambda doing: None))
             self.drawn[key] = collector.sample_and_grade(problems, [n] * len(problems), seed, sampling)
         return self.drawn[key]
 
@@ -132,10 +132,10 @@ class Variant:
     config: TrialConfig
     frozen: FrozenModels | None = None
     state: dict[Any, Any] = field(default_factory=dict)
-    effects: Effects = field(default_factory=Effects)
+    effects: EffectTracker = field(default_factory=EffectTracker)
     lr_scales: list[float] = field(default_factory=list)
 
-    def record_losses(self, batch: Batch, passes: Passes) -> list[Loss]:
+    def record_losses(self, batch: Batch, passes: MicroBatchRunner) -> list[Loss]:
         """The loss of each update of its step. Raises `NotExplainedError`, and `ConfigError` for a mistake."""
         shared, algorithm = batch.parts.config, self.config.algorithm
         if algorithm.rejected is Rejected.resample:
@@ -146,14 +146,14 @@ class Variant:
         recorder = _Recorder(batch, passes)
         parts = replace(batch.parts, config=config, engine=cast(Engine, recorder), frozen=self.frozen)
         parts = replace(parts, state=self.state, effects=self.effects)
-        step_metrics = Tally(parts, _SharedSamples(batch, parts))
+        step_metrics = StepTracker(parts, _SharedSamples(batch, parts))
         step = _RecordedStep(parts, step_metrics, recorder)
         if algorithm.step is None:
             default_step(step)
         else:
             try:
                 with reported_at_line(algorithm.step, passing=NotExplainedError):
-                    step_function(algorithm)(step)
+                    load_step_function(algorithm)(step)
             except ConfigError as error:  # it may need the state of earlier steps
                 raise NotExplainedError(f"it fails in step {batch.number} without earlier steps: {error}") from error
         if recorder.lacking is not None:  # the function has caught the error
@@ -170,7 +170,7 @@ class Variant:
 
 
 class _RecordedStep(Step):
-    def __init__(self, parts: Parts, step_metrics: Tally, recorder: _Recorder) -> None:
+    def __init__(self, parts: TrialComponents, step_metrics: StepTracker, recorder: _Recorder) -> None:
         super().__init__(parts, step_metrics)
         self._recorder = recorder
 
@@ -195,9 +195,9 @@ class _UnknownMetrics(Mapping[str, float]):
     __getitem__ = __iter__ = __len__ = _reject_access
 
 
-class _SharedSamples(Collector):
-    def __init__(self, batch: Batch, parts: Parts) -> None:
-        super().__init__(batch.number, parts, TrialProgress(), Clock(lambda doing: None))
+class _SharedSamples(RolloutCollector):
+    def __init__(self, batch: Batch, parts: TrialComponents) -> None:
+        super().__init__(batch.number, parts, TrialProgress(), PhaseTimer(lambda doing: None))
         self._batch, self._has_shared = batch, False
 
     def sample_and_grade(
@@ -216,7 +216,7 @@ class _SharedSamples(Collector):
 class _Recorder:
     """The engine of a variant's step. lacking: why it cannot imitate this step."""
 
-    def __init__(self, batch: Batch, passes: Passes) -> None:
+    def __init__(self, batch: Batch, passes: MicroBatchRunner) -> None:
         self.losses: list[Loss] = []
         self.lr_scales: list[float] = []
         self.lacking: str | None = None

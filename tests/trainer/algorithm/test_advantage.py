@@ -17,7 +17,7 @@ import pytest
 import torch
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.advantage import Credit, assign
+from minrl.trainer.algorithm.advantage import GroupAdvantages, compute_advantages
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.preset_files import precompose, presets
@@ -123,7 +123,7 @@ def expected(row: tuple[float | None, float | None], correct: int, n: int = 4) -
     return [row[0]] * correct + [row[1]] * (n - correct)
 
 
-def taught(credit: Credit) -> list[float | None]:
+def taught(credit: GroupAdvantages) -> list[float | None]:
     """The advantages, with REJECTED where a response takes no part."""
     return [a if kept else REJECTED for a, kept in zip(credit.advantages, credit.kept, strict=True)]
 
@@ -141,7 +141,7 @@ def test_every_preset_has_numbers_worked_by_hand() -> None:
 @pytest.mark.parametrize("correct", range(5))
 @pytest.mark.parametrize("preset", sorted(BY_HAND))
 def test_a_preset_gives_the_numbers_worked_by_hand(preset: str, correct: int, make_group: MakeGroup) -> None:
-    [credit] = assign([make_group(correct)], algorithm(f"algorithm={preset}"), seed=0)
+    [credit] = compute_advantages([make_group(correct)], algorithm(f"algorithm={preset}"), seed=0)
     assert agree(taught(credit), expected(BY_HAND[preset][correct], correct)), taught(credit)
 
 
@@ -153,9 +153,9 @@ PER_GROUP = sorted(
 
 
 @pytest.mark.parametrize("preset", PER_GROUP)
-def test_a_group_is_worth_the_same_whatever_groups_are_beside_it(preset: str, make_group: MakeGroup) -> None:
+def test_a_groups_advantages_do_not_depend_on_other_groups(preset: str, make_group: MakeGroup) -> None:
     for batch in ((0, 1, 2, 3, 4), (4, 4, 0, 0, 2), (3, 0, 1)):
-        credits = assign([make_group(k) for k in batch], algorithm(f"algorithm={preset}"), seed=0)
+        credits = compute_advantages([make_group(k) for k in batch], algorithm(f"algorithm={preset}"), seed=0)
         for credit, k in zip(credits, batch, strict=True):
             assert agree(taught(credit), expected(BY_HAND[preset][k], k))
 
@@ -179,15 +179,15 @@ OVER_THE_BATCH: dict[str, Row] = {
 
 @pytest.mark.parametrize("preset", sorted(OVER_THE_BATCH))
 def test_statistics_of_the_step_are_taken_over_the_groups_that_pass(preset: str, make_group: MakeGroup) -> None:
-    credits = assign([make_group(k) for k in BATCH], algorithm(f"algorithm={preset}"), seed=0)
+    credits = compute_advantages([make_group(k) for k in BATCH], algorithm(f"algorithm={preset}"), seed=0)
     for credit, k, row in zip(credits, BATCH, OVER_THE_BATCH[preset], strict=True):
         assert agree(taught(credit), expected(row, k)), taught(credit)
 
 
 def test_at_four_responses_dividing_by_the_standard_deviation_shows_at_two_correct_only(make_group: MakeGroup) -> None:
     groups = [make_group(k) for k in range(5)]
-    mean_zero = assign(groups, algorithm("algorithm=reinforce_mean_zero"), seed=0)
-    grpo = assign(groups, algorithm("algorithm=grpo"), seed=0)
+    mean_zero = compute_advantages(groups, algorithm("algorithm=reinforce_mean_zero"), seed=0)
+    grpo = compute_advantages(groups, algorithm("algorithm=grpo"), seed=0)
     same = [a.advantages == pytest.approx(b.advantages, abs=1e-5) for a, b in zip(mean_zero, grpo, strict=True)]
     assert same == [True, True, False, True, True]
     assert grpo[2].advantages == pytest.approx((0.866, 0.866, -0.866, -0.866), abs=1e-4)
@@ -195,15 +195,15 @@ def test_at_four_responses_dividing_by_the_standard_deviation_shows_at_two_corre
 
 def test_two_responses_have_a_standard_deviation_and_one_has_none(make_group: MakeGroup) -> None:
     """Of 1 and -1 it is the root of 2."""
-    [two] = assign([make_group(1, 2)], algorithm("algorithm=grpo"), seed=0)
+    [two] = compute_advantages([make_group(1, 2)], algorithm("algorithm=grpo"), seed=0)
     assert two.advantages == pytest.approx((0.5**0.5, -(0.5**0.5)), rel=1e-5)
-    [one] = assign([make_group(1, 1)], algorithm("algorithm=grpo"), seed=0)
+    [one] = compute_advantages([make_group(1, 1)], algorithm("algorithm=grpo"), seed=0)
     assert one.advantages == (0.0,)
 
 
 def test_raft_keeps_nothing_of_a_group_without_a_correct_response(make_group: MakeGroup) -> None:
     for preset in ("raft", "raft_sum", "raftpp", "raftpp_no_clip", "raftpp_clip_higher"):
-        [credit] = assign([make_group(0)], algorithm(f"algorithm={preset}"), seed=0)
+        [credit] = compute_advantages([make_group(0)], algorithm(f"algorithm={preset}"), seed=0)
         assert credit.kept == (False,) * 4
         assert credit.rewards == (-1.0,) * 4
 
@@ -215,15 +215,15 @@ def test_unparsable_and_timed_out_responses_count_as_wrong(make_group: MakeGroup
         group.rollouts,
         (Verdict.correct, Verdict.unparsable, Verdict.timed_out, Verdict.wrong),
     )
-    [credit] = assign([odd], algorithm("algorithm=grpo"), seed=0)
-    assert credit == assign([make_group(1)], algorithm("algorithm=grpo"), seed=0)[0]
+    [credit] = compute_advantages([odd], algorithm("algorithm=grpo"), seed=0)
+    assert credit == compute_advantages([make_group(1)], algorithm("algorithm=grpo"), seed=0)[0]
 
 
-def test_a_weighted_reward_pays_lambda_for_correct_and_minus_one_for_wrong(make_group: MakeGroup) -> None:
+def test_a_weighted_reward_is_lambda_for_correct_and_minus_one_for_wrong(make_group: MakeGroup) -> None:
     weighted = algorithm("algorithm.reward=weighted", "algorithm.positive_weight=0.5")
-    [credit] = assign([make_group(1)], weighted, seed=0)
+    [credit] = compute_advantages([make_group(1)], weighted, seed=0)
     assert credit.rewards == credit.advantages == (0.5, -1.0, -1.0, -1.0)
-    [centred] = assign(
+    [centred] = compute_advantages(
         [make_group(1)],
         algorithm("algorithm=reinforce_mean_zero", "algorithm.reward=weighted", "algorithm.positive_weight=0.5"),
         seed=0,
@@ -233,45 +233,47 @@ def test_a_weighted_reward_pays_lambda_for_correct_and_minus_one_for_wrong(make_
 
 @pytest.mark.parametrize("preset", ["reinforce_mean_zero", "rloo", "grpo"])
 @pytest.mark.parametrize("n", [3, 6, 7])
-def test_a_group_of_equal_rewards_is_worth_exactly_nothing(preset: str, n: int, make_group: MakeGroup) -> None:
+def test_a_zero_variance_group_has_advantages_of_exactly_zero(preset: str, n: int, make_group: MakeGroup) -> None:
     """Rounded sums of 0.1 or 0.7 leave 1e-17 for every sample, which would run through all passes for it."""
     for weight in (0.1, 0.7):
         weighted = algorithm(f"algorithm={preset}", "algorithm.reward=weighted", f"algorithm.positive_weight={weight}")
-        [credit] = assign([make_group(n, n)], weighted, seed=0)
+        [credit] = compute_advantages([make_group(n, n)], weighted, seed=0)
         assert credit.advantages == (0.0,) * n
 
 
 def test_without_a_baseline_maxrl_averages_over_the_correct_responses_alone(make_group: MakeGroup) -> None:
     """Its estimator without the control variate: 1 / K of each of K correct responses, so n / K before the mean."""
     plain = algorithm("algorithm=maxrl", "algorithm.baseline=none")
-    credits = assign([make_group(k) for k in (0, 1, 2, 4)], plain, seed=0)
+    credits = compute_advantages([make_group(k) for k in (0, 1, 2, 4)], plain, seed=0)
     wanted = [(0, 0, 0, 0), (4, 0, 0, 0), (2, 2, 0, 0), (1, 1, 1, 1)]
     assert [credit.advantages for credit in credits] == [pytest.approx(each, rel=1e-5) for each in wanted]
 
 
 def test_whatever_is_not_correct_is_a_negative_sample(make_group: MakeGroup) -> None:
     verdicts = (Verdict.correct, Verdict.unparsable, Verdict.timed_out, Verdict.wrong)
-    [credit] = assign([replace(make_group(1), verdicts=verdicts)], algorithm("algorithm=nsr"), seed=0)
+    [credit] = compute_advantages([replace(make_group(1), verdicts=verdicts)], algorithm("algorithm=nsr"), seed=0)
     assert taught(credit) == [REJECTED, -1, -1, -1]
 
 
 @pytest.mark.parametrize("batch", list(itertools.combinations_with_replacement(range(5), 3)))
-def test_random_removal_takes_as_many_groups_as_are_uniform(batch: tuple[int, ...], make_group: MakeGroup) -> None:
+def test_random_removal_drops_as_many_groups_as_have_zero_variance(
+    batch: tuple[int, ...], make_group: MakeGroup
+) -> None:
     groups = [make_group(k) for k in batch]
     control = algorithm("algorithm=reinforce_random_removal")
     uniform = sum(k in (0, 4) for k in batch)
     for seed in range(5):
-        credits = assign(groups, control, seed)
+        credits = compute_advantages(groups, control, seed)
         assert [len(set(credit.kept)) for credit in credits] == [1] * 3, "a group goes as a whole or stays"
         assert sum(not credit.kept[0] for credit in credits) == uniform
-        assert credits == assign(groups, control, seed)
+        assert credits == compute_advantages(groups, control, seed)
 
 
-def test_random_removal_depends_on_the_seed_and_not_on_which_groups_are_uniform(make_group: MakeGroup) -> None:
+def test_random_removal_depends_on_the_seed_and_not_on_which_groups_have_zero_variance(make_group: MakeGroup) -> None:
     control = algorithm("algorithm=reinforce_random_removal")
 
     def removed(batch: tuple[int, ...], seed: int) -> tuple[bool, ...]:
-        return tuple(not credit.kept[0] for credit in assign([make_group(k) for k in batch], control, seed))
+        return tuple(not credit.kept[0] for credit in compute_advantages([make_group(k) for k in batch], control, seed))
 
     assert len({removed((0, 1, 2, 3, 4, 2), seed) for seed in range(20)}) > 3
     for seed in range(20):
@@ -281,8 +283,8 @@ def test_random_removal_depends_on_the_seed_and_not_on_which_groups_are_uniform(
 @pytest.mark.parametrize("n", [2, 4, 8])
 def test_leave_one_out_is_a_multiple_of_mean_zero(n: int, make_group: MakeGroup) -> None:
     for k in range(n + 1):
-        [loo] = assign([make_group(k, n)], algorithm("algorithm=rloo"), seed=0)
-        [mean_zero] = assign([make_group(k, n)], algorithm("algorithm=reinforce_mean_zero"), seed=0)
+        [loo] = compute_advantages([make_group(k, n)], algorithm("algorithm=rloo"), seed=0)
+        [mean_zero] = compute_advantages([make_group(k, n)], algorithm("algorithm=reinforce_mean_zero"), seed=0)
         assert loo.advantages == pytest.approx([a * n / (n - 1) for a in mean_zero.advantages], abs=1e-12)
 
 
@@ -292,8 +294,8 @@ def test_with_a_group_baseline_the_filter_changes_who_is_counted_and_no_advantag
     preset: str, batch: tuple[int, ...], make_group: MakeGroup
 ) -> None:
     groups = [make_group(k) for k in batch]
-    whole = assign(groups, algorithm(f"algorithm={preset}"), seed=0)
-    filtered = assign(
+    whole = compute_advantages(groups, algorithm(f"algorithm={preset}"), seed=0)
+    filtered = compute_advantages(
         groups,
         algorithm(f"algorithm={preset}", "algorithm.keep_all_correct=false", "algorithm.keep_all_wrong=false"),
         seed=0,
@@ -306,7 +308,7 @@ def test_with_a_group_baseline_the_filter_changes_who_is_counted_and_no_advantag
 
 def test_a_step_without_a_passing_group_gives_finite_numbers_and_keeps_nothing(make_group: MakeGroup) -> None:
     for preset in ("reinforce_rej", "reinforce_rej_std", "reinforce_rej_batch_mean"):
-        for credit in assign([make_group(0), make_group(4)], algorithm(f"algorithm={preset}"), seed=0):
+        for credit in compute_advantages([make_group(0), make_group(4)], algorithm(f"algorithm={preset}"), seed=0):
             assert credit.advantages == (0.0,) * 4
             assert credit.kept == (False,) * 4
 
@@ -316,7 +318,7 @@ def test_a_step_of_one_or_two_samples_is_whitened_too(
     n: int, k: int, expected: tuple[float, ...], make_group: MakeGroup
 ) -> None:
     """One token has no spread; of 1, -1 and -1 the mean is -1/3 and the unbiased variance 4/3: 2 and -1 over root 3."""
-    [credit] = assign([make_group(k, n)], algorithm("algorithm=reinforce_pp_baseline"), seed=0)
+    [credit] = compute_advantages([make_group(k, n)], algorithm("algorithm=reinforce_pp_baseline"), seed=0)
     assert credit.advantages == pytest.approx(expected, rel=1e-5)
 
 
@@ -329,7 +331,7 @@ def test_whitening_is_that_of_the_published_code_token_by_token(make_group: Make
         centred -= centred.mean(-1, keepdim=True)
         tokens = centred.flatten().repeat_interleave(lengths.flatten())
         expected = (centred - tokens.mean()) * torch.rsqrt(tokens.var() + 1e-8)
-        found = assign(groups, algorithm("algorithm=reinforce_pp_baseline"), seed=0)
+        found = compute_advantages(groups, algorithm("algorithm=reinforce_pp_baseline"), seed=0)
         torch.testing.assert_close(torch.tensor([credit.advantages for credit in found]).double(), expected.double())
 
 
@@ -337,21 +339,21 @@ def test_a_score_is_the_reward_and_the_threshold_still_says_what_is_all_wrong(ma
     wrong, right = make_group(0), make_group(1)
     by_score = algorithm("algorithm=reinforce_mean_zero", "algorithm.reward=score", "algorithm.keep_all_wrong=false")
     groups = [replace(wrong, scores=(0.5, 0.25, 0.25, 0.0)), replace(right, scores=(1.0, 0.5, 0.5, 0.0))]
-    first, second = assign(groups, by_score, seed=0)
+    first, second = compute_advantages(groups, by_score, seed=0)
     assert first.rewards == (0.5, 0.25, 0.25, 0.0)
     assert first.kept == (False,) * 4, "none of its responses reached the threshold"
     assert second.advantages == (0.5, 0.0, 0.0, -0.5)
     assert second.kept == (True,) * 4
 
 
-def test_a_score_that_nobody_has_given_is_no_reward(make_group: MakeGroup) -> None:
+def test_reward_score_needs_a_task_that_returns_scores(make_group: MakeGroup) -> None:
     with pytest.raises(ConfigError, match=r"but problem .* was not graded: .* set algorithm\.reward=pm1"):
-        assign([make_group(1)], algorithm("algorithm.reward=score"), seed=0)
+        compute_advantages([make_group(1)], algorithm("algorithm.reward=score"), seed=0)
 
 
 def test_lite_ppo_divides_by_the_deviation_of_the_steps_rewards(make_group: MakeGroup) -> None:
     """Of rewards four times 1 and four times -1, which is sqrt(8 / 7); the groups' means are -0.5 and 0.5."""
-    credits = assign([make_group(1), make_group(3)], algorithm("algorithm=lite_ppo"), seed=0)
+    credits = compute_advantages([make_group(1), make_group(3)], algorithm("algorithm=lite_ppo"), seed=0)
     deviation = (8 / 7) ** 0.5
     assert credits[0].advantages == pytest.approx([1.5 / deviation, *[-0.5 / deviation] * 3], abs=1e-5)
     assert credits[1].advantages == pytest.approx([*[0.5 / deviation] * 3, -1.5 / deviation], abs=1e-5)
@@ -360,14 +362,14 @@ def test_lite_ppo_divides_by_the_deviation_of_the_steps_rewards(make_group: Make
 def test_batch_std_divides_by_the_deviation_of_centred_advantages(make_group: MakeGroup) -> None:
     """Twice 1.5 and six times 0.5 away from 0, which is sqrt(6 / 7)."""
     config = algorithm("algorithm=lite_ppo", "algorithm.normalize=batch_std")
-    credits = assign([make_group(1), make_group(3)], config, seed=0)
+    credits = compute_advantages([make_group(1), make_group(3)], config, seed=0)
     deviation = (6 / 7) ** 0.5
     assert credits[0].advantages == pytest.approx([1.5 / deviation, *[-0.5 / deviation] * 3], abs=1e-5)
 
 
 def test_random_rewards_have_their_probability_whatever_the_verdicts(make_group: MakeGroup) -> None:
     control = algorithm("algorithm=raft", "algorithm.random_reward=0.25")
-    wrong, right = ([assign([make_group(k)], control, seed)[0] for seed in range(500)] for k in (0, 4))
+    wrong, right = ([compute_advantages([make_group(k)], control, seed)[0] for seed in range(500)] for k in (0, 4))
     assert wrong == right
     assert sum(sum(credit.kept) for credit in wrong) == pytest.approx(500, abs=60)  # three standard deviations
     assert all(credit.kept == tuple(reward == 1 for reward in credit.rewards) for credit in wrong)
@@ -377,10 +379,10 @@ def test_filters_and_baselines_see_the_random_rewards(make_group: MakeGroup) -> 
     filtered = algorithm("algorithm=reinforce_rej", "algorithm.random_reward=0.5")
     seen = set()
     for seed in range(100):
-        [credit] = assign([make_group(4)], filtered, seed)
+        [credit] = compute_advantages([make_group(4)], filtered, seed)
         seen.add(k := credit.rewards.count(1))
         assert credit.kept == (0 < k < 4,) * 4
-        [of_grpo] = assign([make_group(0)], algorithm("algorithm=random_reward"), seed)
+        [of_grpo] = compute_advantages([make_group(0)], algorithm("algorithm=random_reward"), seed)
         assert agree(sorted(of_grpo.advantages, reverse=True), expected(GRPO[k], k))  # type: ignore[arg-type]
     assert seen == {0, 1, 2, 3, 4}
 
@@ -389,6 +391,6 @@ def test_filters_and_baselines_see_the_random_rewards(make_group: MakeGroup) -> 
 def test_maxrl_rejects_a_mean_reward_that_is_not_positive(make_group: MakeGroup, rewards: tuple[float, ...]) -> None:
     maxrl = algorithm("algorithm=maxrl")
     with pytest.raises(ConfigError, match="group_mean"):
-        assign([replace(make_group(0), rewards=rewards)], maxrl, 0)
-    [credit] = assign([replace(make_group(0), rewards=(*rewards[:3], 4))], maxrl, 0)
+        compute_advantages([replace(make_group(0), rewards=rewards)], maxrl, 0)
+    [credit] = compute_advantages([replace(make_group(0), rewards=(*rewards[:3], 4))], maxrl, 0)
     assert credit.advantages[0] < 0 < credit.advantages[3]

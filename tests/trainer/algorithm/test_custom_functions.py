@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.smoke_test import check_functions, learns_without_advantage
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.smoke_test import check_custom_functions, learns_without_advantage
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rollout import Group
@@ -100,7 +100,7 @@ def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 def report(*overrides: str) -> str:
     """What is reported before a trial with these settings begins."""
     with pytest.raises(ConfigError) as reported:
-        check_functions(compose(["algorithm=reinforce", *overrides]).algorithm, (4, 1))
+        check_custom_functions(compose(["algorithm=reinforce", *overrides]).algorithm, (4, 1))
     assert "\n" not in str(reported.value)
     return str(reported.value)
 
@@ -163,17 +163,17 @@ def test_settings_without_a_meaning_are_reported(overrides: list[str], says: str
 
 
 def test_a_loss_is_given_the_clip_settings_that_it_has_parameters_for() -> None:
-    check_functions(compose(["algorithm.loss=my_idea:clipped", "algorithm.clip_ratio_high=0.3"]).algorithm, (4,))
+    check_custom_functions(compose(["algorithm.loss=my_idea:clipped", "algorithm.clip_ratio_high=0.3"]).algorithm, (4,))
 
 
 def test_parameters_come_from_the_configuration(make_group: MakeGroup) -> None:
     settings = ("algorithm.advantage=my_idea:doubled", "algorithm.advantage_params.by=3", "algorithm.sign=positive")
-    [credit] = assign([make_group(1)], compose(settings).algorithm, seed=0)
+    [credit] = compute_advantages([make_group(1)], compose(settings).algorithm, seed=0)
     assert (credit.advantages, credit.kept) == ((3.0, 0.0, 0.0, 0.0), (True, False, False, False))
 
 
 def test_an_advantage_function_logs_its_metrics(make_group: MakeGroup) -> None:
-    [credit] = assign([make_group(1)], AlgorithmConfig(advantage="my_idea:measured"), seed=0)
+    [credit] = compute_advantages([make_group(1)], AlgorithmConfig(advantage="my_idea:measured"), seed=0)
     assert credit.advantages == (1.0, 1 / 2, 1 / 3, 1 / 4)
     assert credit.metrics == {"longest": 4.0}
 
@@ -187,5 +187,5 @@ def test_responses_without_an_advantage_are_skipped_only_if_the_loss_has_no_grad
 
 def test_remax_compares_with_the_greedy_response(make_group: MakeGroup) -> None:
     groups = [replace(make_group(2), greedy=make_group(correct, n=1)) for correct in (0, 1)]
-    found = assign(groups, compose(["algorithm=remax"]).algorithm, seed=0)
+    found = compute_advantages(groups, compose(["algorithm=remax"]).algorithm, seed=0)
     assert [credit.advantages for credit in found] == [(2.0, 2.0, 0.0, 0.0), (0.0, 0.0, -2.0, -2.0)]

@@ -13,12 +13,12 @@ from torch.nn.utils.rnn import pad_sequence
 from torch.utils.checkpoint import checkpoint
 
 from minrl.core import keys
-from minrl.trainer.algorithm.fake_device import SecondDevice
+from minrl.trainer.algorithm.fake_device import FakeDeviceMode
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.preset_files import presets
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.loop import train_step
 from minrl.trainer.models import logprobs, tree_attention
 from minrl.trainer.records.checkpoint import TrialProgress
@@ -34,8 +34,8 @@ SMALL = ("trainer.updates_per_step=1", "rollout.prompts_per_step=4", "rollout.ma
 
 
 @pytest.fixture
-def second(monkeypatch: pytest.MonkeyPatch, tiny_config: Configure) -> SecondDevice:
-    pretended = SecondDevice("cpu:1")
+def second(monkeypatch: pytest.MonkeyPatch, tiny_config: Configure) -> FakeDeviceMode:
+    pretended = FakeDeviceMode("cpu:1")
     monkeypatch.setattr(build, "pick_device", lambda config: pretended.device)
     monkeypatch.setattr(tree_attention, "_mask_pays", lambda tree: False)  # as on a GPU, which never uses this mask
     # Backward passes see the true device, which a checkpoint would compare with the pretended one.
@@ -46,7 +46,7 @@ def second(monkeypatch: pytest.MonkeyPatch, tiny_config: Configure) -> SecondDev
     return pretended
 
 
-def places(second: SecondDevice) -> list[str]:
+def places(second: FakeDeviceMode) -> list[str]:
     """Each operation that was found, with the innermost line of the trainer."""
     found = []
     for mixed in second.found:
@@ -56,7 +56,7 @@ def places(second: SecondDevice) -> list[str]:
 
 
 @pytest.fixture
-def step(second: SecondDevice, tiny_config: Configure, bases_dir: Path) -> Step:
+def step(second: FakeDeviceMode, tiny_config: Configure, bases_dir: Path) -> Step:
     """Takes a step with these settings, and returns its `places`."""
 
     def take(*overrides: str) -> list[str]:
@@ -96,7 +96,7 @@ def test_a_step_with_settings_that_change_the_path_of_tensors(step: Step, settin
 
 @pytest.mark.parametrize("settings", ["algorithm=ppo", "model.lora_rank=2"])
 def test_a_trial_that_resumes_evaluates_and_saves(
-    second: SecondDevice, tiny_config: Configure, bases_dir: Path, tmp_path: Path, settings: str
+    second: FakeDeviceMode, tiny_config: Configure, bases_dir: Path, tmp_path: Path, settings: str
 ) -> None:
     config = tiny_config(*SMALL, settings, "trainer.steps=2", "evaluation.final_k=2", "evaluation.average_power=1")
     ensure_base(config, bases_dir)
@@ -110,7 +110,7 @@ def test_a_trial_that_resumes_evaluates_and_saves(
 
 
 def test_a_tensor_that_stays_on_the_cpu_is_found(step: Step, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(Passes, "_padded", lambda self, lines: pad_sequence(list(lines), batch_first=True))
+    monkeypatch.setattr(MicroBatchRunner, "_padded", lambda self, lines: pad_sequence(list(lines), batch_first=True))
     assert step("algorithm=grpo")[0].startswith("loss.py: sub in log_ratio = ")
 
 

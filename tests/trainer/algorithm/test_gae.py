@@ -15,9 +15,9 @@ from torch import Tensor
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, DivergedError
-from minrl.trainer.algorithm.advantage import Credit, TokenCredit, assign
-from minrl.trainer.algorithm.gae import critique, explained_variance, gae, value_terms
-from minrl.trainer.algorithm.mini_batches import MiniBatch, cut
+from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages, compute_advantages
+from minrl.trainer.algorithm.gae import add_gae_advantages, compute_gae, compute_value_loss, explained_variance
+from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -25,7 +25,7 @@ from minrl.trainer.models.build import build_model, character_tokenizer
 from minrl.trainer.models.collate import collate
 from minrl.trainer.models.value_model import Critic
 from minrl.trainer.rollout import Group, Scores
-from minrl.trainer.step.rollout_metrics import credit_metrics
+from minrl.trainer.step.rollout_metrics import compute_advantage_metrics
 
 MakeGroup = Callable[..., Group]
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)
@@ -56,7 +56,7 @@ BY_HAND = [  # values, reward, gamma, lambda, advantages
 
 @pytest.mark.parametrize(("values", "reward", "gamma", "lam", "wanted"), BY_HAND)
 def test_advantages_by_hand(values: list[float], reward: float, gamma: float, lam: float, wanted: list[float]) -> None:
-    assert gae(values, reward, gamma, lam) == pytest.approx(wanted, abs=1e-12)
+    assert compute_gae(values, reward, gamma, lam) == pytest.approx(wanted, abs=1e-12)
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -66,7 +66,7 @@ def test_advantages_are_the_discounted_sum_of_the_deltas(seed: int) -> None:
     gamma, lam, reward, last = rng.random(), rng.random(), rng.choice([1.0, -1.0]), len(values) - 1
     deltas = [(reward if t == last else gamma * values[t + 1]) - value for t, value in enumerate(values)]
     wanted = [sum((gamma * lam) ** (s - t) * deltas[s] for s in range(t, last + 1)) for t in range(last + 1)]
-    assert gae(values, reward, gamma, lam) == pytest.approx(wanted, abs=1e-12)
+    assert compute_gae(values, reward, gamma, lam) == pytest.approx(wanted, abs=1e-12)
 
 
 def values_of(groups: list[Group]) -> list[Tensor]:
@@ -74,9 +74,9 @@ def values_of(groups: list[Group]) -> list[Tensor]:
     return [torch.randn(len(r.response_ids), generator=noise) for group in groups for r in group.rollouts]
 
 
-def heard(groups: list[Group], *overrides: str) -> list[Credit]:
+def heard(groups: list[Group], *overrides: str) -> list[GroupAdvantages]:
     chosen = algorithm("algorithm=ppo", *overrides)
-    return critique(assign(groups, chosen, seed=0), values_of(groups), chosen)
+    return add_gae_advantages(compute_advantages(groups, chosen, seed=0), values_of(groups), chosen)
 
 
 def test_with_gamma_and_lambda_one_the_advantage_is_the_reward_minus_the_value(make_group: MakeGroup) -> None:
@@ -116,7 +116,7 @@ def test_two_tokens_are_enough_to_whiten_and_one_is_not(make_group: MakeGroup) -
     chosen = algorithm("algorithm=ppo")
     for k, n, expected in ((1, 2, (0.5**0.5, -(0.5**0.5))), (1, 1, (1.0,))):
         groups = [make_group(k, n, lengths=(1,) * n)]
-        [credit] = critique(assign(groups, chosen, seed=0), [torch.zeros(1)] * n, chosen)
+        [credit] = add_gae_advantages(compute_advantages(groups, chosen, seed=0), [torch.zeros(1)] * n, chosen)
         assert [tokens.advantages.item() for tokens in credit.tokens] == pytest.approx(expected, rel=1e-5)
 
 
@@ -124,30 +124,35 @@ def test_advantages_that_hardly_differ_are_not_blown_up(make_group: MakeGroup) -
     """Advantages of 0 and 1e-6: a deviation of 0.707e-6, to which as much as 1e-6 is added."""
     chosen = algorithm("algorithm=ppo", "algorithm.reward=zero_one")
     values = [torch.zeros(1), torch.tensor([-1e-6])]
-    [credit] = critique(assign([make_group(0, 2, lengths=(1, 1))], chosen, seed=0), values, chosen)
+    [credit] = add_gae_advantages(
+        compute_advantages([make_group(0, 2, lengths=(1, 1))], chosen, seed=0), values, chosen
+    )
     wanted = 0.5 / (1 + 0.5**0.5)
     assert [tokens.advantages.item() for tokens in credit.tokens] == pytest.approx([-wanted, wanted], rel=1e-4)
 
 
-def test_without_a_critic_credits_stay_as_they_are(make_group: MakeGroup) -> None:
-    credits = assign([make_group(2)], algorithm("algorithm=grpo"), seed=0)
-    assert critique(credits, None, algorithm("algorithm=grpo")) == credits
+def test_without_a_critic_advantages_are_unchanged(make_group: MakeGroup) -> None:
+    credits = compute_advantages([make_group(2)], algorithm("algorithm=grpo"), seed=0)
+    assert add_gae_advantages(credits, None, algorithm("algorithm=grpo")) == credits
 
 
 def test_explained_variance_by_hand(make_group: MakeGroup) -> None:
     """Responses of one token each: returns 1 and -1, variance 1; errors 0.5 and -0.5, variance 0.25."""
     chosen = algorithm("algorithm=ppo", "algorithm.normalize=none")
     groups, values = [make_group(1, n=2, lengths=(1, 1))], [torch.tensor([0.5]), torch.tensor([-0.5])]
-    credits = critique(assign(groups, chosen, seed=0), values, chosen)
+    credits = add_gae_advantages(compute_advantages(groups, chosen, seed=0), values, chosen)
     assert explained_variance(credits, values) == pytest.approx(0.75)
     alike = [make_group(2, n=2, lengths=(1, 1))]
-    assert explained_variance(critique(assign(alike, chosen, seed=0), values, chosen), values) is None
+    assert (
+        explained_variance(add_gae_advantages(compute_advantages(alike, chosen, seed=0), values, chosen), values)
+        is None
+    )
 
 
 def test_returns_that_are_all_the_same_have_no_variance_of_rounding() -> None:
     """In float32 seven times 0.7 has a variance of 4e-15, of which any values would explain nonsense."""
-    alike = TokenCredit(torch.zeros(7), torch.full((7,), 0.7))
-    assert explained_variance([Credit((0.7,), (0.7,), (True,), (alike,))], [torch.arange(7.0)]) is None
+    alike = TokenAdvantages(torch.zeros(7), torch.full((7,), 0.7))
+    assert explained_variance([GroupAdvantages((0.7,), (0.7,), (True,), (alike,))], [torch.arange(7.0)]) is None
 
 
 # --- the value loss ---------------------------------------------------------------------------------------------------
@@ -165,14 +170,14 @@ def test_the_value_loss_by_hand(
     value: float, old: float, wanted: float, loss: float, slope: float, clipped: float
 ) -> None:
     values = torch.tensor([[value]], dtype=torch.float64, requires_grad=True)
-    term, mark = value_terms(values, torch.tensor([[old]]).double(), torch.tensor([[wanted]]).double(), clip=0.5)
+    term, mark = compute_value_loss(values, torch.tensor([[old]]).double(), torch.tensor([[wanted]]).double(), clip=0.5)
     term.sum().backward()
     assert values.grad is not None
     assert (term.item(), values.grad.item(), mark.item()) == pytest.approx((loss, slope, clipped), abs=1e-12)
 
 
 def test_without_a_clip_the_value_loss_is_half_the_squared_error() -> None:
-    term, mark = value_terms(torch.tensor([[0.8]]), torch.tensor([[0.0]]), torch.tensor([[1.0]]), clip=None)
+    term, mark = compute_value_loss(torch.tensor([[0.8]]), torch.tensor([[0.0]]), torch.tensor([[1.0]]), clip=None)
     assert term.item() == pytest.approx(0.02)
     assert mark.item() == 0
 
@@ -181,7 +186,7 @@ def test_without_a_clip_the_value_loss_is_half_the_squared_error() -> None:
 def test_the_gradient_of_the_value_loss_is_that_of_finite_differences(clip: float | None) -> None:
     noise = torch.Generator().manual_seed(0)
     values, old, returns = (torch.randn(4, 6, generator=noise, dtype=torch.float64) for _ in range(3))
-    assert torch.autograd.gradcheck(lambda v: value_terms(v, old, returns, clip)[0], values.requires_grad_())
+    assert torch.autograd.gradcheck(lambda v: compute_value_loss(v, old, returns, clip)[0], values.requires_grad_())
 
 
 # --- the critic and its updates ---------------------------------------------------------------------------------------
@@ -214,7 +219,9 @@ def groups(make_group: MakeGroup) -> list[Group]:
 
 
 def mini_batch(groups: list[Group], scores: Scores, chosen: AlgorithmConfig) -> MiniBatch:
-    [mini] = cut(groups, critique(assign(groups, chosen, seed=0), scores.values, chosen), updates=1)
+    [mini] = split_into_mini_batches(
+        groups, add_gae_advantages(compute_advantages(groups, chosen, seed=0), scores.values, chosen), updates=1
+    )
     return mini
 
 
@@ -227,7 +234,7 @@ def parameters(trained: TorchEngine) -> dict[str, Tensor]:
     return {f"{part}.{k}": v.clone() for part in ("policy", "critic") for k, v in state.get(part, {}).items()}
 
 
-def test_a_new_critic_says_zero_and_a_value_knows_only_what_came_before(make_group: MakeGroup) -> None:
+def test_a_new_critic_predicts_zero_and_values_are_causal(make_group: MakeGroup) -> None:
     rollouts = make_group(2, lengths=(6, 3, 1, 4)).rollouts
     batch = collate(rollouts, torch.device("cpu"))
     assert not critic()(batch).any()
@@ -274,13 +281,13 @@ def test_before_the_critic_has_learned_the_policy_takes_reinforces_update_to_the
         assert torch.equal(dict(ppo.weights())[name], weight)
 
 
-def test_a_critic_learns_and_says_so(groups: list[Group]) -> None:
+def test_a_critic_learns_and_logs_its_metrics(groups: list[Group]) -> None:
     chosen, trained = algorithm("algorithm=ppo", "algorithm.critic_lr_scale=50"), engine(critic())
     losses, variances = [], []
     for _ in range(12):  # steps of one update on the same samples: what a critic could learn by heart
         scores = score(trained, groups)
-        credits = critique(assign(groups, chosen, seed=0), scores.values, chosen)
-        variances.append(credit_metrics(credits, scores.values)[keys.CRITIC_EXPLAINED_VARIANCE])
+        credits = add_gae_advantages(compute_advantages(groups, chosen, seed=0), scores.values, chosen)
+        variances.append(compute_advantage_metrics(credits, scores.values)[keys.CRITIC_EXPLAINED_VARIANCE])
         metrics = trained.update(mini_batch(groups, scores, chosen), scores, chosen, LR)
         losses.append(metrics[keys.CRITIC_VALUE_LOSS])
     assert losses[0] == pytest.approx(0.5, abs=1e-6), "the value 0 is 1 away from each return"
@@ -296,9 +303,9 @@ def test_a_value_within_the_clip_range_does_not_count_as_clipped() -> None:
     """Rounding alone makes old + (new - old) miss the new value, and its error the larger one for some tokens."""
     torch.manual_seed(0)
     old, returns = torch.randn(1000), torch.randn(1000)
-    _, clipped = value_terms(old + 0.1 * torch.randn(1000).clamp(-1, 1), old, returns, 0.5)
+    _, clipped = compute_value_loss(old + 0.1 * torch.randn(1000).clamp(-1, 1), old, returns, 0.5)
     assert clipped.sum() == 0
-    _, clipped = value_terms(torch.tensor([1.0, 1.0]), torch.zeros(2), torch.tensor([1.0, -1.0]), 0.5)
+    _, clipped = compute_value_loss(torch.tensor([1.0, 1.0]), torch.zeros(2), torch.tensor([1.0, -1.0]), 0.5)
     assert clipped.tolist() == [1, 0]  # the first has passed the bound towards its return, the second away from it
 
 
@@ -321,7 +328,7 @@ def test_a_critic_that_is_not_finite_stops_the_run_and_leaves_the_policy_alone(g
     assert all(torch.equal(parameters(trained)[name], value) for name, value in before.items())
 
 
-def test_a_state_with_a_critic_saved_and_loaded_goes_on_to_the_same_bits(groups: list[Group]) -> None:
+def test_a_state_with_a_critic_saved_and_loaded_resumes_to_the_same_bits(groups: list[Group]) -> None:
     chosen, first, second = algorithm("algorithm=ppo"), engine(critic(1.0)), engine(critic())
     scores = score(first, groups)
     mini = mini_batch(groups, scores, chosen)
@@ -355,7 +362,7 @@ def test_a_state_with_a_critic_saved_and_loaded_goes_on_to_the_same_bits(groups:
         ),
     ],
 )
-def test_what_means_nothing_with_or_without_a_critic_is_refused_in_one_line(overrides: list[str], text: str) -> None:
+def test_invalid_critic_settings_are_rejected_in_one_line(overrides: list[str], text: str) -> None:
     with pytest.raises(ConfigError) as caught:
         compose(overrides)
     assert text in str(caught.value)

@@ -12,7 +12,7 @@ import pytest
 import torch
 from torch import Tensor
 
-from minrl.trainer.algorithm.loss import kl_terms, token_terms, token_weights
+from minrl.trainer.algorithm.loss import compute_token_losses, estimate_token_kl, loss_aggregation_weights
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.choices import Denominator, KlLossType, LossAggMode, Ratio
 from minrl.trainer.config.compose import compose
@@ -39,17 +39,19 @@ WEIGHTS = [
 
 
 @pytest.mark.parametrize(("mode", "denominator", "weights"), WEIGHTS)
-def test_a_token_weighs_what_its_aggregation_says(
+def test_token_weights_follow_the_loss_aggregation(
     mode: LossAggMode, denominator: Denominator, weights: list[float]
 ) -> None:
     algorithm = replace(PLAIN, loss_agg_mode=mode, denominator=denominator)
-    assert token_weights([2, 3], [2, 3, 5], algorithm, MAX_LENGTH) == pytest.approx(weights, abs=1e-15)
+    assert loss_aggregation_weights([2, 3], [2, 3, 5], algorithm, MAX_LENGTH) == pytest.approx(weights, abs=1e-15)
 
 
 def test_where_all_are_kept_the_denominators_agree() -> None:
     for mode in LossAggMode:
         kept, of_all = (
-            token_weights([2, 3, 5], [2, 3, 5], replace(PLAIN, loss_agg_mode=mode, denominator=d), MAX_LENGTH)
+            loss_aggregation_weights(
+                [2, 3, 5], [2, 3, 5], replace(PLAIN, loss_agg_mode=mode, denominator=d), MAX_LENGTH
+            )
             for d in Denominator
         )
         assert kept == of_all
@@ -62,7 +64,9 @@ def one_token(ratio: float, advantage: float, algorithm: AlgorithmConfig) -> tup
     """The policy term of one token, its derivative by log pi, and whether the clipped term counts."""
     logprob = torch.tensor([[math.log(0.1 * ratio)]], dtype=torch.float64, requires_grad=True)
     old = torch.tensor([[math.log(0.1)]], dtype=torch.float64)
-    terms = token_terms(logprob, old, None, torch.tensor([advantage]).double(), torch.ones(1, 1).double(), algorithm)
+    terms = compute_token_losses(
+        logprob, old, None, torch.tensor([advantage]).double(), torch.ones(1, 1).double(), algorithm
+    )
     terms.policy.sum().backward()
     assert logprob.grad is not None
     return terms.policy.item(), logprob.grad.item(), terms.clipped.item()
@@ -89,9 +93,11 @@ def test_the_clip_in_every_quadrant(
 def test_an_advantage_may_belong_to_a_response_or_to_each_of_its_tokens() -> None:
     logprobs, mask = torch.tensor([[-1.0, -2.0, -3.0], [-0.5, -0.25, -1.5]]), torch.ones(2, 3)
     raft = compose(["algorithm=raft"]).algorithm
-    by_response = token_terms(logprobs, logprobs, None, torch.tensor([2.0, -1.0]), mask, raft)
+    by_response = compute_token_losses(logprobs, logprobs, None, torch.tensor([2.0, -1.0]), mask, raft)
     assert by_response.policy.tolist() == [[2.0, 4.0, 6.0], [-0.5, -0.25, -1.5]]
-    by_token = token_terms(logprobs, logprobs, None, torch.tensor([[1.0, 2.0, 3.0], [-1.0, 0.0, 2.0]]), mask, raft)
+    by_token = compute_token_losses(
+        logprobs, logprobs, None, torch.tensor([[1.0, 2.0, 3.0], [-1.0, 0.0, 2.0]]), mask, raft
+    )
     assert by_token.policy.tolist() == [[1.0, 4.0, 9.0], [-0.5, 0.0, 3.0]]
 
 
@@ -129,7 +135,9 @@ def test_the_sequence_ratio_is_the_geometric_mean_of_the_token_ratios() -> None:
     old = torch.zeros(1, 3, dtype=torch.float64)
     logprobs = torch.tensor([[0.2, -0.1, 7.0]], dtype=torch.float64, requires_grad=True)  # the last one is padding
     mask = torch.tensor([[1.0, 1.0, 0.0]], dtype=torch.float64)
-    terms = token_terms(logprobs, old, None, torch.tensor([2.0]).double(), mask, replace(PLAIN, ratio=Ratio.sequence))
+    terms = compute_token_losses(
+        logprobs, old, None, torch.tensor([2.0]).double(), mask, replace(PLAIN, ratio=Ratio.sequence)
+    )
     assert terms.policy[0, :2].tolist() == pytest.approx([-2 * math.exp(0.05)] * 2)
     (terms.policy * mask).mean().backward()
     assert logprobs.grad is not None
@@ -139,7 +147,7 @@ def test_the_sequence_ratio_is_the_geometric_mean_of_the_token_ratios() -> None:
 def test_the_sequence_ratio_is_clipped_as_a_whole() -> None:
     logprobs = torch.tensor([[0.5, 0.1], [0.5, -0.5]], dtype=torch.float64)  # means 0.3 and 0: ratios 1.35 and 1
     algorithm = replace(CLIPPED, ratio=Ratio.sequence)
-    terms = token_terms(
+    terms = compute_token_losses(
         logprobs, torch.zeros(2, 2).double(), None, torch.ones(2).double(), torch.ones(2, 2).double(), algorithm
     )
     assert terms.policy.tolist() == [pytest.approx([-1.2, -1.2]), pytest.approx([-1.0, -1.0])]
@@ -158,7 +166,7 @@ def test_the_sequence_ratio_is_clipped_as_a_whole() -> None:
 )
 def test_schulmans_estimators(estimator: KlLossType, value: float, derivative: float) -> None:
     logprob = torch.tensor(-1.0, dtype=torch.float64, requires_grad=True)
-    kl = kl_terms(logprob, torch.tensor(-1.5, dtype=torch.float64), estimator)
+    kl = estimate_token_kl(logprob, torch.tensor(-1.5, dtype=torch.float64), estimator)
     kl.backward()
     assert logprob.grad is not None
     assert (kl.item(), logprob.grad.item()) == pytest.approx((value, derivative), abs=1e-9)
@@ -168,7 +176,7 @@ def test_schulmans_estimators(estimator: KlLossType, value: float, derivative: f
 def test_a_token_far_from_the_base_adds_a_bounded_kl_without_a_gradient(distance: float) -> None:
     """exp(3) - 3 - 1 = 16.1 and exp(-12) + 12 - 1 = 11.0."""
     logprob = torch.tensor(-15.0, requires_grad=True)
-    kl = kl_terms(logprob, torch.tensor(-15.0 + distance), KlLossType.k3_bounded)
+    kl = estimate_token_kl(logprob, torch.tensor(-15.0 + distance), KlLossType.k3_bounded)
     kl.backward()
     assert logprob.grad is not None
     assert (kl.item(), logprob.grad.item()) == (10, 0)
@@ -201,13 +209,13 @@ def test_two_responses_by_hand() -> None:
 
 
 def loss_of(batch: Sequence[Response], algorithm: AlgorithmConfig) -> Tensor:
-    """The loss as an engine puts it together from `token_terms` and `token_weights`."""
+    """The loss as an engine puts it together from `compute_token_losses` and `loss_aggregation_weights`."""
     kept = [response for response in batch if response.kept]
     rows: Callable[[str], Tensor] = lambda field: torch.nn.utils.rnn.pad_sequence(  # noqa: E731
         [torch.tensor(getattr(response, field), dtype=torch.float64) for response in kept], batch_first=True
     )
     mask = torch.nn.utils.rnn.pad_sequence([torch.ones(len(r.new)).double() for r in kept], batch_first=True)
-    terms = token_terms(
+    terms = compute_token_losses(
         rows("new"),
         rows("old"),
         rows("ref"),
@@ -215,7 +223,7 @@ def loss_of(batch: Sequence[Response], algorithm: AlgorithmConfig) -> Tensor:
         mask,
         algorithm,
     )
-    weights = token_weights([len(r.new) for r in kept], [len(r.new) for r in batch], algorithm, MAX_LENGTH)
+    weights = loss_aggregation_weights([len(r.new) for r in kept], [len(r.new) for r in batch], algorithm, MAX_LENGTH)
     weight = mask * torch.tensor(weights, dtype=torch.float64)[:, None]
     total = terms.policy + algorithm.kl_loss_coef * terms.kl - algorithm.entropy_coeff * rows("entropy")
     return (weight * total).sum()
@@ -311,7 +319,7 @@ def test_the_first_update_has_the_same_gradient_with_and_without_a_ratio() -> No
     for ratio in Ratio:
         logprobs = start.clone().requires_grad_()
         algorithm = replace(PLAIN, ratio=ratio)
-        token_terms(logprobs, start, None, advantages, mask, algorithm).policy.sum().backward()
+        compute_token_losses(logprobs, start, None, advantages, mask, algorithm).policy.sum().backward()
         gradients.append(logprobs.grad)
     for gradient in gradients[1:]:
         torch.testing.assert_close(gradient, gradients[0], rtol=0, atol=1e-12)
@@ -323,8 +331,8 @@ def test_padding_changes_no_term_of_a_response() -> None:
     for ratio in Ratio:
         algorithm = replace(PLAIN, ratio=ratio)
         advantages = torch.tensor([-1.5]).double()
-        narrow = token_terms(logprobs, old, old, advantages, torch.ones(1, 2).double(), algorithm)
-        padded = token_terms(
+        narrow = compute_token_losses(logprobs, old, old, advantages, torch.ones(1, 2).double(), algorithm)
+        padded = compute_token_losses(
             wide(logprobs, (0, 3)),
             wide(old, (0, 3)),
             wide(old, (0, 3)),

@@ -6,8 +6,13 @@ from dataclasses import replace
 
 import pytest
 
-from minrl.trainer.algorithm.advantage import Credit
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample, cut, with_gradient
+from minrl.trainer.algorithm.advantage import GroupAdvantages
+from minrl.trainer.algorithm.mini_batches import (
+    MiniBatch,
+    TrainingSample,
+    find_rows_with_gradient,
+    split_into_mini_batches,
+)
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.models.packing import MicroBatch, deal, pack
 from minrl.trainer.rollout import Group
@@ -15,14 +20,14 @@ from minrl.trainer.rollout import Group
 MakeGroup = Callable[..., Group]
 
 
-def credit(*kept: bool) -> Credit:
-    return Credit(rewards=(1.0,) * len(kept), advantages=tuple(0.5 + i for i in range(len(kept))), kept=kept)
+def credit(*kept: bool) -> GroupAdvantages:
+    return GroupAdvantages(rewards=(1.0,) * len(kept), advantages=tuple(0.5 + i for i in range(len(kept))), kept=kept)
 
 
 def test_mini_batches_are_cut_by_prompt_before_anything_is_dropped(make_group: MakeGroup) -> None:
     groups = [make_group(1, n=2, lengths=(1, 5), name=f"p{i}") for i in range(4)]
     credits = [credit(False, False), credit(True, False), credit(True, True), credit(False, True)]
-    first, second = cut(groups, credits, updates=2)
+    first, second = split_into_mini_batches(groups, credits, updates=2)
     assert [sample.rollout.problem.id for sample in first.samples] == ["p1"]
     assert [sample.rollout.problem.id for sample in second.samples] == ["p2", "p2", "p3"]
 
@@ -30,7 +35,7 @@ def test_mini_batches_are_cut_by_prompt_before_anything_is_dropped(make_group: M
 def test_an_index_counts_all_responses_of_the_step(make_group: MakeGroup) -> None:
     groups = [make_group(1, n=2, name=f"p{i}") for i in range(4)]
     credits = [credit(False, False), credit(True, False), credit(True, True), credit(False, True)]
-    minis = cut(groups, credits, updates=2)
+    minis = split_into_mini_batches(groups, credits, updates=2)
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     samples = [sample for mini in minis for sample in mini.samples]
     assert [sample.index for sample in samples] == [2, 4, 5, 7]
@@ -40,7 +45,7 @@ def test_an_index_counts_all_responses_of_the_step(make_group: MakeGroup) -> Non
 
 def test_lengths_are_known_of_rejected_responses_too(make_group: MakeGroup) -> None:
     groups = [make_group(1, n=2, lengths=(1, 5)), make_group(1, n=2, lengths=(2, 3))]
-    [mini] = cut(groups, [credit(False, False), credit(False, True)], updates=1)
+    [mini] = split_into_mini_batches(groups, [credit(False, False), credit(False, True)], updates=1)
     assert mini.all_lengths == (1, 5, 2, 3)
     assert mini.kept_lengths == (3,)
     assert mini.samples[0].num_tokens == 3 + 3  # prompts have three tokens
@@ -52,24 +57,26 @@ def rows(minis: list[MiniBatch]) -> list[list[int]]:
 
 def test_shuffling_spreads_groups_over_mini_batches_of_equal_size(make_group: MakeGroup) -> None:
     groups, credits = [make_group(1, n=4)] * 8, [credit(*[True] * 4)] * 8
-    first, second = rows(cut(groups, credits, updates=2, shuffle_seed=0))
+    first, second = rows(split_into_mini_batches(groups, credits, updates=2, shuffle_seed=0))
     assert len(first) == len(second) == 16
     assert sorted(first + second) == list(range(32))
     assert {row // 4 for row in first} & {row // 4 for row in second}
-    assert rows(cut(groups, credits, updates=2, shuffle_seed=0)) == [first, second]
-    assert rows(cut(groups, credits, updates=2, shuffle_seed=1)) != [first, second]
+    assert rows(split_into_mini_batches(groups, credits, updates=2, shuffle_seed=0)) == [first, second]
+    assert rows(split_into_mini_batches(groups, credits, updates=2, shuffle_seed=1)) != [first, second]
 
 
 def test_shuffling_does_not_depend_on_what_a_variant_keeps(make_group: MakeGroup) -> None:
     groups = [make_group(1, n=2)] * 8
-    every = cut(groups, [credit(True, True)] * 8, updates=2, shuffle_seed=0)
-    half = cut(groups, [credit(True, False)] * 8, updates=2, shuffle_seed=0)
+    every = split_into_mini_batches(groups, [credit(True, True)] * 8, updates=2, shuffle_seed=0)
+    half = split_into_mini_batches(groups, [credit(True, False)] * 8, updates=2, shuffle_seed=0)
     assert rows(half) == [[row for row in mini if row % 2 == 0] for mini in rows(every)]
     assert [mini.all_lengths for mini in half] == [mini.all_lengths for mini in every]
 
 
 def test_a_mini_batch_may_keep_nothing(make_group: MakeGroup) -> None:
-    empty, full = cut([make_group(0, n=2), make_group(2, n=2)], [credit(False, False), credit(True, True)], updates=2)
+    empty, full = split_into_mini_batches(
+        [make_group(0, n=2), make_group(2, n=2)], [credit(False, False), credit(True, True)], updates=2
+    )
     assert empty.samples == ()
     assert empty.all_lengths == (1, 2)
     assert len(full.samples) == 2
@@ -77,7 +84,7 @@ def test_a_mini_batch_may_keep_nothing(make_group: MakeGroup) -> None:
 
 @pytest.mark.parametrize(("groups", "sizes"), [(3, [4, 2]), (1, [2, 0]), (0, [0, 0])])
 def test_any_number_of_groups_is_shared_out(make_group: MakeGroup, groups: int, sizes: list[int]) -> None:
-    minis = cut([make_group(1, n=2)] * groups, [credit(True, True)] * groups, updates=2)
+    minis = split_into_mini_batches([make_group(1, n=2)] * groups, [credit(True, True)] * groups, updates=2)
     assert [len(mini.samples) for mini in minis] == sizes
 
 
@@ -85,13 +92,13 @@ def test_zero_advantages_have_a_gradient_only_by_kl_loss_and_entropy_bonus(make_
     plain = AlgorithmConfig(kl_loss_coef=0.0)
     rollouts = make_group(1, n=4, lengths=(5, 2, 7, 2)).rollouts
 
-    def samples(*advantages: float) -> list[Sample]:
-        return [Sample(i, rollouts[i], advantage) for i, advantage in enumerate(advantages)]
+    def samples(*advantages: float) -> list[TrainingSample]:
+        return [TrainingSample(i, rollouts[i], advantage) for i, advantage in enumerate(advantages)]
 
-    assert with_gradient(samples(0.0, 0.5, -0.0, -1.5), plain) == [1, 3]
-    assert with_gradient(samples(0.0, 0.0, 0.0, 0.0), plain) == [1], "the shortest, for an optimizer step"
+    assert find_rows_with_gradient(samples(0.0, 0.5, -0.0, -1.5), plain) == [1, 3]
+    assert find_rows_with_gradient(samples(0.0, 0.0, 0.0, 0.0), plain) == [1], "the shortest, for an optimizer step"
     for term in ({"kl_loss_coef": 0.001}, {"entropy_coeff": 0.001}):
-        assert with_gradient(samples(0.0, 0.5, 0.0, -1.5), replace(plain, **term)) == [0, 1, 2, 3]
+        assert find_rows_with_gradient(samples(0.0, 0.5, 0.0, -1.5), replace(plain, **term)) == [0, 1, 2, 3]
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -128,7 +135,7 @@ def test_every_sequence_counts_on_one_rank_and_all_ranks_take_equally_many_passe
         assert len(micro.rows) == 1 or len(micro.rows) * longest <= 12
 
 
-def test_one_rank_is_dealt_what_is_packed() -> None:
+def test_distributing_to_one_rank_equals_packing() -> None:
     lengths = (4, 4, 9, 1, 2, 30)
     assert [list(micro.rows) for micro in deal(lengths, 12, 1)[0]] == pack(lengths, 12)
 

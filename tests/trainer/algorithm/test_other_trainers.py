@@ -16,10 +16,10 @@ import numpy as np
 import pytest
 import torch
 
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.loss import sampler_correction, token_terms, token_weights
-from minrl.trainer.algorithm.mini_batches import cut
-from minrl.trainer.algorithm.smoke_test import check_functions
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.loss import compute_token_losses, loss_aggregation_weights, truncated_importance_weights
+from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
+from minrl.trainer.algorithm.smoke_test import check_custom_functions
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
@@ -56,15 +56,17 @@ def gradient(algorithm: AlgorithmConfig, batch: str) -> torch.Tensor:
     )
     logprobs.requires_grad_()
     mask = torch.arange(logprobs.shape[1]) < torch.tensor(numbers()[f"{batch}_length"])[:, None]
-    [mini] = cut(groups(batch), assign(groups(batch), algorithm, seed=0), updates=1)
+    [mini] = split_into_mini_batches(groups(batch), compute_advantages(groups(batch), algorithm, seed=0), updates=1)
     rows = [sample.index for sample in mini.samples]
     advantages = torch.tensor([sample.advantage for sample in mini.samples]).double()
-    terms = token_terms(logprobs[rows], old[rows], references[rows], advantages, mask[rows].double(), algorithm)
+    terms = compute_token_losses(
+        logprobs[rows], old[rows], references[rows], advantages, mask[rows].double(), algorithm
+    )
     policy = terms.policy
     if algorithm.tis_clip is not None:
-        policy = policy * sampler_correction(old[rows], sampler[rows], algorithm.tis_clip)
+        policy = policy * truncated_importance_weights(old[rows], sampler[rows], algorithm.tis_clip)
     tokens = policy + algorithm.kl_loss_coef * terms.kl - algorithm.entropy_coeff * entropies[rows]
-    weights = torch.tensor(token_weights(mini.kept_lengths, mini.all_lengths, algorithm, LONGEST)).double()
+    weights = torch.tensor(loss_aggregation_weights(mini.kept_lengths, mini.all_lengths, algorithm, LONGEST)).double()
     (weights[:, None] * mask[rows] * tokens).sum().backward()
     assert logprobs.grad is not None
     return logprobs.grad[mask]
@@ -85,7 +87,7 @@ def test_settings_give_the_gradient_of_the_other_trainer(row: str) -> None:
 
 @pytest.mark.parametrize("preset", ["cispo", "sapo", "dppo", "kl_cov", "clip_cov", "gmpo", "opo", "remax"])
 def test_a_preset_of_a_custom_function_passes_the_check_before_a_trial(preset: str) -> None:
-    check_functions(compose([f"algorithm={preset}"]).algorithm, (4, 1))
+    check_custom_functions(compose([f"algorithm={preset}"]).algorithm, (4, 1))
 
 
 def test_clip_cov_gives_the_gradient_of_one_of_its_random_choices(monkeypatch: pytest.MonkeyPatch) -> None:

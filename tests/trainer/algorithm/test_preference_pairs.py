@@ -14,10 +14,10 @@ from torch import Tensor
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.loss import preference_terms
-from minrl.trainer.algorithm.mini_batches import MiniBatch, cut
-from minrl.trainer.algorithm.preference_pairs import pairs
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.loss import compute_dpo_loss
+from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
+from minrl.trainer.algorithm.preference_pairs import choose_preference_pairs
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -41,7 +41,7 @@ def dpo(*overrides: str) -> AlgorithmConfig:
 def test_a_correct_response_is_chosen_and_another_rejected(make_group: MakeGroup) -> None:
     groups = [make_group(k) for k in range(5)]
     for seed in range(20):
-        drawn = pairs(groups, seed)
+        drawn = choose_preference_pairs(groups, seed)
         assert drawn[0] is None, "all wrong"
         assert drawn[4] is None, "all correct"
         for k in (1, 2, 3):
@@ -52,26 +52,29 @@ def test_a_correct_response_is_chosen_and_another_rejected(make_group: MakeGroup
 
 def test_unparsable_and_timed_out_responses_may_be_the_worst(make_group: MakeGroup) -> None:
     odd = replace(make_group(1, n=2), verdicts=(Verdict.timed_out, Verdict.correct))
-    assert pairs([odd], seed=0) == [(1, 0)]
+    assert choose_preference_pairs([odd], seed=0) == [(1, 0)]
 
 
 def test_ties_are_drawn_evenly_and_fixed_by_the_seed(make_group: MakeGroup) -> None:
-    counted = Counter(pairs([make_group(2)], seed)[0] for seed in range(2000))
+    counted = Counter(choose_preference_pairs([make_group(2)], seed)[0] for seed in range(2000))
     assert set(counted) == {(0, 2), (0, 3), (1, 2), (1, 3)}
     assert all(abs(count - 500) < 5 * math.sqrt(375) for count in counted.values())  # 5 standard deviations
-    assert pairs([make_group(2)] * 8, seed=3) == pairs([make_group(2)] * 8, seed=3)
-    assert len(set(pairs([make_group(2)] * 8, seed=3))) > 1, "groups of one step are drawn apart"
+    assert choose_preference_pairs([make_group(2)] * 8, seed=3) == choose_preference_pairs([make_group(2)] * 8, seed=3)
+    assert len(set(choose_preference_pairs([make_group(2)] * 8, seed=3))) > 1, "groups of one step are drawn apart"
 
 
-def test_what_is_drawn_for_a_group_depends_on_no_other(make_group: MakeGroup) -> None:
+def test_a_groups_pair_does_not_depend_on_other_groups(make_group: MakeGroup) -> None:
     for seed in range(20):
-        assert pairs([make_group(0), make_group(2)], seed)[1] == pairs([make_group(3), make_group(2)], seed)[1]
+        assert (
+            choose_preference_pairs([make_group(0), make_group(2)], seed)[1]
+            == choose_preference_pairs([make_group(3), make_group(2)], seed)[1]
+        )
 
 
 @pytest.mark.parametrize("correct", range(5))
-def test_a_credit_marks_the_pair_and_keeps_nothing_else(correct: int, make_group: MakeGroup) -> None:
+def test_only_the_chosen_and_rejected_responses_are_kept(correct: int, make_group: MakeGroup) -> None:
     group = make_group(correct)
-    [credit], [pair] = assign([group], dpo(), seed=7), pairs([group], seed=7)
+    [credit], [pair] = compute_advantages([group], dpo(), seed=7), choose_preference_pairs([group], seed=7)
     wanted = [0.0] * 4
     if pair is not None:
         wanted[pair[0]], wanted[pair[1]] = 1.0, -1.0
@@ -100,7 +103,7 @@ def test_a_pair_by_hand() -> None:
     logprobs = torch.tensor([[-1.0, -2.0], [-0.5, 7.0]], dtype=torch.float64, requires_grad=True)
     reference = torch.tensor([[-1.3, -2.1], [-0.3, 0.0]], dtype=torch.float64)
     mask = torch.tensor([[1.0, 1.0], [1.0, 0.0]], dtype=torch.float64)
-    loss, margin = preference_terms(logprobs, reference, torch.tensor([1.0, -1.0]).double(), mask, beta=0.5)
+    loss, margin = compute_dpo_loss(logprobs, reference, torch.tensor([1.0, -1.0]).double(), mask, beta=0.5)
     assert margin.tolist() == pytest.approx([0.3], abs=1e-12)
     assert loss.item() == pytest.approx(0.5543552, abs=1e-7)
     loss.sum().backward()
@@ -115,20 +118,20 @@ def test_the_loss_is_the_usual_formula_whichever_of_a_pair_comes_first() -> None
     new, ref = (torch.randn(6, 5, generator=noise).double() for _ in range(2))
     mask = (torch.rand(6, 5, generator=noise) > 0.3).double()
     signs = torch.tensor([1.0, -1.0, -1.0, 1.0, 1.0, -1.0]).double()
-    losses, _ = preference_terms(new, ref, signs, mask, beta=0.1)
+    losses, _ = compute_dpo_loss(new, ref, signs, mask, beta=0.1)
     policy, reference = (new * mask).sum(-1), (ref * mask).sum(-1)
     for loss, chosen, rejected in zip(losses, (0, 3, 4), (1, 2, 5), strict=True):
         logits = (policy[chosen] - policy[rejected]) - (reference[chosen] - reference[rejected])
         assert loss.item() == pytest.approx(-math.log(1 / (1 + math.exp(-0.1 * logits.item()))), abs=1e-12)
 
 
-def test_rows_that_are_no_pairs_are_refused() -> None:
+def test_rows_that_are_no_pairs_are_rejected() -> None:
     rows = torch.zeros(4, 3)
     for signs in ([1.0, 1.0, -1.0, -1.0], [1.0, -1.0, 1.0, 1.0]):
         with pytest.raises(ValueError, match="not pairs"):
-            preference_terms(rows, rows, torch.tensor(signs), torch.ones(4, 3), beta=0.1)
+            compute_dpo_loss(rows, rows, torch.tensor(signs), torch.ones(4, 3), beta=0.1)
     with pytest.raises(ValueError, match="not pairs"):
-        preference_terms(rows[:3], rows[:3], torch.tensor([1.0, -1.0, 1.0]), torch.ones(3, 3), beta=0.1)
+        compute_dpo_loss(rows[:3], rows[:3], torch.tensor([1.0, -1.0, 1.0]), torch.ones(3, 3), beta=0.1)
 
 
 # --- updates ----------------------------------------------------------------------------------------------------------
@@ -148,7 +151,7 @@ def groups(make_group: MakeGroup) -> list[Group]:
 
 
 def mini_and_scores(groups: list[Group], scored: TorchEngine) -> tuple[MiniBatch, Scores]:
-    [mini] = cut(groups, assign(groups, dpo(), seed=0), updates=1)
+    [mini] = split_into_mini_batches(groups, compute_advantages(groups, dpo(), seed=0), updates=1)
     return mini, scored.score([rollout for group in groups for rollout in group.rollouts])
 
 
@@ -168,7 +171,7 @@ def test_an_update_does_not_depend_on_how_pairs_are_split(budget: int, groups: l
         torch.testing.assert_close(parameters(split)[name], parameter, rtol=0, atol=1e-4)
 
 
-def test_the_first_update_stands_at_log_two_and_later_ones_part_the_pairs(groups: list[Group]) -> None:
+def test_the_dpo_loss_starts_at_log_two_and_the_margin_grows(groups: list[Group]) -> None:
     trained = engine()
     mini, scores = mini_and_scores(groups, trained)
     first = trained.update(mini, scores, dpo(), 1e-3)
@@ -186,7 +189,7 @@ def test_the_first_update_stands_at_log_two_and_later_ones_part_the_pairs(groups
 
 def test_a_mini_batch_without_a_mixed_group_has_nothing_to_train_on(make_group: MakeGroup) -> None:
     groups = [make_group(0), make_group(4), make_group(1), make_group(2)]
-    empty, full = cut(groups, assign(groups, dpo(), seed=0), updates=2)
+    empty, full = split_into_mini_batches(groups, compute_advantages(groups, dpo(), seed=0), updates=2)
     assert empty.samples == ()
     assert [sample.advantage for sample in full.samples] == [1.0, -1.0, 1.0, -1.0]
 
@@ -211,7 +214,7 @@ def test_a_mini_batch_without_a_mixed_group_has_nothing_to_train_on(make_group: 
         (["algorithm=dpo", "rollout.n=1"], "set rollout.n to 2 or more"),
     ],
 )
-def test_what_means_nothing_to_dpo_is_refused_in_one_line(overrides: list[str], text: str) -> None:
+def test_invalid_dpo_settings_are_rejected_in_one_line(overrides: list[str], text: str) -> None:
     with pytest.raises(ConfigError) as caught:
         compose(overrides)
     assert text in str(caught.value)

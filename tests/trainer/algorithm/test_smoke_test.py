@@ -10,7 +10,7 @@ import torch
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.algorithm import smoke_test
-from minrl.trainer.algorithm.smoke_test import check_functions, learns_without_advantage
+from minrl.trainer.algorithm.smoke_test import check_custom_functions, learns_without_advantage
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
@@ -49,14 +49,14 @@ def write(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Write:
     return algorithm
 
 
-def test_the_inputs_are_possible(write: Write) -> None:
+def test_the_test_batch_has_valid_loss_inputs(write: Write) -> None:
     possible = (
         "every = torch.stack([x, old, batch.ref_logprobs]); assert (every <= 0).all(); "
         "assert not (every * (1 - mask)).any() and not (batch.advantages * (1 - mask)).any(); "
         "assert mask[:, 0].all() and (mask.diff() <= 0).all() and every.dtype == torch.float32; "
         "return plain + (1e-6 - old).log() + (1e-6 - batch.ref_logprobs).log()"
     )
-    check_functions(write(possible), (4,))
+    check_custom_functions(write(possible), (4,))
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_the_inputs_are_possible(write: Write) -> None:
     ],
 )
 def test_what_works_on_a_gpu_passes(write: Write, line: str, caplog: pytest.LogCaptureFixture) -> None:
-    check_functions(write(line), (4,), on_gpu=True)
+    check_custom_functions(write(line), (4,), on_gpu=True)
     assert not caplog.messages
 
 
@@ -104,13 +104,13 @@ def test_what_works_on_a_gpu_passes(write: Write, line: str, caplog: pytest.LogC
 )
 def test_mixed_devices_are_rejected_for_a_gpu_with_their_line(write: Write, line: str, advice: str) -> None:
     with pytest.raises(ConfigError, match=f"idea.py, line {LINE}:") as error:
-        check_functions(write(line), (4,), on_gpu=True)
+        check_custom_functions(write(line), (4,), on_gpu=True)
     assert advice in str(error.value)
 
 
 def test_a_result_on_the_cpu_is_rejected_for_a_gpu(write: Write) -> None:
     with pytest.raises(ConfigError, match="returns a tensor on the CPU"):
-        check_functions(write("return plain.cpu()"), (4,), on_gpu=True)
+        check_custom_functions(write("return plain.cpu()"), (4,), on_gpu=True)
 
 
 def test_for_a_cpu_mixed_devices_are_one_warning(write: Write, caplog: pytest.LogCaptureFixture) -> None:
@@ -132,7 +132,7 @@ def test_for_a_cpu_mixed_devices_are_one_warning(write: Write, caplog: pytest.Lo
 )
 def test_padding_that_spoils_tokens_is_rejected(write: Write, line: str) -> None:
     with pytest.raises(ConfigError, match=r"because of padding: batch\.mask"):
-        check_functions(write(line), (4,))
+        check_custom_functions(write(line), (4,))
 
 
 @pytest.mark.parametrize(
@@ -143,15 +143,17 @@ def test_padding_that_spoils_tokens_is_rejected(write: Write, line: str) -> None
         ("return plain + (x - batch.ref_logprobs).square().sqrt()", "first update"),
     ],
 )
-def test_a_risk_is_a_warning(write: Write, line: str, cause: str, caplog: pytest.LogCaptureFixture) -> None:
-    check_functions(write(line), (4,), on_gpu=True)
+def test_a_loss_that_fails_only_on_some_inputs_gets_a_warning(
+    write: Write, line: str, cause: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    check_custom_functions(write(line), (4,), on_gpu=True)
     [warning] = caplog.messages
     assert cause in warning
 
 
 def test_random_numbers_need_the_decorator_that_seeds_them(write: Write) -> None:
     with torch.random.fork_rng(), pytest.raises(ConfigError, match="random numbers, put @compares_responses"):
-        check_functions(write("return plain * torch.rand_like(x)"), (4,))
+        check_custom_functions(write("return plain * torch.rand_like(x)"), (4,))
 
 
 def test_nan_on_padding_is_no_gradient_without_an_advantage(write: Write) -> None:

@@ -10,8 +10,8 @@ import pytest
 import torch
 from torch import Tensor
 
-from minrl.trainer.algorithm.advantage import Credit, assign
-from minrl.trainer.algorithm.zero_variance import weigh_zero_variance
+from minrl.trainer.algorithm.advantage import GroupAdvantages, compute_advantages
+from minrl.trainer.algorithm.zero_variance import add_zero_variance_advantages
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rollout import Group
 
@@ -20,17 +20,17 @@ MakeGroup = Callable[..., Group]
 ENTROPIES = [torch.tensor(line) for line in ([0.0, 2.0, 0.5], [1.0])]  # of a group's two responses
 
 
-def weighed(groups: Sequence[Group], *overrides: str) -> list[Credit]:
+def weighed(groups: Sequence[Group], *overrides: str) -> list[GroupAdvantages]:
     algorithm = compose(["algorithm=zvp", *overrides]).algorithm
     entropies: list[Tensor] = [line for _ in groups for line in ENTROPIES]
-    return weigh_zero_variance(assign(groups, algorithm, seed=0), entropies, algorithm)
+    return add_zero_variance_advantages(compute_advantages(groups, algorithm, seed=0), entropies, algorithm)
 
 
-def advantages(credit: Credit) -> list[Any]:
+def advantages(credit: GroupAdvantages) -> list[Any]:
     return [pytest.approx(each.advantages.tolist(), abs=1e-7) for each in credit.tokens]
 
 
-def test_uniform_groups_are_worth_their_sign_and_the_entropy_of_each_token(make_group: MakeGroup) -> None:
+def test_zero_variance_advantages_follow_the_verdict_and_token_entropy(make_group: MakeGroup) -> None:
     wrong, mixed, right = weighed([make_group(k, n=2, lengths=(3, 1)) for k in range(3)])
     assert advantages(wrong) == [[-0.2, 0.0, -0.15], [0.0]], "a choice is spared, and so is a response's only token"
     assert advantages(right) == [[0.0, 0.2, 0.05], [0.1]]
@@ -39,7 +39,7 @@ def test_uniform_groups_are_worth_their_sign_and_the_entropy_of_each_token(make_
 
 
 @pytest.mark.parametrize("reward", [["zero_one"], ["weighted", "algorithm.positive_weight=0.1"]])
-def test_what_a_wrong_answer_earns_does_not_matter(reward: list[str], make_group: MakeGroup) -> None:
+def test_advantages_do_not_depend_on_the_reward_of_a_wrong_answer(reward: list[str], make_group: MakeGroup) -> None:
     groups = [make_group(k, n=2, lengths=(3, 1)) for k in (0, 2)]
     first, *more = reward
     found, plain = weighed(groups, f"algorithm.reward={first}", *more), weighed(groups)
@@ -48,14 +48,14 @@ def test_what_a_wrong_answer_earns_does_not_matter(reward: list[str], make_group
     ]
 
 
-def test_a_group_that_the_filter_rejects_teaches_nothing(make_group: MakeGroup) -> None:
+def test_a_filtered_group_is_not_trained_on(make_group: MakeGroup) -> None:
     groups = [make_group(k, n=2, lengths=(3, 1)) for k in (0, 2)]
     wrong, right = weighed(groups, "algorithm.keep_all_wrong=false")
     assert (wrong.tokens, wrong.kept) == ((), (False, False))
     assert advantages(right) == [[0.0, 0.2, 0.05], [0.1]]
 
 
-def test_the_weight_is_a_factor_and_null_leaves_credits_as_they_are(make_group: MakeGroup) -> None:
+def test_the_weight_scales_advantages_and_null_changes_nothing(make_group: MakeGroup) -> None:
     groups = [make_group(2, n=2, lengths=(3, 1))]
     assert advantages(weighed(groups, "algorithm.zero_variance_weight=0.5")[0]) == [[0.0, 1.0, 0.25], [0.5]]
     assert weighed(groups, "algorithm.zero_variance_weight=null")[0].tokens == ()
@@ -63,6 +63,6 @@ def test_the_weight_is_a_factor_and_null_leaves_credits_as_they_are(make_group: 
 
 def test_a_group_of_which_a_part_is_rejected_is_not_weighed(make_group: MakeGroup) -> None:
     algorithm = compose(["algorithm=zvp"]).algorithm
-    [credit] = assign([make_group(2, n=2, lengths=(3, 1))], algorithm, seed=0)
+    [credit] = compute_advantages([make_group(2, n=2, lengths=(3, 1))], algorithm, seed=0)
     partly = replace(credit, kept=(True, False))
-    assert weigh_zero_variance([partly], ENTROPIES, algorithm) == [partly]
+    assert add_zero_variance_advantages([partly], ENTROPIES, algorithm) == [partly]

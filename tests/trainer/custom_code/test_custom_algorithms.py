@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from minrl.trainer.algorithm.smoke_test import check_functions
+from minrl.trainer.algorithm.smoke_test import check_custom_functions
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
@@ -33,7 +33,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_every_variant_of_the_page_can_be_trained(folder: Path) -> None:
     variants = yaml.safe_load((folder / "my_idea.yaml").read_text())["variants"]
     for overrides in variants.values():
-        check_functions(compose(overrides).algorithm, (4, 1))
+        check_custom_functions(compose(overrides).algorithm, (4, 1))
     assert len(variants) == 4
 
 

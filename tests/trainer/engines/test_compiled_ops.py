@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from minrl.trainer.engines.compiled_ops import TORCHS_LOCK, remove_leftover
+from minrl.trainer.engines.compiled_ops import TORCH_LOCK_FILE, remove_stale_lock
 
 ROOT = Path(__file__).parents[3]
 SMALL = """
@@ -22,20 +22,20 @@ PyMODINIT_FUNC PyInit_small(void) { return PyModule_Create(&module); }
 BUILDS = """
 import sys
 from torch.utils import cpp_extension
-from minrl.trainer.engines.compiled_ops import load_alone
-load_alone("small", lambda: cpp_extension.load("small", [sys.argv[1]]))
+from minrl.trainer.engines.compiled_ops import build_extension_under_lock
+build_extension_under_lock("small", lambda: cpp_extension.load("small", [sys.argv[1]]))
 """
 
 
-def test_a_lock_that_nobody_holds_is_removed_and_one_that_somebody_holds_stays(tmp_path: Path) -> None:
-    lock = tmp_path / TORCHS_LOCK
+def test_a_stale_lock_is_removed_and_an_open_one_stays(tmp_path: Path) -> None:
+    lock = tmp_path / TORCH_LOCK_FILE
     descriptor = os.open(lock, os.O_CREAT | os.O_EXCL)  # as torch takes it
-    remove_leftover(lock)
+    remove_stale_lock(lock)
     assert lock.exists()
     os.close(descriptor)
-    remove_leftover(lock)
+    remove_stale_lock(lock)
     assert not lock.exists()
-    remove_leftover(lock)
+    remove_stale_lock(lock)
 
 
 @pytest.mark.thorough
@@ -53,7 +53,7 @@ def test_a_build_that_was_killed_is_made_again_by_the_next_process(tmp_path: Pat
         return subprocess.Popen(command, env=environment, start_new_session=True)
 
     killed = start()
-    while not (locks := list(builds.glob(f"*/{TORCHS_LOCK}"))):
+    while not (locks := list(builds.glob(f"*/{TORCH_LOCK_FILE}"))):
         assert killed.poll() is None
         time.sleep(0.01)
     os.killpg(killed.pid, 9)

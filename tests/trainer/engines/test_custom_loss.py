@@ -11,7 +11,7 @@ import pytest
 import torch
 
 from minrl.core import keys
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_model, character_tokenizer
@@ -57,7 +57,7 @@ def updated(algorithm: AlgorithmConfig, micro_batch_tokens: int = 4096) -> Updat
     problem = Problem("p", "", "", "set", "level")
     rollouts = [Rollout(problem, i, (5, 6), tuple(range(10 + i, 13 + 2 * i)), "", "length") for i in range(6)]
     scores = engine.score(rollouts)
-    samples = tuple(Sample(i, *pair) for i, pair in enumerate(zip(rollouts, ADVANTAGES, strict=True)))
+    samples = tuple(TrainingSample(i, *pair) for i, pair in enumerate(zip(rollouts, ADVANTAGES, strict=True)))
     mini = MiniBatch(samples, tuple(len(rollout.response_ids) for rollout in rollouts))
     engine.update(mini, scores, algorithm, lr=0.01)
     metrics = engine.update(mini, scores, algorithm, lr=0.01)

@@ -22,15 +22,15 @@ from torch import Tensor
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError, RankDiedError
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample, cut
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample, split_into_mini_batches
 from minrl.trainer.config import AlgorithmConfig, ModelConfig, TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
-from minrl.trainer.engines.deepspeed_settings import PERSISTENT_VALUES
-from minrl.trainer.engines.deepspeed_state import padded_shard, without_padding
-from minrl.trainer.engines.distributed.controller import Controller
-from minrl.trainer.engines.distributed.launch import Launcher, LocalLauncher, Seat
+from minrl.trainer.engines.deepspeed_settings import MAX_PERSISTENT_NUMEL
+from minrl.trainer.engines.deepspeed_state import slice_padded_shard, strip_shard_padding
+from minrl.trainer.engines.distributed.controller import RankController
+from minrl.trainer.engines.distributed.launch import LocalLauncher, RankConfig, RankLauncher
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
 from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
@@ -78,9 +78,11 @@ def config(stage: int, ranks: int, *overrides: str) -> TrialConfig:
     )
 
 
-def deepspeed(base: Path, stage: int, ranks: int, *overrides: str, launcher: Launcher | None = None) -> DeepSpeedEngine:
-    seat = Seat(config(stage, ranks, *overrides), base, 0, ranks, prompt_tokens=16)
-    controller = Controller(seat, launcher or ForkedLauncher(), lambda world: build_member(seat, world))
+def deepspeed(
+    base: Path, stage: int, ranks: int, *overrides: str, launcher: RankLauncher | None = None
+) -> DeepSpeedEngine:
+    seat = RankConfig(config(stage, ranks, *overrides), base, 0, ranks, prompt_tokens=16)
+    controller = RankController(seat, launcher or ForkedLauncher(), lambda world: build_member(seat, world))
     return DeepSpeedEngine(seat.config, controller)
 
 
@@ -110,8 +112,8 @@ ROLLOUTS = [rollout for group in groups() for rollout in group.rollouts]
 def minis() -> list[MiniBatch]:
     """Of 15 samples, of one (fewer than ranks), and of 14, some of them rejected."""
     algorithm = config(0, 1).algorithm
-    [whole] = cut(groups(), assign(groups(), algorithm, seed=0), updates=1)
-    kept: tuple[Sample, ...] = whole.samples
+    [whole] = split_into_mini_batches(groups(), compute_advantages(groups(), algorithm, seed=0), updates=1)
+    kept: tuple[TrainingSample, ...] = whole.samples
     return [whole, replace(whole, samples=kept[3:4]), replace(whole, samples=kept[1:])]
 
 
@@ -293,7 +295,7 @@ def custom_updates(base: Path) -> tuple[Scores, list[tuple[MiniBatch, AlgorithmC
     updates = []
     for preset in ("gmpo", "kl_cov", "kl_cov"):
         algorithm = compose([f"algorithm={preset}"]).algorithm
-        [mini] = cut(groups(), assign(groups(), algorithm, seed=0), updates=1)
+        [mini] = split_into_mini_batches(groups(), compute_advantages(groups(), algorithm, seed=0), updates=1)
         updates.append((mini, algorithm, dict(expected.update(mini, scores, algorithm, LR))))
     return scores, updates
 
@@ -318,7 +320,7 @@ def updates_with_all_samples(
     sparing, all_run = (
         compose(["algorithm=grpo", f"algorithm.kl_loss_coef={coefficient}"]).algorithm for coefficient in (0, 1e-30)
     )
-    [mixed] = cut(groups(), assign(groups(), sparing, seed=0), updates=1)
+    [mixed] = split_into_mini_batches(groups(), compute_advantages(groups(), sparing, seed=0), updates=1)
     uniform = replace(mixed, samples=tuple(sample for sample in mixed.samples if not sample.advantage))
     expected = plain(base)
     scores = expected.score(ROLLOUTS)
@@ -326,7 +328,7 @@ def updates_with_all_samples(
     return sparing, scores, updates, weights(expected)
 
 
-def test_a_run_goes_on_with_other_ranks_and_another_stage(base: Path, tmp_path: Path) -> None:
+def test_a_run_resumes_with_other_ranks_and_another_stage(base: Path, tmp_path: Path) -> None:
     """From every stage, to every stage, with more ranks and with fewer. Scores are new in every third update."""
     expected = plain(base)
     states: list[dict[str, Any]] = []
@@ -350,7 +352,7 @@ def wide(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, list[dict[str,
     """A base whose head ZeRO-3 shards, and what the torch engine makes of it."""
     base = tmp_path_factory.mktemp("wide")
     shape = replace(SHAPE, hidden_size=128)
-    assert shape.hidden_size * len(character_tokenizer()) > PERSISTENT_VALUES, "smaller ones stay whole"
+    assert shape.hidden_size * len(character_tokenizer()) > MAX_PERSISTENT_NUMEL, "smaller ones stay whole"
     build_model(shape, character_tokenizer(), seed=1).save_pretrained(base)
     expected = plain(base)
     return base, train(expected, CHUNKED_UPDATES), weights(expected)
@@ -372,12 +374,12 @@ def test_a_head_in_shards_is_called_equally_often_by_all_ranks(
 @pytest.mark.thorough
 def test_the_last_ranks_shard_is_padded_and_its_padding_is_not_looked_at() -> None:
     whole = torch.arange(5.0)
-    shards = [padded_shard(whole, 3, rank) for rank in (0, 1)]
+    shards = [slice_padded_shard(whole, 3, rank) for rank in (0, 1)]
     assert [shard.tolist() for shard in shards] == [[0, 1, 2], [3, 4, 0]]
-    assert padded_shard(whole, 3, 2).tolist() == [0, 0, 0]
+    assert slice_padded_shard(whole, 3, 2).tolist() == [0, 0, 0]
     shards[1][2] = math.nan
-    assert [without_padding(shard, 5, rank).tolist() for rank, shard in enumerate(shards)] == [[0, 1, 2], [3, 4]]
-    assert without_padding(torch.full((3,), math.nan), 5, 2).tolist() == []
+    assert [strip_shard_padding(shard, 5, rank).tolist() for rank, shard in enumerate(shards)] == [[0, 1, 2], [3, 4]]
+    assert strip_shard_padding(torch.full((3,), math.nan), 5, 2).tolist() == []
 
 
 @pytest.mark.thorough
@@ -396,7 +398,7 @@ def test_states_are_those_of_the_torch_engine_in_both_directions(base: Path, tra
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("stage", "ranks"), [(0, 1), (2, 2), (3, 1)])
-def test_the_same_ranks_and_stage_go_on_to_the_same_bits(base: Path, stage: int, ranks: int, tmp_path: Path) -> None:
+def test_the_same_ranks_and_stage_resume_to_the_same_bits(base: Path, stage: int, ranks: int, tmp_path: Path) -> None:
     with closing(deepspeed(base, stage, ranks)) as engine:
         train(engine, range(3))
         state = checkpoint(engine, tmp_path)
@@ -431,7 +433,7 @@ def test_a_rank_that_dies_ends_the_run_with_its_name(base: Path, trained: Traine
 @pytest.mark.thorough
 def test_a_rank_that_cannot_start_is_not_waited_for(base: Path) -> None:
     class Stillborn(LocalLauncher):
-        def start(self, seats: Sequence[Seat]) -> None:
+        def start(self, seats: Sequence[RankConfig]) -> None:
             super().start(seats)
             for process in self._processes.values():
                 process.kill()
@@ -458,7 +460,7 @@ def test_bfloat16_weights_have_float32_masters(base: Path, stage: int) -> None:
 
 @pytest.mark.thorough
 @pytest.mark.parametrize(("stage", "offload"), [(2, "optimizer"), (3, "all")])
-def test_what_is_offloaded_trains_alike(base: Path, trained: Trained, stage: int, offload: str) -> None:
+def test_offloading_does_not_change_training(base: Path, trained: Trained, stage: int, offload: str) -> None:
     with closing(deepspeed(base, stage, 1, f"engine.offload={offload}")) as engine:
         train(engine, range(UPDATES))
         assert_close(weights(engine), trained[1])

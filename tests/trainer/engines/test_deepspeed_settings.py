@@ -10,7 +10,7 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.preset_files import presets
-from minrl.trainer.engines.deepspeed_settings import clips_itself, deepspeed_settings
+from minrl.trainer.engines.deepspeed_settings import build_deepspeed_config, deepspeed_clips_gradients
 
 
 @pytest.mark.parametrize(
@@ -26,7 +26,7 @@ from minrl.trainer.engines.deepspeed_settings import clips_itself, deepspeed_set
         (["engine=deepspeed", "trainer.deterministic=true"], "set engine=torch, or trainer.deterministic=false"),
     ],
 )
-def test_a_spread_without_meaning_is_refused_in_one_line(overrides: list[str], says: str) -> None:
+def test_invalid_distributed_settings_are_rejected_in_one_line(overrides: list[str], says: str) -> None:
     with pytest.raises(ConfigError, match=says) as error:
         compose(overrides)
     assert "\n" not in str(error.value)
@@ -40,15 +40,15 @@ def test_every_preset_of_an_engine_is_valid() -> None:
 
 def test_deepspeed_clips_by_the_configured_norm_unless_the_engine_does() -> None:
     config = compose(["engine=deepspeed_zero3", "optim.grad_clip=0.5", "engine.offload=all"])
-    told = deepspeed_settings(config.engine, config.optim, bf16=False)
+    told = build_deepspeed_config(config.engine, config.optim, bf16=False)
     assert told["gradient_clipping"] == 0.5
     assert told["zero_optimization"]["stage"] == 3
     assert told["zero_optimization"]["offload_param"] == told["zero_optimization"]["offload_optimizer"]
     assert "bf16" not in told
     without = compose(["engine=deepspeed", "engine.zero_stage=0"]).engine
-    assert not clips_itself(without, bf16=False)
-    assert deepspeed_settings(without, config.optim, bf16=False)["gradient_clipping"] == 0.0
-    assert deepspeed_settings(without, config.optim, bf16=True)["data_types"] == {"grad_accum_dtype": "fp32"}
+    assert not deepspeed_clips_gradients(without, bf16=False)
+    assert build_deepspeed_config(without, config.optim, bf16=False)["gradient_clipping"] == 0.0
+    assert build_deepspeed_config(without, config.optim, bf16=True)["data_types"] == {"grad_accum_dtype": "fp32"}
 
 
 @pytest.mark.thorough

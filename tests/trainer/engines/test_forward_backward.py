@@ -13,12 +13,12 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.core import keys
-from minrl.trainer.algorithm.advantage import TokenCredit
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.advantage import TokenAdvantages
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig
 from minrl.trainer.config.choices import Dtype, Objective, Ratio
-from minrl.trainer.engines.forward_backward import Passes, autocast
-from minrl.trainer.engines.update_metrics import actor_metrics, joined
+from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast
+from minrl.trainer.engines.update_metrics import compute_actor_metrics, merge_loss_totals
 from minrl.trainer.models.attention import attend_by
 from minrl.trainer.models.build import build_model, character_tokenizer
 from minrl.trainer.rollout import Problem, Rollout, Scores
@@ -51,8 +51,8 @@ def models(request: pytest.FixtureRequest) -> tuple[PreTrainedModel, PreTrainedM
     return policy, reference
 
 
-def passes(rank: int = 0, ranks: int = 1) -> Passes:
-    return Passes(EngineConfig(micro_batch_tokens=24), 12, CPU, rank, ranks)
+def passes(rank: int = 0, ranks: int = 1) -> MicroBatchRunner:
+    return MicroBatchRunner(EngineConfig(micro_batch_tokens=24), 12, CPU, rank, ranks)
 
 
 def scored(models: tuple[PreTrainedModel, PreTrainedModel]) -> Scores:
@@ -65,12 +65,12 @@ def mini_batch() -> MiniBatch:
     """Of the nine one was rejected, and three are worth nothing."""
     worth = {0: 1.0, 1: -1.0, 2: 0.0, 3: 0.5, 4: 0.0, 6: -0.5, 7: 2.0, 8: 0.0}
     sampled = rollouts()
-    samples = tuple(Sample(index, sampled[index], value) for index, value in worth.items())
+    samples = tuple(TrainingSample(index, sampled[index], value) for index, value in worth.items())
     return MiniBatch(samples, tuple(len(each.response_ids) for each in sampled))
 
 
 @pytest.mark.parametrize("ranks", [2, 3])
-def test_ranks_score_each_response_once_and_say_what_one_says(
+def test_ranks_score_each_response_once_and_match_a_single_rank(
     ranks: int, models: tuple[PreTrainedModel, PreTrainedModel]
 ) -> None:
     order, whole = passes().score(*models, rollouts())
@@ -106,10 +106,10 @@ def test_losses_gradients_and_sums_of_all_ranks_are_those_of_the_whole(
                 losses.append(loss.item())
                 taken[rank] += 1
 
-            part = Passes(config, 12, CPU, rank, count)
+            part = MicroBatchRunner(config, 12, CPU, rank, count)
             shares.append(part.forward_backward(policy, mini_batch(), scores, algorithm, backward))
         gradient = torch.cat([p.grad.flatten() for p in policy.parameters() if p.grad is not None])
-        return sum(losses), joined(shares), gradient
+        return sum(losses), merge_loss_totals(shares), gradient
 
     loss, sums, gradient = differentiated(EngineConfig(), 1)
     taken.clear()
@@ -146,26 +146,26 @@ def test_the_gradient_is_that_of_finite_differences(
         loss.backward()
         losses.append(loss.item())
 
-    Passes(EngineConfig(), 12, CPU).forward_backward(policy, mini_batch(), scores, algorithm, backward)
+    MicroBatchRunner(EngineConfig(), 12, CPU).forward_backward(policy, mini_batch(), scores, algorithm, backward)
     gradients = {name: p.grad.clone() for name, p in policy.named_parameters() if p.grad is not None}
     length = math.sqrt(sum(gradient.square().sum().item() for gradient in gradients.values()))
     for move in (0.001, -0.002):  # to either side of where it stood
         with torch.no_grad():
             for name, parameter in policy.named_parameters():
                 parameter += move / length * gradients[name]
-        Passes(EngineConfig(), 12, CPU).forward_backward(policy, mini_batch(), scores, algorithm, backward)
+        MicroBatchRunner(EngineConfig(), 12, CPU).forward_backward(policy, mini_batch(), scores, algorithm, backward)
     assert (losses[1] - losses[2]) / 0.002 == pytest.approx(length, rel=0.01)
 
 
-def test_of_seventeen_responses_that_the_generator_tells_two_are_scored(
+def test_two_of_seventeen_responses_with_sampler_scores_are_rescored(
     models: tuple[PreTrainedModel, PreTrainedModel],
 ) -> None:
     """One in sixteen, and one of each further sixteen that have begun."""
     told = [replace(each, entropies=each.logprobs) for each in (rollouts() * 2)[:17]]
-    assert Passes(EngineConfig(), 12, CPU).score(*models, told)[1].told == frozenset(range(2, 17))
+    assert MicroBatchRunner(EngineConfig(), 12, CPU).score(*models, told)[1].told == frozenset(range(2, 17))
 
 
-def test_a_token_is_worth_what_its_response_is_where_only_others_have_advantages_by_token(
+def test_response_advantages_are_broadcast_in_a_batch_with_token_advantages(
     models: tuple[PreTrainedModel, PreTrainedModel],
 ) -> None:
     """Constant ones, said token by token for every other sample, change nothing, whoever shares a micro-batch."""
@@ -174,7 +174,7 @@ def test_a_token_is_worth_what_its_response_is_where_only_others_have_advantages
         replace(
             sample,
             advantage=9.0,  # not used
-            tokens=TokenCredit(torch.full((len(sample.rollout.response_ids),), sample.advantage)),
+            tokens=TokenAdvantages(torch.full((len(sample.rollout.response_ids),), sample.advantage)),
         )
         for sample in plain.samples[::2]
     ]
@@ -201,7 +201,7 @@ def test_a_pair_stays_together_and_in_its_order(models: tuple[PreTrainedModel, P
 
 def test_totals_that_are_not_finite_stay_so() -> None:
     """The engine ends the trial as diverged: an exact sum would raise for infinities of both signs."""
-    found = joined([{"kl": math.inf, "highest": 0.5}, {"kl": -math.inf, "lowest": -1.0}])
+    found = merge_loss_totals([{"kl": math.inf, "highest": 0.5}, {"kl": -math.inf, "lowest": -1.0}])
     assert math.isnan(found.pop("kl"))
     assert found == {"highest": 0.5, "lowest": -1.0}
 
@@ -225,25 +225,25 @@ def test_metrics_of_an_update_by_hand() -> None:
     }
     surrogate = {keys.ACTOR_PG_LOSS: 0.5, **plain}
     unbounded = AlgorithmConfig(clip_ratio_low=None, clip_ratio_high=None)
-    assert actor_metrics(TOTALS, 7.0, 0.1, unbounded) == surrogate
+    assert compute_actor_metrics(TOTALS, 7.0, 0.1, unbounded) == surrogate
     clipped = {**surrogate, keys.ACTOR_PG_CLIPFRAC: 0.25}
-    assert actor_metrics(TOTALS, 7.0, 0.1, AlgorithmConfig()) == clipped
+    assert compute_actor_metrics(TOTALS, 7.0, 0.1, AlgorithmConfig()) == clipped
     corrected = {**clipped, keys.ACTOR_TIS_CLIPFRAC: 0.125}
-    assert actor_metrics(TOTALS, 7.0, 0.1, AlgorithmConfig(tis_clip=2.0)) == corrected
+    assert compute_actor_metrics(TOTALS, 7.0, 0.1, AlgorithmConfig(tis_clip=2.0)) == corrected
     preference = {**plain, keys.ACTOR_DPO_LOSS: 0.5, keys.ACTOR_DPO_ACCURACY: 0.75, keys.ACTOR_DPO_MARGIN: 1.5}
     dpo = replace(unbounded, objective=Objective.dpo, dpo_beta=0.1)
-    assert actor_metrics(TOTALS, 7.0, 0.1, dpo) == preference
+    assert compute_actor_metrics(TOTALS, 7.0, 0.1, dpo) == preference
 
 
 @pytest.mark.parametrize(("dtype", "halved"), [(Dtype.auto, False), (Dtype.float32, False), (Dtype.bfloat16, True)])
 def test_a_processor_computes_in_bfloat16_where_it_is_asked_to(dtype: Dtype, halved: bool) -> None:
-    with autocast(EngineConfig(dtype=dtype), CPU):
+    with make_autocast(EngineConfig(dtype=dtype), CPU):
         assert (torch.ones(1, 1) @ torch.ones(1, 1)).dtype is (torch.bfloat16 if halved else torch.float32)
 
 
 @pytest.mark.filterwarnings("ignore:CUDA is not available")
 def test_a_gpu_computes_in_bfloat16_and_not_in_torchs_float16() -> None:
-    assert autocast(EngineConfig(), torch.device("cuda")).fast_dtype is torch.bfloat16
+    assert make_autocast(EngineConfig(), torch.device("cuda")).fast_dtype is torch.bfloat16
 
 
 @pytest.mark.parametrize("temperature", [0.5, 1.0, 2.0])
@@ -251,7 +251,7 @@ def test_policy_and_reference_are_scored_at_the_temperature(
     temperature: float, models: tuple[PreTrainedModel, PreTrainedModel]
 ) -> None:
     rollout = rollouts()[0]
-    _, scores = Passes(EngineConfig(), 12, CPU, temperature=temperature).score(*models, [rollout])
+    _, scores = MicroBatchRunner(EngineConfig(), 12, CPU, temperature=temperature).score(*models, [rollout])
     ids, length = torch.tensor([rollout.prompt_ids + rollout.response_ids]), len(rollout.response_ids)
     for model, [found] in zip(models, (scores.logprobs, scores.ref_logprobs), strict=True):
         logprobs = (model(ids).logits[0, -length - 1 : -1] / temperature).log_softmax(-1)

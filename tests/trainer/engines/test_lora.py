@@ -14,7 +14,7 @@ from torch import Tensor
 from transformers import AutoModelForCausalLM
 
 from minrl.core import keys
-from minrl.trainer.engines.frozen_models import FrozenModels, load_frozen
+from minrl.trainer.engines.frozen_models import FrozenModels, load_frozen_model
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.adapter_weights import merge_adapters
 from minrl.trainer.models.attention import compute_dtype
@@ -140,7 +140,7 @@ def test_deepspeed_trains_adapters_as_the_torch_engine_does(base: Path, stage: i
 def scored_by(folder: Path, *overrides: str) -> Tensor:
     """The log-probabilities of the policy that is saved in `folder`, with its weights in bfloat16."""
     chosen = config(1, 1, *overrides)
-    model = load_frozen(folder, config(1, 1, BFLOAT16), CPU).requires_grad_()
+    model = load_frozen_model(folder, config(1, 1, BFLOAT16), CPU).requires_grad_()
     engine = TorchEngine(model, None, chosen.engine, chosen.optim, MAX_LENGTH, CPU)
     return torch.cat(list(engine.score(ROLLOUTS).logprobs))
 

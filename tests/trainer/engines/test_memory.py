@@ -13,8 +13,8 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 
 from minrl.core import keys
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.mini_batches import MiniBatch, cut
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.choices import Dtype
 from minrl.trainer.config.compose import compose
@@ -58,7 +58,7 @@ def rollouts() -> Sequence[Rollout]:
 
 
 def mini_batch() -> MiniBatch:
-    [mini] = cut(groups(), assign(groups(), algorithm(), seed=0), updates=1)
+    [mini] = split_into_mini_batches(groups(), compute_advantages(groups(), algorithm(), seed=0), updates=1)
     return mini
 
 
@@ -79,7 +79,7 @@ class LargestLogits(TorchDispatchMode):
 
 
 @pytest.mark.parametrize("dtype", [Dtype.float32, Dtype.bfloat16])
-def test_no_more_logits_exist_than_one_chunk_has_in_neither_pass(dtype: Dtype) -> None:
+def test_both_passes_hold_at_most_one_chunk_of_logits(dtype: Dtype) -> None:
     trained = engine(EngineConfig(dtype=dtype, logit_chunk_tokens=7))
     scores = trained.score(rollouts())
     assert sum(len(values) for values in scores.logprobs) > 7 * 5

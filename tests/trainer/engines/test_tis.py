@@ -10,8 +10,8 @@ import pytest
 import torch
 
 from minrl.core import keys
-from minrl.trainer.algorithm.loss import sampler_correction
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.loss import truncated_importance_weights
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.build import build_model, character_tokenizer
@@ -24,8 +24,8 @@ PLAIN = AlgorithmConfig(kl_loss_coef=0.0)
 def test_the_weight_is_the_ratio_of_trainer_to_sampler_and_stops_at_the_bound() -> None:
     old = torch.tensor([[0.5, 0.2, 0.9, 0.3]]).log()
     sampler = torch.tensor([[0.5, 0.4, 0.3, 0.1]]).log()
-    assert sampler_correction(old, sampler, 2.0)[0].tolist() == pytest.approx([1.0, 0.5, 2.0, 2.0])
-    assert sampler_correction(old, sampler, 10.0)[0].tolist() == pytest.approx([1.0, 0.5, 3.0, 3.0])
+    assert truncated_importance_weights(old, sampler, 2.0)[0].tolist() == pytest.approx([1.0, 0.5, 2.0, 2.0])
+    assert truncated_importance_weights(old, sampler, 10.0)[0].tolist() == pytest.approx([1.0, 0.5, 3.0, 3.0])
 
 
 def updated(
@@ -42,7 +42,7 @@ def updated(
         replace(rollout, logprobs=tuple(value - moved(t) for t, value in enumerate(line.tolist())))
         for rollout, line in zip(rollouts, scores.logprobs, strict=True)
     ]
-    samples = tuple(Sample(i, *pair) for i, pair in enumerate(zip(told, advantages, strict=True)))
+    samples = tuple(TrainingSample(i, *pair) for i, pair in enumerate(zip(told, advantages, strict=True)))
     mini = MiniBatch(samples, (6,) * 4)
     return dict(engine.update(mini, scores, algorithm, lr=1e-3)), engine
 
@@ -51,7 +51,7 @@ def same_weights(one: TorchEngine, other: TorchEngine) -> bool:
     return all(torch.equal(a, b) for (_, a), (_, b) in zip(one.weights(), other.weights(), strict=True))
 
 
-def test_where_both_sides_agree_nothing_changes() -> None:
+def test_equal_sampler_and_engine_logprobs_change_nothing() -> None:
     without, plain = updated(PLAIN, lambda t: 0.0)
     with_weights, corrected = updated(replace(PLAIN, tis_clip=2.0), lambda t: 0.0)
     assert with_weights.pop(keys.ACTOR_TIS_CLIPFRAC) == 0.0

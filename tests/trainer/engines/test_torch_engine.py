@@ -18,8 +18,8 @@ from transformers import PreTrainedModel
 
 from minrl.core import keys
 from minrl.core.errors import DivergedError
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.mini_batches import MiniBatch, cut
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batches
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.choices import LossAggMode
 from minrl.trainer.config.compose import compose
@@ -78,7 +78,7 @@ def scores() -> Scores:
 
 
 def mini_batch(chosen: AlgorithmConfig) -> MiniBatch:
-    [mini] = cut(groups(), assign(groups(), chosen, seed=0), updates=1)
+    [mini] = split_into_mini_batches(groups(), compute_advantages(groups(), chosen, seed=0), updates=1)
     return mini
 
 
@@ -342,13 +342,13 @@ def test_dropout_draws_nothing_and_the_reference_is_frozen() -> None:
     assert not any(value.requires_grad for value in trained.reference.parameters())
 
 
-def test_a_tied_head_is_handed_over_under_both_names() -> None:
+def test_a_tied_head_is_synced_under_both_names() -> None:
     weights = dict(engine().weights())
     assert torch.equal(weights["lm_head.weight"], weights["model.embed_tokens.weight"])
     assert not any(weight.requires_grad for weight in weights.values())
 
 
-def test_a_state_saved_and_loaded_goes_on_to_the_same_bits() -> None:
+def test_a_state_saved_and_loaded_resumes_to_the_same_bits() -> None:
     chosen, first, second = algorithm("algorithm=grpo"), engine(), engine()
     updated(first, chosen)
     updated(first, chosen)
@@ -366,7 +366,7 @@ def _optimizer_steps(trained: TorchEngine) -> list[float]:
     return [state["step"].item() for state in trained.state()["optimizer"]["state"].values()]
 
 
-def test_where_the_generator_tells_the_policy_is_asked_of_one_response_in_sixteen() -> None:
+def test_with_exact_sampler_logprobs_the_policy_scores_one_response_in_sixteen() -> None:
     """Values that no policy would give stand where they were told; the reference is asked of all."""
     plain = [rollout for group in groups() for rollout in group.rollouts]
     told = [

@@ -127,7 +127,7 @@ def test_responses_end_with_the_end_of_sequence_or_at_the_maximal_length(evaluat
             assert ended or len(rollout.response_ids) == 8
 
 
-def test_scores_are_told_by_set_where_the_task_grades(make_group: Callable[..., Group]) -> None:
+def test_scores_are_reported_by_set_where_the_task_grades(make_group: Callable[..., Group]) -> None:
     graded = [
         replace(make_group(1), scores=(1.0, 0.5, 0.0, 0.0)),
         replace(make_group(0), scores=(0.25, 0.25, 0.0, 0.0)),

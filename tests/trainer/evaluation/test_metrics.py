@@ -77,7 +77,7 @@ def test_the_interval_is_students_over_problems() -> None:
     assert share_interval(shares) == pytest.approx((low, high))
 
 
-def test_the_interval_covers_as_it_says() -> None:
+def test_the_interval_has_its_nominal_coverage() -> None:
     """On problems of different difficulty, where one over responses would be far too narrow."""
     rng = np.random.default_rng(0)
     covered = 0

@@ -60,7 +60,7 @@ def test_a_model_may_use_the_positions_that_its_longest_prompt_leaves(policies: 
     assert plan(EvaluationRequest(str(policies(200, 0)), ["rollout.max_response_length=8"], data)).limit == 8
 
 
-def test_a_trial_brings_its_task_and_length_and_settings_go_on_top(trial: Path) -> None:
+def test_a_trial_brings_its_task_and_length_and_settings_resume_top(trial: Path) -> None:
     own = plan(EvaluationRequest(str(trial)))
     assert own.limit == 7
     assert len(own.problems) == 6
@@ -98,7 +98,7 @@ def test_several_sets_are_asked_together_without_a_training_set(policies: Polici
     assert {problem.system for problem in planned.problems} == {None}
 
 
-def test_a_trial_that_was_trained_on_what_it_is_asked_is_told(trial: Path, prepared: Prepared) -> None:
+def test_overlap_with_the_training_set_is_reported(trial: Path, prepared: Prepared) -> None:
     assert plan(EvaluationRequest(str(trial))).trained_on == []
     apart, shared = str(prepared("apart", range(30, 34))), str(prepared("shared", range(18, 24)))
     assert plan(EvaluationRequest(str(trial), data=[apart])).trained_on == []
@@ -139,7 +139,7 @@ def test_a_trial_that_was_trained_on_what_it_is_asked_is_told(trial: Path, prepa
         (EvaluationRequest("{model}", data=["{data}"], against="{copy}"), "are the same model"),
     ],
 )
-def test_what_cannot_be_run_is_told_before_anything_is_sampled(
+def test_what_cannot_be_run_is_reported_before_anything_is_sampled(
     asked: EvaluationRequest, says: str, policies: Policies, prepared: Prepared, tmp_path: Path
 ) -> None:
     model = policies(200, 0)
@@ -175,7 +175,7 @@ def test_a_trial_that_is_not_done_has_nothing_to_evaluate(trial: Path) -> None:
 
 
 @pytest.mark.long
-def test_chunks_keep_the_problems_order_and_tell_how_far_they_are(policies: Policies, prepared: Prepared) -> None:
+def test_chunks_keep_the_problem_order_and_report_progress(policies: Policies, prepared: Prepared) -> None:
     settings = [
         "rollout=transformers",
         "rollout.max_tokens_in_flight=1500",
@@ -234,7 +234,7 @@ def test_the_second_model_meets_the_problems_of_the_first(policies: Policies, pr
     assert set(both.comparison["difficulties"]) == set(both.measures[0]["difficulties"])
 
 
-def test_what_is_sampled_is_what_the_generator_says(policies: Policies, prepared: Prepared) -> None:
+def test_evaluated_responses_are_those_of_the_sampler(policies: Policies, prepared: Prepared) -> None:
     planned = plan(
         EvaluationRequest(str(policies(200, 0)), data=[str(prepared("d", range(3)))], max_response_length=12)
     )

@@ -49,7 +49,7 @@ def without_ends(folder: Path) -> None:
 # --- ends of sequence -------------------------------------------------------------------------------------------------
 
 
-def test_a_model_without_any_end_of_sequence_is_refused(model: Path) -> None:
+def test_a_model_without_any_end_of_sequence_is_rejected(model: Path) -> None:
     check_ends(model)
     without_ends(model)
     with pytest.raises(ConfigError, match=r"names no EOS token.*add eos_token_id") as error:
@@ -67,20 +67,20 @@ def test_a_model_without_any_end_of_sequence_is_refused(model: Path) -> None:
         ("tokenizer_config.json", {"eos_token": {"content": "<eos>"}}),
     ],
 )
-def test_one_place_that_names_an_end_is_enough(model: Path, name: str, values: dict[str, Any]) -> None:
+def test_an_eos_token_in_one_file_is_enough(model: Path, name: str, values: dict[str, Any]) -> None:
     without_ends(model)
     change(model, name, **values)
     check_ends(model)
 
 
-def test_a_negative_end_is_none(model: Path) -> None:
+def test_a_negative_eos_token_id_is_ignored(model: Path) -> None:
     without_ends(model)
     change(model, "generation_config.json", eos_token_id=-1)
     with pytest.raises(ConfigError, match="names no EOS token"):
         check_ends(model)
 
 
-def test_an_end_that_a_kind_of_model_has_by_default_counts(model: Path) -> None:
+def test_the_default_eos_token_of_a_model_type_counts(model: Path) -> None:
     """As files of older releases have it: they leave out what their class says anyway."""
     without_ends(model)
     shape = json.loads(LlamaConfig(hidden_size=16, num_attention_heads=1).to_json_string())
@@ -122,7 +122,7 @@ def test_the_template_is_the_one_that_transformers_takes(model: Path, place: str
         ("{{ strftime_now('%Y') }}{{ messages | tojson(indent=2) }}{{ raise_exception(eos_token) }}", "<eos>"),
     ],
 )
-def test_what_a_template_refuses_is_told_in_its_words(model: Path, text: str, said: str) -> None:
+def test_a_template_error_keeps_its_message(model: Path, text: str, said: str) -> None:
     (model / "chat_template.jinja").write_text(text)
     with pytest.raises(RefusedError, match=said):
         rendered(model, MESSAGES)
@@ -142,7 +142,7 @@ def test_what_this_reader_cannot_render_is_left_to_transformers(model: Path, tex
     assert rendered(model, MESSAGES) is None
 
 
-def test_a_template_makes_of_messages_what_transformers_makes(model: Path) -> None:
+def test_a_template_renders_as_in_transformers(model: Path) -> None:
     text = (
         "{%- for m in messages %}\n    {% if m.role == 'user' %}\n{{ bos_token }}{{ eos_token }}{{ m | tojson }}\n"
         "    {% break %}\n  {% endif %}\n{% generation %} {{ m.content }} {% endgeneration %}\n{% endfor %}\n"

@@ -46,7 +46,7 @@ def test_values_and_gradients_are_autograd_s(entropy_grad: bool) -> None:
 
 
 @pytest.mark.usefixtures("_at_once")
-def test_alone_they_are_the_same_bits_and_the_logits_stay() -> None:
+def test_target_logprobs_have_the_same_bits_and_keep_the_logits() -> None:
     logits, targets = given()
     before = logits.clone()
     alone = target_logprobs(logits, targets)
@@ -66,7 +66,7 @@ def test_log_probabilities_take_the_logits_place_and_the_gradient_takes_theirs()
     assert came == [place]
 
 
-def test_so_many_logits_at_once_and_a_row_at_least(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_slice_has_a_bounded_number_of_logits_and_at_least_one_row(monkeypatch: pytest.MonkeyPatch) -> None:
     """Of rows of 17: two in 40, and one where not even that fits."""
     seen, softmax = list[int](), torch.log_softmax
     monkeypatch.setattr(torch, "log_softmax", lambda some, axis: seen.append(len(some)) or softmax(some, axis))
@@ -78,7 +78,7 @@ def test_so_many_logits_at_once_and_a_row_at_least(monkeypatch: pytest.MonkeyPat
             assert seen == cut
 
 
-def test_two_even_sides_by_hand() -> None:
+def test_two_equally_likely_tokens_by_hand() -> None:
     """log(1/2), an entropy of log 2, and gradients of half for the side that came up, minus half for the other."""
     leaf = torch.zeros(1, 2, requires_grad=True)
     chosen, entropies = score_targets(leaf * 1.0, torch.tensor([1]))

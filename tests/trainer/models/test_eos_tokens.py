@@ -32,24 +32,24 @@ def endless() -> PreTrainedTokenizerBase:
         ([7, 98], None, (EOS, 7)),  # of 98 tokens the last is 97
     ],
 )
-def test_ends_are_gathered_from_all_three_places(
+def test_eos_tokens_come_from_the_tokenizer_and_both_configs(
     generation: int | Sequence[int] | None, config: int | Sequence[int] | None, ends: tuple[int, ...]
 ) -> None:
     shape = LlamaConfig(eos_token_id=config, vocab_size=98)
     assert ends_of(GenerationConfig(eos_token_id=generation), shape, character_tokenizer()) == ends
 
 
-def test_a_tokenizer_without_an_end_leaves_those_of_the_model(endless: PreTrainedTokenizerBase) -> None:
+def test_a_tokenizer_without_an_eos_token_leaves_those_of_the_model(endless: PreTrainedTokenizerBase) -> None:
     assert ends_of(GenerationConfig(eos_token_id=[4, 5]), LlamaConfig(eos_token_id=None), endless) == (4, 5)
     assert ends_of(None, LlamaConfig(eos_token_id=6), endless) == (6,)
 
 
-def test_a_model_without_an_end_is_refused(endless: PreTrainedTokenizerBase) -> None:
+def test_a_model_without_an_eos_token_is_rejected(endless: PreTrainedTokenizerBase) -> None:
     with pytest.raises(ConfigError, match="names no EOS token"):
         ends_of(GenerationConfig(), LlamaConfig(eos_token_id=None), endless)
 
 
-def test_what_is_judged_is_the_text_before_the_end_be_it_special_or_not() -> None:
+def test_the_graded_text_excludes_the_eos_token_even_if_it_is_not_special() -> None:
     tokenizer = character_tokenizer()
     (hash_sign,) = tokenizer("#")["input_ids"]
     said = tokenizer("1#2")["input_ids"]

@@ -31,7 +31,7 @@ def test_the_updates_are_those_of_the_plain_operations(setting, tiny_config, bas
 
 @pytest.mark.thorough
 @pytest.mark.deepspeed
-def test_they_work_with_weights_in_shards(tiny_config, base):
+def test_fused_kernels_work_with_sharded_weights(tiny_config, base):
     _, expected = two_steps(tiny_config(*TWO_RANKS), base)
     _, found = two_steps(tiny_config(*TWO_RANKS, FUSED), base)
     assert found[keys.ACTOR_GRAD_NORM] == pytest.approx(expected[keys.ACTOR_GRAD_NORM], rel=1e-2)

@@ -89,7 +89,7 @@ def test_only_the_layers_are_in_training_mode_and_only_during_a_pass_with_gradie
     assert not any(module.training for module in model.modules())
 
 
-def test_a_model_with_dropout_is_refused() -> None:
+def test_a_model_with_dropout_is_rejected() -> None:
     shape = LlamaConfig(
         vocab_size=20, hidden_size=16, intermediate_size=16, num_hidden_layers=1, num_attention_heads=1,
         attention_dropout=0.1,

@@ -159,9 +159,7 @@ def test_entropies_carry_no_gradient_unless_asked_for(model: PreTrainedModel, ro
         assert logprobs_and_entropies(model, batch, chunk, entropy_grad=True)[1].requires_grad
 
 
-def test_a_model_without_a_preference_has_the_entropy_of_a_fair_die(
-    model: PreTrainedModel, rollouts: Sequence[Rollout]
-) -> None:
+def test_uniform_logits_have_the_maximum_entropy(model: PreTrainedModel, rollouts: Sequence[Rollout]) -> None:
     with torch.no_grad():
         model.get_output_embeddings().weight.zero_()
         batch = collate(rollouts, CPU)

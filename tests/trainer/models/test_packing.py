@@ -12,10 +12,10 @@ from torch.nn.functional import scaled_dot_product_attention
 from transformers import AttentionInterface, PreTrainedModel
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.choices import Architecture, Attention, Dtype
-from minrl.trainer.engines.forward_backward import Passes
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import SDPA, attending_to_padding, implementation, takes_packed
 from minrl.trainer.models.build import build_model, character_tokenizer
@@ -128,7 +128,7 @@ def test_sampling_sees_an_attention_for_padded_rows(model: PreTrainedModel) -> N
     assert takes_packed(model)
 
 
-def test_flash_is_refused_where_it_cannot_run_and_auto_does_without() -> None:
+def test_flash_is_rejected_where_it_cannot_run_and_auto_does_without() -> None:
     assert implementation(EngineConfig(), CPU) == SDPA
     with pytest.raises(ConfigError, match=r"engine.attention=flash needs a CUDA device: set engine.attention=auto"):
         implementation(EngineConfig(attention=Attention.flash), CPU)
@@ -159,7 +159,7 @@ def test_an_engine_updates_alike_from_packed_and_from_padded_micro_batches(
             one.set_attn_implementation(attention)
         engine = TorchEngine(policy, reference, EngineConfig(micro_batch_tokens=budget), OptimConfig(), 12, CPU)
         scores = engine.score(rollouts)
-        samples = tuple(Sample(index, rollout, (-1.0) ** index) for index, rollout in enumerate(rollouts))
+        samples = tuple(TrainingSample(index, rollout, (-1.0) ** index) for index, rollout in enumerate(rollouts))
         mini = MiniBatch(samples, tuple(len(rollout.response_ids) for rollout in rollouts))
         metrics = engine.update(mini, scores, AlgorithmConfig(entropy_coeff=0.01), 1e-4)
         return [torch.cat(list(values)) for values in (scores.logprobs, scores.entropies, scores.ref_logprobs)], dict(
@@ -180,6 +180,8 @@ def test_padded_sequences_count_as_what_they_are_padded_to(attention: str, passe
     model.set_attn_implementation(attention)
     problem = Problem("p", "p", "1", "set", "easy")
     sampled = [Rollout(problem, i, (5, 6), (7,) * n, "", "stop") for i, n in enumerate((10, 2, 2, 2))]
-    mini = MiniBatch(tuple(Sample(i, each, 1.0) for i, each in enumerate(sampled)), (10, 2, 2, 2))
-    shared = Passes(EngineConfig(micro_batch_tokens=24), 12, CPU).local_micro_batches(model, mini, AlgorithmConfig())
+    mini = MiniBatch(tuple(TrainingSample(i, each, 1.0) for i, each in enumerate(sampled)), (10, 2, 2, 2))
+    shared = MicroBatchRunner(EngineConfig(micro_batch_tokens=24), 12, CPU).local_micro_batches(
+        model, mini, AlgorithmConfig()
+    )
     assert [list(micro.rows) for micro in shared] == passes

@@ -28,7 +28,7 @@ def problems(*lengths: int) -> list[Problem]:
         (10, 99, 100, 1, r"the 100 positions of toy leave 1"),
     ],
 )
-def test_the_smaller_of_two_bounds_is_told(
+def test_the_smaller_prompt_limit_is_reported(
     prompt: int, response: int, positions: int | None, tokens: int, binds: str
 ) -> None:
     room = prompt_room(rollout(prompt, response), positions, "toy")
@@ -39,14 +39,14 @@ def test_the_smaller_of_two_bounds_is_told(
         encode_within(character_tokenizer(), room, problems(tokens + 1))
 
 
-def test_a_response_that_leaves_nothing_for_a_prompt_is_refused() -> None:
+def test_a_response_that_leaves_nothing_for_a_prompt_is_rejected() -> None:
     with pytest.raises(
         ConfigError, match="max_response_length=100 leaves no room for a prompt in the 100 positions of"
     ):
         prompt_room(rollout(10, 100), 100, "toy")
 
 
-def test_how_many_are_too_long_of_which_kind_and_the_longest_are_told() -> None:
+def test_the_error_has_the_count_kind_and_longest_of_overlong_prompts() -> None:
     room = prompt_room(rollout(10, 5), None, "toy")
     with pytest.raises(ConfigError) as error:
         fit_prompts(character_tokenizer(), room, problems(3, 11, 14, 10), problems(4, 20))
@@ -66,7 +66,7 @@ def test_a_text_that_may_have_more_tokens_than_characters_is_tokenized() -> None
         fit_prompts(character_tokenizer(), room, [wide], [])
 
 
-def test_what_a_template_adds_counts() -> None:
+def test_template_tokens_count_in_the_prompt_length() -> None:
     tokenizer = character_tokenizer()
     tokenizer.chat_template = "{{ 'x' * 30 }}{{ messages[0].content }}"
     room = prompt_room(rollout(40, 5), None, "toy")
@@ -75,7 +75,7 @@ def test_what_a_template_adds_counts() -> None:
         fit_prompts(tokenizer, room, problems(10, 11), [])
 
 
-def test_the_check_refuses_what_sampling_refuses() -> None:
+def test_the_check_rejects_what_sampling_rejects() -> None:
     room = prompt_room(rollout(40, 5), None, "toy")
     fit_prompts(character_tokenizer(), room, problems(*range(1, 41)), [])
     with pytest.raises(ConfigError, match="1 of 41 training problems"):
@@ -126,6 +126,6 @@ def test_a_large_set_loses_exactly_the_prompts_that_tokenizing_all_would_find() 
         (["engine=deepspeed", "engine.ranks=3", "rollout=vllm"], 3 * 4 * 80),  # the first of 3 shares of 8
     ],
 )
-def test_a_generator_holds_no_more_than_a_step_or_an_evaluation_has(overrides: list[str], tokens: int) -> None:
+def test_a_sampler_holds_no_more_than_a_step_or_an_evaluation_has(overrides: list[str], tokens: int) -> None:
     small = ["rollout.prompts_per_step=8", "rollout.max_response_length=64", "evaluation.problems=4", "evaluation.k=2"]
     assert tokens_at_once(compose([*small, *overrides]), prompt_tokens=16) == tokens

@@ -107,7 +107,7 @@ def test_gradients_are_the_same_bits_whatever_the_threads_do() -> None:
     assert all(torch.equal(gradients[0], each) for each in gradients[1:])
 
 
-def test_common_beginnings_are_computed_once() -> None:
+def test_common_prefixes_are_computed_once() -> None:
     batch = collate_shared(ALIKE, CPU)
     assert batch.sharing is not None
     assert batch.input_ids.tolist() == [[5, 6, 7, 8, 9, 12, 10, 11, 8]]
@@ -154,7 +154,7 @@ def test_every_tensor_of_a_batch_is_on_the_device() -> None:
         assert {part.device for part in parts} == {meta}
 
 
-def test_a_prompt_stands_once() -> None:
+def test_a_shared_prompt_appears_once() -> None:
     assert share_prompts(ROLLOUTS, 1000) == [(2, 0, 1), (4, 3), (5,), (9, 6, 7, 8)]
 
 
@@ -179,7 +179,7 @@ def test_every_response_counts_on_one_rank_and_ranks_take_equally_many_passes() 
     assert sorted(counted) == list(range(len(ROLLOUTS)))
 
 
-def test_parts_count_as_what_they_are_without_padding() -> None:
+def test_prompt_groups_count_their_tokens_without_padding() -> None:
     """Parts of 17 and of 5 tokens fill 22 end to end; as rows they would be 34."""
     rollouts = rollouts_of((5, (3, 1, 8)), (2, (1, 2)))
     [hand] = deal_shared(rollouts, token_budget=22, ranks=1)

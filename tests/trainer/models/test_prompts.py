@@ -74,7 +74,7 @@ def test_prompts_of_every_kind_come_in_their_order(chatty: PreTrainedTokenizerBa
     assert encode_prompts(chatty, []) == []
 
 
-def test_the_beginning_of_sequence_stands_once_framed_or_plain(tmp_path: Path) -> None:
+def test_the_bos_token_appears_once_with_or_without_a_template(tmp_path: Path) -> None:
     """As of Llama and Gemma: the tokenizer adds it to a text by itself, and the template writes it out."""
     tokenizer = templated("{{ bos_token }}" + TEMPLATE)
     tokenizer.add_special_tokens({"bos_token": "<bos>"})
@@ -105,33 +105,31 @@ def refused(tokenizer: PreTrainedTokenizerBase, asked: Problem, folder: Path) ->
 
 
 @pytest.mark.parametrize("asked", [problem(chat=True), problem("Be brief.")])
-def test_a_chat_message_without_a_template_is_refused_in_one_line(asked: Problem, tmp_path: Path) -> None:
+def test_a_chat_message_without_a_template_is_rejected_in_one_line(asked: Problem, tmp_path: Path) -> None:
     for line in refused(character_tokenizer(), asked, tmp_path):
         assert "has no chat template" in line
         assert "task.params.chat=false" in line
 
 
-def test_a_system_text_that_the_template_refuses_is_told_in_its_words(tmp_path: Path) -> None:
+def test_a_rejected_system_text_is_reported_with_the_templates_message(tmp_path: Path) -> None:
     for line in refused(templated(WITHOUT_SYSTEM), problem("Be brief."), tmp_path):
         assert "problem 1 (System role not supported): set task.params.system=null" in line
 
 
 @pytest.mark.parametrize("system", ["Be brief.", "What is 1+1?", "1", ""])
-def test_a_system_text_that_the_template_leaves_out_is_refused(system: str, tmp_path: Path) -> None:
+def test_a_system_text_that_the_template_leaves_out_is_rejected(system: str, tmp_path: Path) -> None:
     """Also one that the prompt happens to hold."""
     for line in refused(templated(DROPS_SYSTEM), problem(system), tmp_path):
         assert "leaves the system text out" in line
 
 
-def test_a_template_that_leaves_the_prompt_out_is_refused(tmp_path: Path) -> None:
+def test_a_template_that_leaves_the_prompt_out_is_rejected(tmp_path: Path) -> None:
     for line in refused(templated("[user]Hello[assistant]"), problem(), tmp_path):
         assert "leaves the prompt itself out" in line
 
 
 @pytest.mark.parametrize("system", ["You are kind.", "  Be brief.\n"])
-def test_a_system_text_that_the_template_would_add_itself_or_trims_is_none_that_is_lost(
-    system: str, tmp_path: Path
-) -> None:
+def test_a_default_or_trimmed_system_text_does_not_count_as_dropped(system: str, tmp_path: Path) -> None:
     tokenizer = templated(ADDS_SYSTEM.replace("message.content", "message.content | trim"))
     tokenizer.save_pretrained(tmp_path)
     check_framing(tmp_path, [problem(system)])
@@ -148,18 +146,16 @@ def test_a_system_text_that_the_template_would_add_itself_or_trims_is_none_that_
         (None, problem(), "{prompt}"),
     ],
 )
-def test_what_stands_around_a_prompt_is_told_with_what_a_template_adds(
-    template: str | None, asked: Problem, frame: str
-) -> None:
+def test_the_prompt_frame_includes_what_the_template_adds(template: str | None, asked: Problem, frame: str) -> None:
     assert frame_of(templated(template), asked) == frame
 
 
-def test_a_system_text_in_a_plain_prompt_is_refused(chatty: PreTrainedTokenizerBase, tmp_path: Path) -> None:
+def test_a_system_text_in_a_plain_prompt_is_rejected(chatty: PreTrainedTokenizerBase, tmp_path: Path) -> None:
     for line in refused(chatty, problem("Be brief.", chat=False), tmp_path):
         assert "problem 1 has a system text" in line
 
 
-def test_the_files_alone_tell_of_one_problem_among_many(tmp_path: Path) -> None:
+def test_the_check_from_files_finds_one_bad_problem_among_many(tmp_path: Path) -> None:
     templated(WITHOUT_SYSTEM).save_pretrained(tmp_path)
     plain = [problem() for _ in range(5)]
     check_framing(tmp_path, plain)

@@ -52,7 +52,7 @@ def files_of_at_most(size: int) -> Iterator[None]:
         resource.setrlimit(resource.RLIMIT_FSIZE, before)
 
 
-def test_a_disk_that_takes_no_more_is_told_as_one(tmp_path: Path) -> None:
+def test_a_full_disk_is_reported(tmp_path: Path) -> None:
     tokenizer = character_tokenizer()
     model = build_model(SHAPE, tokenizer, seed=0)
     for save in (model.save_pretrained, tokenizer.save_pretrained):
@@ -68,7 +68,7 @@ def small_files(folder: Path) -> dict[str, bytes]:
     }
 
 
-def test_a_policy_that_was_sampled_from_says_what_its_base_says(base: Path, tmp_path: Path) -> None:
+def test_a_policy_keeps_the_settings_of_its_base_after_sampling(base: Path, tmp_path: Path) -> None:
     policy, saved = load_policy(base, torch.float32), tmp_path / "policy"
     generator = TransformersGenerator(policy, load_tokenizer(base), RolloutConfig(max_response_length=4))
     generator.sample([Problem("p", "1+1=", "2", "set", "level", chat=False)], 2, seed=0)

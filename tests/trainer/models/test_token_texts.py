@@ -31,7 +31,7 @@ def of_words() -> PreTrainedTokenizerFast:
     return PreTrainedTokenizerFast(tokenizer_object=tokenizer)
 
 
-def test_a_character_a_token() -> None:
+def test_each_character_token_decodes_to_its_character() -> None:
     tokenizer = character_tokenizer()
     ids = [*tokenizer.encode("12+7", add_special_tokens=False), tokenizer.eos_token_id]
     assert pieces(tokenizer, ids) == ("1", "2", "+", "7", tokenizer.eos_token)
@@ -42,15 +42,15 @@ def test_a_character_of_several_tokens_is_the_last_ones(of_bytes: PreTrainedToke
     assert pieces(of_bytes, [*ids, of_bytes.eos_token_id]) == ("a", " ", "", "", "√", "2", " ", "", "é", "<end>")
 
 
-def test_what_breaks_off_within_a_character_is_told(of_bytes: PreTrainedTokenizerFast) -> None:
+def test_a_response_that_ends_within_a_character_shows_it(of_bytes: PreTrainedTokenizerFast) -> None:
     ids = of_bytes.encode("a√", add_special_tokens=False)
     assert pieces(of_bytes, ids[:2]) == ("a", "\N{REPLACEMENT CHARACTER}")
 
 
-def test_blanks_stand_where_the_whole_text_has_them(of_words: PreTrainedTokenizerFast) -> None:
+def test_spaces_match_the_fully_decoded_text(of_words: PreTrainedTokenizerFast) -> None:
     assert pieces(of_words, [0, 1, 2, 0]) == ("a", " sum", "s", " a")
     assert "".join(pieces(of_words, [0, 1, 2, 0])) == of_words.decode([0, 1, 2, 0])
 
 
-def test_nothing_has_no_pieces() -> None:
+def test_no_tokens_give_no_texts() -> None:
     assert pieces(character_tokenizer(), []) == ()

@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code import trial_hashes
@@ -157,7 +157,7 @@ def test_several_functions_add_up_with_weights_and_may_abstain() -> None:
 def test_the_score_is_trained_on_and_unscored_responses_are_in_no_baseline() -> None:
     config = configured("f = lambda response: None if response == '?' else len(response)", "algorithm=dr_grpo")
     groups = [graded(config, texts) for texts in (["?", "?"], ["a", "?", "abcde"])]
-    nothing, credit = assign(groups, config.algorithm, 0, penalties=[9, 9, 1, 9, 1])
+    nothing, credit = compute_advantages(groups, config.algorithm, 0, penalties=[9, 9, 1, 9, 1])
     assert nothing.kept == (False, False)
     assert (credit.rewards, credit.advantages, credit.kept) == ((1, 0, 5), (-2, 0, 2), (True, False, True))
     assert credit.penalties == (1, 0, 1)

@@ -55,7 +55,7 @@ def test_native_samples_from_the_engines_own_policy_or_from_a_copy(tmp_path: Pat
     assert changed == drawn(apart)
 
 
-def test_a_model_that_native_cannot_compute_is_sampled_by_transformers_and_that_is_said(
+def test_an_unsupported_model_falls_back_to_transformers_with_a_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     tokenizer = character_tokenizer()
@@ -68,14 +68,14 @@ def test_a_model_that_native_cannot_compute_is_sampled_by_transformers_and_that_
     assert len(generator.sample([PROBLEM], 2, seed=0)[0]) == 2
 
 
-def test_the_correction_by_a_generators_logprobs_needs_one_that_tells_them(tmp_path: Path) -> None:
+def test_tis_needs_a_sampler_that_returns_logprobs(tmp_path: Path) -> None:
     tokenizer = character_tokenizer()
     policy = GPT2LMHeadModel(GPT2Config(vocab_size=len(tokenizer), n_layer=1, n_head=2, n_embd=8))
     with pytest.raises(ConfigError, match=r"it is a gpt2, .*, and transformers does not return the log-probabilities"):
         build(saved(policy, tmp_path), policy, "rollout=native", "algorithm.tis_clip=2")
 
 
-def test_generate_is_there_by_name_without_a_word(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+def test_choosing_transformers_gives_no_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     policy = build_model(ModelConfig(hidden_size=32, num_layers=1, num_heads=2), character_tokenizer(), seed=1)
     with caplog.at_level(logging.WARNING):
         assert isinstance(build(saved(policy, tmp_path), policy, "rollout=transformers"), TransformersGenerator)

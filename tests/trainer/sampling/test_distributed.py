@@ -11,7 +11,7 @@ import pytest
 import torch
 
 from minrl.core.errors import ConfigError, SyncError
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines import Engine
@@ -20,7 +20,7 @@ from minrl.trainer.models.build import build_model, character_tokenizer
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import Generator
-from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.step.sync_check import check_sampler_sync
 from minrl.trainer.trial.build import build_parts
 
 pytestmark = [
@@ -42,7 +42,7 @@ class Run:
         return [rollout for group in self.generator.sample(PROBLEMS, n, seed) for rollout in group]
 
     def update(self, rollouts: list[Rollout]) -> None:
-        samples = tuple(Sample(i, rollout, 1.0 if i % 3 else -1.0) for i, rollout in enumerate(rollouts))
+        samples = tuple(TrainingSample(i, rollout, 1.0 if i % 3 else -1.0) for i, rollout in enumerate(rollouts))
         mini = MiniBatch(samples, tuple(len(rollout.response_ids) for rollout in rollouts))
         self.engine.update(mini, self.engine.score(rollouts), compose([]).algorithm, lr=2e-3)
 
@@ -98,7 +98,7 @@ def test_two_ranks_draw_what_one_draws(alone: list[list[Rollout]], run: Run) -> 
 
 
 @pytest.mark.thorough
-def test_a_prompt_that_is_too_long_for_another_rank_is_named_and_the_run_goes_on(run: Run) -> None:
+def test_a_prompt_that_is_too_long_for_another_rank_is_named_and_the_run_continues(run: Run) -> None:
     long = Problem("long", "1" * 41, "", "set", "level")
     with pytest.raises(ConfigError, match="problem long, has 41 tokens"):
         run.generator.sample([PROBLEMS[0], long], 1, seed=0)
@@ -112,10 +112,10 @@ def test_after_every_update_each_rank_samples_from_the_new_weights(run: Run) -> 
     for number in range(3):
         rollouts = run.sampled(number)
         scores = run.engine.score(rollouts)
-        assert check_sync(rollouts, scores, progress)["sync/logprob_diff/mean"] < 1e-5
+        assert check_sampler_sync(rollouts, scores, progress)["sync/logprob_diff/mean"] < 1e-5
         run.update(rollouts)
         run.generator.load_weights(run.engine.weights())
     run.update(run.sampled(3))
     rollouts = run.sampled(4)
     with pytest.raises(SyncError, match="does not sample from the trained weights"):
-        check_sync(rollouts, run.engine.score(rollouts), progress)
+        check_sampler_sync(rollouts, run.engine.score(rollouts), progress)

@@ -81,7 +81,7 @@ def test_shares_of_two_ranks_are_what_one_draws(policy: PreTrainedModel) -> None
         assert tokens(generator(policy).sample(PROBLEMS[rank::2], 3, seed=3)) == whole[rank::2]
 
 
-def test_entropies_are_told_where_they_are_the_engine_s(policy: PreTrainedModel) -> None:
+def test_entropies_are_returned_only_if_they_equal_the_engines(policy: PreTrainedModel) -> None:
     """In float32, in the policy's own weights; then to 5e-6 what a forward pass finds, as the log-probabilities."""
     rollouts = [rollout for group in generator(policy).sample(PROBLEMS, 4, seed=3) for rollout in group]
     with torch.no_grad():
@@ -127,7 +127,7 @@ def test_a_response_stops_at_an_end_or_at_the_longest(policy: PreTrainedModel) -
 
 
 @pytest.mark.long
-def test_the_law_of_whole_responses_is_the_models(policy: PreTrainedModel) -> None:
+def test_responses_follow_the_models_distribution(policy: PreTrainedModel) -> None:
     """50,000 responses of at most two tokens to one prompt, against the products of the model's own probabilities."""
     n, prompt = 50_000, PROBLEMS[3]
     [group] = generator(policy, RolloutConfig(max_response_length=2)).sample([prompt], n, seed=11)
@@ -151,7 +151,7 @@ def test_the_law_of_whole_responses_is_the_models(policy: PreTrainedModel) -> No
 
 
 @pytest.mark.parametrize(("in_flight", "at_once"), [(1, 1), (67, 1), (68, 2), (1223, 35), (1224, 36), (10_000, 36)])
-def test_as_many_rows_are_at_work_as_their_tokens_are_allowed(
+def test_max_tokens_in_flight_limits_the_active_rows(
     in_flight: int, at_once: int, policy: PreTrainedModel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nine problems, the longest of 10 tokens, with 24 of a response: rows of 34, four to each problem if they may."""
@@ -191,7 +191,7 @@ def test_where_the_engines_module_is_shared_weights_are_not_even_asked_for(polic
     generator(policy).load_weights(weights())
 
 
-def test_weights_of_its_own_are_taken_over(policy: PreTrainedModel) -> None:
+def test_a_sampler_with_a_separate_model_copies_the_weights(policy: PreTrainedModel) -> None:
     other = build_model(SHAPE, character_tokenizer(), seed=2).eval()
     other.generation_config.eos_token_id = list(ENDS)
     apart = NativeGenerator(other, character_tokenizer(), ROLLOUT, torch.float32, shared=False)

@@ -72,7 +72,7 @@ def test_no_response_runs_past_either_end_and_both_are_a_stop(rollouts: list[Rol
         assert ended or len(rollout.response_ids) == 30
 
 
-def test_the_text_that_is_judged_ends_before_the_end(rollouts: list[Rollout]) -> None:
+def test_the_text_that_is_graded_ends_before_the_end(rollouts: list[Rollout]) -> None:
     tokenizer = character_tokenizer()
     for rollout in rollouts:
         assert ";" not in rollout.response
@@ -112,7 +112,7 @@ def test_a_prompt_beyond_the_positions_of_the_model_is_named(model: Path) -> Non
         generator.sample([PROBLEM, long], 1, SEED)
 
 
-def test_a_model_without_an_end_is_refused(tmp_path: Path) -> None:
+def test_a_model_without_an_eos_token_is_rejected(tmp_path: Path) -> None:
     folder, tokenizer = tmp_path, character_tokenizer()
     model = build_model(SHAPE, tokenizer, seed=1)
     model.config.eos_token_id = model.generation_config.eos_token_id = None

@@ -17,7 +17,7 @@ import torch.distributed as dist
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.sampling import GREEDY, Sampling
@@ -26,7 +26,7 @@ from minrl.trainer.models.build import build_model, character_tokenizer, load_po
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem
 from minrl.trainer.sampling.vllm_sampler import VllmGenerator
-from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.step.sync_check import check_sampler_sync
 
 pytestmark = [
     pytest.mark.vllm,
@@ -125,7 +125,7 @@ def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> No
     engine = TorchEngine(policy, reference, EngineConfig(), OptimConfig(), 12, CPU, temperature=0.6)
     try:
         rollouts = [rollout for group in generator.sample(PROBLEMS, 4, seed=0) for rollout in group]
-        differences = check_sync(rollouts, engine.score(rollouts), TrialProgress())
+        differences = check_sampler_sync(rollouts, engine.score(rollouts), TrialProgress())
         assert differences[keys.SYNC_LOGPROB_DIFF_MAX] < 1e-4
         narrow = [generator.sample(PROBLEMS, 2, seed, Sampling(0.6, top_p=1e-6)) for seed in (1, 2)]
         likely = generator.sample(PROBLEMS, 2, 0, GREEDY)
@@ -136,15 +136,15 @@ def test_log_probabilities_have_the_temperature_of_the_samples(base: Path) -> No
 
 
 @pytest.mark.thorough
-def test_a_llama_is_handed_over_as_well(tmp_path: Path) -> None:
+def test_llama_weights_are_synced_too(tmp_path: Path) -> None:
     base = written_base(tmp_path, replace(SHAPE, architecture=Architecture.llama))
     generator, engine, progress = started(base), engine_of(base), TrialProgress()
     try:
         for _ in range(3):
             rollouts = [rollout for group in generator.sample(PROBLEMS, 4, seed=0) for rollout in group]
             scores = engine.score(rollouts)
-            assert check_sync(rollouts, scores, progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
-            samples = tuple(Sample(i, rollout, 1.0 if i % 3 else -1.0) for i, rollout in enumerate(rollouts))
+            assert check_sampler_sync(rollouts, scores, progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
+            samples = tuple(TrainingSample(i, rollout, 1.0 if i % 3 else -1.0) for i, rollout in enumerate(rollouts))
             engine.update(MiniBatch(samples, (1,) * len(samples)), scores, AlgorithmConfig(), lr=2e-3)
             generator.load_weights(engine.weights())
     finally:
@@ -164,7 +164,7 @@ def test_a_llama_is_handed_over_as_well(tmp_path: Path) -> None:
         (SHAPE, replace(ROLLOUT, max_response_length=256), "leaves no room for a prompt in the 256 positions"),
     ],
 )
-def test_what_vllm_cannot_hold_is_refused_in_one_line(
+def test_what_vllm_cannot_hold_is_rejected_in_one_line(
     shape: ModelConfig, config: RolloutConfig, message: str, tmp_path: Path
 ) -> None:
     with pytest.raises(ConfigError, match=message) as raised:

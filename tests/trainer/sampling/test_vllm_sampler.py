@@ -16,7 +16,7 @@ from transformers import PreTrainedModel
 
 from minrl.core import keys
 from minrl.core.errors import ConfigError, SyncError
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.engines.torch_engine import TorchEngine
@@ -28,7 +28,7 @@ from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
 from minrl.trainer.sampling.vllm_limits import CPU_HEAD_SIZES, check_architecture
 from minrl.trainer.sampling.vllm_sampler import BATCHED_TOKENS, VllmGenerator, blocks_for
 from minrl.trainer.sampling.weight_reloading import Reloading
-from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.step.sync_check import check_sampler_sync
 
 pytestmark = [
     pytest.mark.vllm,
@@ -56,13 +56,13 @@ class Pair:
 
     def update(self, rollouts: Sequence[Rollout]) -> None:
         """One optimizer step that moves every weight."""
-        samples = tuple(Sample(i, rollout, 1.0 if i % 3 else -1.0) for i, rollout in enumerate(rollouts))
+        samples = tuple(TrainingSample(i, rollout, 1.0 if i % 3 else -1.0) for i, rollout in enumerate(rollouts))
         mini = MiniBatch(samples, tuple(len(rollout.response_ids) for rollout in rollouts))
         self.engine.update(mini, self.engine.score(rollouts), AlgorithmConfig(), lr=2e-3)
 
     def compared(self, progress: TrialProgress, seed: int = 0) -> dict[str, float]:
         rollouts = self.sampled(seed)
-        return check_sync(rollouts, self.engine.score(rollouts), progress)
+        return check_sampler_sync(rollouts, self.engine.score(rollouts), progress)
 
 
 def written_base(folder: Path, shape: ModelConfig) -> Path:
@@ -143,7 +143,7 @@ def test_responses_end_with_one_of_the_models_ends_or_at_the_maximal_length(pair
 
 
 @pytest.mark.thorough
-def test_vllm_the_embedded_generator_and_transformers_itself_stop_at_the_same_tokens(pair: Pair, base: Path) -> None:
+def test_vllm_the_embedded_sampler_and_transformers_itself_stop_at_the_same_tokens(pair: Pair, base: Path) -> None:
     """With logits a thousand times as large there is but one response to draw, and all three say it."""
     policy = load_policy(base, torch.float32)
     with torch.no_grad():
@@ -246,11 +246,11 @@ def test_the_cache_is_as_large_as_what_is_drawn_at_once(tokens: int, usual: int,
 # --- weights ----------------------------------------------------------------------------------------------------------
 
 
-def test_after_each_of_twenty_hand_overs_both_say_the_same(pair: Pair) -> None:
+def test_sampler_and_engine_agree_after_each_of_twenty_weight_syncs(pair: Pair) -> None:
     progress = TrialProgress()
     for number in range(20):
         rollouts = pair.sampled(number)
-        differences = check_sync(rollouts, pair.engine.score(rollouts), progress)
+        differences = check_sampler_sync(rollouts, pair.engine.score(rollouts), progress)
         assert differences["sync/logprob_diff/mean"] < 1e-4, f"hand-over {number}"
         before = pair.engine.score(rollouts).logprobs
         pair.update(rollouts)
@@ -262,7 +262,7 @@ def test_after_each_of_twenty_hand_overs_both_say_the_same(pair: Pair) -> None:
 
 
 @pytest.mark.thorough
-def test_adapters_are_handed_over_merged(shared: VllmGenerator, base: Path) -> None:
+def test_adapters_are_synced_merged(shared: VllmGenerator, base: Path) -> None:
     pytest.importorskip("peft")
     policy, progress = load_policy(base, torch.float32), TrialProgress()
     add_adapters(policy, ModelConfig(lora_rank=4), seed=0)
@@ -278,7 +278,7 @@ def test_adapters_are_handed_over_merged(shared: VllmGenerator, base: Path) -> N
     assert pair.compared(progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
 
 
-def test_the_canary_fires_where_weights_are_not_handed_over(pair: Pair) -> None:
+def test_the_sync_check_fails_if_weights_are_not_copied(pair: Pair) -> None:
     progress = TrialProgress()
     pair.compared(progress)
     pair.update(pair.sampled())
@@ -353,7 +353,7 @@ def test_no_prefix_of_earlier_weights_is_used_again(pair: Pair) -> None:
     problem, progress = Problem("long", "1+" * 99, "", "set", "level"), TrialProgress()
     for number in range(3):
         [group] = pair.generator.sample([problem], 16, seed=number)
-        assert check_sync(group, pair.engine.score(group), progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
+        assert check_sampler_sync(group, pair.engine.score(group), progress)[keys.SYNC_LOGPROB_DIFF_MEAN] < 1e-4
         pair.update(group)
         pair.generator.load_weights(pair.engine.weights())
 
@@ -368,7 +368,7 @@ def test_a_prompt_that_is_too_long_is_named(pair: Pair) -> None:
 
 
 @pytest.mark.thorough
-def test_what_is_foreseen_of_vllm_is_what_vllm_says() -> None:
+def test_the_assumed_limits_match_those_of_vllm() -> None:
     from vllm.v1.attention.backends.cpu_attn import CPUAttentionBackend
 
     assert tuple(CPUAttentionBackend.get_supported_head_sizes()) == CPU_HEAD_SIZES

@@ -22,7 +22,7 @@ from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import begin_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem, Rollout, Scores, Verdict
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.interface import Step
 
 Compose = Callable[..., TrialConfig]
@@ -51,7 +51,7 @@ class Lab:
     def resample(self, number: int, config: TrialConfig) -> SimpleNamespace:
         """The step's own problems, and the groups that it trains on. `asked` then has only the further calls."""
         order = ProblemOrder(PROBLEMS, config.rollout.prompts_per_step, config.seed)
-        parts = Parts(config, cast(Any, self), order, cast(Any, self), cast(Any, self))
+        parts = TrialComponents(config, cast(Any, self), order, cast(Any, self), cast(Any, self))
         tally = begin_step(number, parts, TrialProgress(), lambda doing: None)
         step, collector = Step(parts, tally), tally.collector
         groups = step.assign(step.sample())
@@ -69,7 +69,7 @@ def configured(tiny_config: Compose) -> Compose:
 
 
 @pytest.mark.parametrize("step", range(1, 7))
-def test_free_places_are_filled_in_order_by_what_the_filter_lets_pass(step: int, configured: Compose) -> None:
+def test_rejected_groups_are_replaced_in_order_by_groups_that_pass(step: int, configured: Compose) -> None:
     """Each round tries the next of `order.further`, as many as places are free, with a seed of its own."""
     lab, config = Lab(), configured("seed=3")
     found = lab.resample(step, config)
@@ -111,7 +111,7 @@ def test_rounds_are_bounded_and_so_are_the_problems(configured: Compose) -> None
         assert long.metrics[keys.BATCH_UNFILLED] == 0
 
 
-def test_a_variant_that_does_not_ask_for_it_samples_nothing_more(configured: Compose) -> None:
+def test_without_dynamic_sampling_no_extra_problem_is_sampled(configured: Compose) -> None:
     lab = Lab()
     dropping = configured("algorithm.rejected=drop", "algorithm.resample_rounds=null")
     found = lab.resample(1, dropping)
@@ -151,7 +151,7 @@ def calls_and_problems(rate, config, steps):
     """The calls and the problems of an average step, and the problems that each step trains on."""
     lab, progress, trained = Coin(rate=rate), TrialProgress(), []
     order = ProblemOrder([Problem(str(i), f"{i}=", "", "set", "level") for i in range(2000)], 64, config.seed)
-    parts = Parts(config, cast(Any, lab), order, cast(Any, lab), cast(Any, lab))
+    parts = TrialComponents(config, cast(Any, lab), order, cast(Any, lab), cast(Any, lab))
     for number in range(1, steps + 1):
         tally = begin_step(number, parts, progress, lambda doing: None)
         trained.append([group[0].problem.id for group in Step(parts, tally).sample()])

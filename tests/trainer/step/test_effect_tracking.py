@@ -15,7 +15,7 @@ from minrl.core import keys
 from minrl.sweeps.specs import ideas
 from minrl.trainer.config import OptimConfig
 from minrl.trainer.custom_code.dependencies import imported_modules
-from minrl.trainer.engines.optimizers import Optimizers
+from minrl.trainer.engines.optimizers import CombinedOptimizer
 from tests.trainer.step.conftest import flat
 from tests.trainer.trial.test_run import run, start
 
@@ -195,7 +195,7 @@ def unset(named):
 def test_an_optimizer_without_the_argument_lr_keeps_its_ratios(name, first, warnings, module):
     module(f"rates_{name}", RATES)
     weights = torch.nn.ParameterList([torch.zeros(()), torch.zeros(())])
-    optimizers = Optimizers([*weights.named_parameters()], OptimConfig(lr=0.5, optimizer=f"rates_{name}:{name}"))
+    optimizers = CombinedOptimizer([*weights.named_parameters()], OptimConfig(lr=0.5, optimizer=f"rates_{name}:{name}"))
     sum(weights).backward()
     optimizers.step(0.5)
     assert [-weight.item() for weight in weights] == pytest.approx([first, 0.5])

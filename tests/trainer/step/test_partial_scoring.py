@@ -13,7 +13,11 @@ from minrl.trainer.config.required_passes import spares_passes
 from minrl.trainer.loop import train_step
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Scores, Scoring
-from minrl.trainer.step.rollout_metrics import divergence, only_of, sampling_errors
+from minrl.trainer.step.rollout_metrics import (
+    compute_entropy_and_kl,
+    entropy_kl_standard_errors,
+    keep_scores_of_problems,
+)
 from minrl.trainer.trial.build import build_parts, close_parts
 from tests.trainer.forked_ranks import ForkedLauncher
 from tests.trainer.step.test_guarantees import resumed
@@ -139,11 +143,13 @@ def test_the_stated_error_is_the_spread_over_all_possible_samples(make_group):
         level + torch.rand(size, generator=noise) for level, own in zip(levels, lengths, strict=True) for size in own
     ]
     scores = Scores(entropies, entropies, entropies)
-    samples = [only_of(ids, groups, scores) for ids in itertools.combinations(map(str, range(12)), 9)]
-    spread = statistics.pstdev(divergence(sample).entropy for sample in samples)
-    stated = statistics.fmean(sampling_errors(groups, sample)[keys.ROLLOUT_ENTROPY_ERROR] ** 2 for sample in samples)
+    samples = [keep_scores_of_problems(ids, groups, scores) for ids in itertools.combinations(map(str, range(12)), 9)]
+    spread = statistics.pstdev(compute_entropy_and_kl(sample).entropy for sample in samples)
+    stated = statistics.fmean(
+        entropy_kl_standard_errors(groups, sample)[keys.ROLLOUT_ENTROPY_ERROR] ** 2 for sample in samples
+    )
     assert stated**0.5 == pytest.approx(spread, rel=0.05)
-    assert sampling_errors(groups, scores)[keys.ROLLOUT_ENTROPY_ERROR] == 0
+    assert entropy_kl_standard_errors(groups, scores)[keys.ROLLOUT_ENTROPY_ERROR] == 0
 
 
 def test_a_trial_with_both_savings_resumes_to_the_same_bytes(tiny_config, bases_dir, tmp_path):

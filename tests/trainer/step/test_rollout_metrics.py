@@ -10,10 +10,15 @@ import pytest
 import torch
 
 from minrl.core import keys
-from minrl.trainer.algorithm.advantage import Credit, TokenCredit
+from minrl.trainer.algorithm.advantage import GroupAdvantages, TokenAdvantages
 from minrl.trainer.records.samples import SampleRow
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
-from minrl.trainer.step.rollout_metrics import credit_metrics, divergence, measure, sample_rows
+from minrl.trainer.step.rollout_metrics import (
+    build_sample_rows,
+    compute_advantage_metrics,
+    compute_entropy_and_kl,
+    compute_rollout_metrics,
+)
 
 HALF = math.log(2.0)
 
@@ -35,10 +40,10 @@ GROUPS = [
     group("d", (Verdict.unparsable, Verdict.unparsable), (4, 4), (3, 3)),
 ]
 CREDITS = [
-    Credit((1.0, 1.0), (0.0, 0.0), (False, False)),
-    Credit((1.0, -1.0), (1.5, -2.5), (True, True)),
-    Credit((-1.0, -1.0), (0.0, 0.0), (False, True)),
-    Credit((-1.0, -1.0), (0.0, 0.0), (False, False)),
+    GroupAdvantages((1.0, 1.0), (0.0, 0.0), (False, False)),
+    GroupAdvantages((1.0, -1.0), (1.5, -2.5), (True, True)),
+    GroupAdvantages((-1.0, -1.0), (0.0, 0.0), (False, True)),
+    GroupAdvantages((-1.0, -1.0), (0.0, 0.0), (False, False)),
 ]
 TOKENS = (1, 2, 3, 4, 1, 1, 2, 2)
 
@@ -54,7 +59,7 @@ def scores(values: list[float] | None = None) -> Scores:
 
 def test_every_metric_by_hand() -> None:
     entropy = (1 * 2 + 2 * 3 + 3 * 4 + 4 + 5 + 6 * 2 + 7 * 2) / 16
-    assert measure(GROUPS, CREDITS, scores(), 4) == pytest.approx(
+    assert compute_rollout_metrics(GROUPS, CREDITS, scores(), 4) == pytest.approx(
         {
             keys.ROLLOUT_ENTROPY: entropy,
             keys.ROLLOUT_KL_K1: 8 * HALF / 16,
@@ -86,18 +91,18 @@ def test_every_metric_by_hand() -> None:
     )
 
 
-def test_a_verdict_that_nobody_got_has_no_length() -> None:
+def test_a_verdict_without_responses_has_no_length_metric() -> None:
     right = [replace(each, verdicts=(Verdict.correct,) * 2) for each in GROUPS]
-    found = measure(right, CREDITS, scores(), 4)
+    found = compute_rollout_metrics(right, CREDITS, scores(), 4)
     assert found["response_length/correct/mean"] == found[keys.RESPONSE_LENGTH_MEAN]
     assert not [key for key in found if key.startswith(keys.RESPONSE_LENGTH_WRONG)]
 
 
 def test_a_grading_task_has_a_mean_score() -> None:
     graded = [replace(each, scores=(0.25, 1.0)) for each in GROUPS]
-    assert measure(graded, CREDITS, scores(), 4)[keys.REWARD_SCORE] == 0.625
+    assert compute_rollout_metrics(graded, CREDITS, scores(), 4)[keys.REWARD_SCORE] == 0.625
     named = [replace(each, parts=({"judge": 0.5}, {"judge": 1.0})) for each in graded]
-    assert measure(named, CREDITS, scores(), 4)["reward/score_judge"] == 0.75
+    assert compute_rollout_metrics(named, CREDITS, scores(), 4)["reward/score_judge"] == 0.75
 
 
 def test_a_critic_has_an_explained_variance() -> None:
@@ -108,40 +113,40 @@ def test_a_critic_has_an_explained_variance() -> None:
         replace(
             credit,
             tokens=tuple(
-                TokenCredit(torch.zeros(size), torch.full((size,), next(worth)))
+                TokenAdvantages(torch.zeros(size), torch.full((size,), next(worth)))
                 for size in (next(sizes) for _ in credit.rewards)
             ),
         )
         for credit in CREDITS
     ]
-    found = credit_metrics(heard, scores([0.5] * 3 + [0.0] * 5).values)
+    found = compute_advantage_metrics(heard, scores([0.5] * 3 + [0.0] * 5).values)
     assert found[keys.CRITIC_EXPLAINED_VARIANCE] == pytest.approx(0.75, rel=1e-6)
 
 
-def test_tokens_with_advantages_of_their_own_stand_for_their_response() -> None:
-    credit = Credit(
-        (1.0, -1.0), (9.0, 9.0), (True, False), tuple(TokenCredit(torch.tensor(x)) for x in ([0.5, -3.0], [7.0]))
+def test_token_advantages_replace_the_response_advantage_in_metrics() -> None:
+    credit = GroupAdvantages(
+        (1.0, -1.0), (9.0, 9.0), (True, False), tuple(TokenAdvantages(torch.tensor(x)) for x in ([0.5, -3.0], [7.0]))
     )
-    found = measure(GROUPS[:1], [credit], scores(), 4)
+    found = compute_rollout_metrics(GROUPS[:1], [credit], scores(), 4)
     assert (found[keys.BATCH_ADVANTAGE_MIN], found[keys.BATCH_ADVANTAGE_MAX]) == (-3, 0.5)
 
 
 def test_where_nothing_is_kept_there_is_no_advantage() -> None:
     rejected = [replace(credit, kept=(False, False)) for credit in CREDITS]
-    assert not [key for key in measure(GROUPS, rejected, scores(), 4) if "advantage" in key]
+    assert not [key for key in compute_rollout_metrics(GROUPS, rejected, scores(), 4) if "advantage" in key]
 
 
 def test_returns_that_do_not_vary_leave_the_explained_variance_out() -> None:
     heard = [
-        replace(credit, tokens=(TokenCredit(torch.zeros(1), torch.ones(1)),) * len(credit.rewards))
+        replace(credit, tokens=(TokenAdvantages(torch.zeros(1), torch.ones(1)),) * len(credit.rewards))
         for credit in CREDITS
     ]
     lines = [torch.zeros(1)] * 8
-    assert keys.CRITIC_EXPLAINED_VARIANCE not in credit_metrics(heard, lines)
+    assert keys.CRITIC_EXPLAINED_VARIANCE not in compute_advantage_metrics(heard, lines)
 
 
 def test_divergence_is_over_the_chosen_rows_alone() -> None:
-    found = divergence(scores(), [1, 4])
+    found = compute_entropy_and_kl(scores(), [1, 4])
     assert found.entropy == pytest.approx((1 * 2 + 4 * 1) / 3)
     assert found.kl_k1 == pytest.approx(2 * HALF / 3)
     assert found.kl_k3 == pytest.approx(2 * (0.5 + HALF - 1) / 3)
@@ -150,17 +155,17 @@ def test_divergence_is_over_the_chosen_rows_alone() -> None:
 def test_divergence_is_added_up_in_float64() -> None:
     """In float32 the small ones would be lost beside the first."""
     line = torch.tensor([2.0**25] + [1.0] * 7)
-    assert divergence(Scores([line], [line], [line])).entropy == (2.0**25 + 7) / 8
+    assert compute_entropy_and_kl(Scores([line], [line], [line])).entropy == (2.0**25 + 7) / 8
 
 
-def test_a_row_says_what_was_written_how_it_was_judged_and_what_it_was_worth() -> None:
+def test_a_sample_row_has_the_response_its_verdict_and_its_advantage() -> None:
     graded = [GROUPS[1], replace(GROUPS[2], scores=(0.25, 0.5), parts=({"judge": 0.25}, {"judge": 0.5}))]
     lines = [torch.full((len(r.response_ids),), -float(i)) for i, r in enumerate(r for g in graded for r in g.rollouts)]
 
     def read(ids: Sequence[int]) -> tuple[str, ...]:
         return tuple(map(str, ids))
 
-    rows = sample_rows(3, graded, CREDITS[1:3], Scores(lines, [line * -0.5 for line in lines], lines), read)
+    rows = build_sample_rows(3, graded, CREDITS[1:3], Scores(lines, [line * -0.5 for line in lines], lines), read)
     assert rows[1] == SampleRow(
         step=3,
         problem_id="b",

@@ -14,7 +14,7 @@ from minrl.core import keys
 from minrl.core.errors import SyncError
 from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
 from minrl.trainer.rollout import Problem, Rollout, Scores
-from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.step.sync_check import check_sampler_sync
 
 PROBLEM = Problem("p", "1+1=", "2", "set", "level")
 EMPTY = Rollout(PROBLEM, 0, (1,), (), "", "stop")
@@ -34,7 +34,7 @@ def off_by(difference: float) -> tuple[list[Rollout], Scores]:
 
 
 def test_mean_and_maximum_are_over_all_tokens() -> None:
-    found = check_sync(
+    found = check_sampler_sync(
         samples((-1.0, -2.0, -0.5), (-3.0,)), scores((-1.0, -2.00004, -0.5), (-2.99996,)), TrialProgress(sync_floor=0.0)
     )
     assert found == {
@@ -45,18 +45,18 @@ def test_mean_and_maximum_are_over_all_tokens() -> None:
 
 def test_the_first_samples_set_the_floor_and_later_ones_keep_it() -> None:
     progress = TrialProgress()
-    check_sync(*off_by(0.01), progress)
+    check_sampler_sync(*off_by(0.01), progress)
     assert progress.sync_floor == pytest.approx(0.01, rel=1e-4)
-    check_sync(*off_by(0.02), progress)
+    check_sampler_sync(*off_by(0.02), progress)
     assert progress.sync_floor == pytest.approx(0.01, rel=1e-4)
 
 
 @pytest.mark.parametrize(("floor", "bound"), [(1e-7, 2**-7), (0.01, 0.05)])
 def test_bfloat16_may_round_even_if_the_first_samples_agreed(floor: float, bound: float) -> None:
     likely = samples((-0.01,))
-    check_sync(likely, scores((-0.01 - 0.9 * bound,)), TrialProgress(sync_floor=floor), torch.bfloat16)
+    check_sampler_sync(likely, scores((-0.01 - 0.9 * bound,)), TrialProgress(sync_floor=floor), torch.bfloat16)
     with pytest.raises(SyncError):
-        check_sync(likely, scores((-0.01 - 1.1 * bound,)), TrialProgress(sync_floor=floor), torch.bfloat16)
+        check_sampler_sync(likely, scores((-0.01 - 1.1 * bound,)), TrialProgress(sync_floor=floor), torch.bfloat16)
 
 
 def rounded(entropy: float, noise: float = 0.0) -> tuple[list[Rollout], Scores]:
@@ -79,49 +79,52 @@ def rounded(entropy: float, noise: float = 0.0) -> tuple[list[Rollout], Scores]:
 def test_in_bfloat16_entropy_may_rise_and_stale_weights_are_still_caught() -> None:
     progress = TrialProgress()
     means = [
-        check_sync(*rounded(it), progress, torch.bfloat16)[keys.SYNC_LOGPROB_DIFF_MEAN] for it in (0.2, 1.0, 2.0, 3.0)
+        check_sampler_sync(*rounded(it), progress, torch.bfloat16)[keys.SYNC_LOGPROB_DIFF_MEAN]
+        for it in (0.2, 1.0, 2.0, 3.0)
     ]
     assert means[-1] > 5 * means[0]
     for entropy in (0.2, 2.0):
         with pytest.raises(SyncError):
-            check_sync(*rounded(entropy, noise=0.4), progress, torch.bfloat16)
+            check_sampler_sync(*rounded(entropy, noise=0.4), progress, torch.bfloat16)
 
 
 @pytest.mark.parametrize(("floor", "bound"), [(1e-7, 1e-4), (0.0, 1e-4), (0.01, 0.05)])
-def test_it_fires_above_a_ten_thousandth_or_five_floors(floor: float, bound: float) -> None:
-    check_sync(*off_by(0.9 * bound), TrialProgress(sync_floor=floor))
+def test_the_check_fails_above_the_tolerance_or_five_floors(floor: float, bound: float) -> None:
+    check_sampler_sync(*off_by(0.9 * bound), TrialProgress(sync_floor=floor))
     with pytest.raises(SyncError, match="it does not sample from the trained weights"):
-        check_sync(*off_by(1.1 * bound), TrialProgress(sync_floor=floor))
+        check_sampler_sync(*off_by(1.1 * bound), TrialProgress(sync_floor=floor))
 
 
-def test_the_bound_itself_is_within_bounds() -> None:
+def test_a_difference_equal_to_the_bound_passes() -> None:
     floor = 2**-7  # five of which float32 holds exactly
-    check_sync(samples((-1.0 - 5 * floor,)), scores((-1.0,)), TrialProgress(sync_floor=floor))
+    check_sampler_sync(samples((-1.0 - 5 * floor,)), scores((-1.0,)), TrialProgress(sync_floor=floor))
 
 
-def test_a_base_on_which_the_two_disagree_beyond_rounding_is_refused_at_once() -> None:
+def test_a_base_on_which_the_two_disagree_beyond_rounding_is_rejected_at_once() -> None:
     with pytest.raises(SyncError, match="computes another model than the engine"):
-        check_sync(*off_by(0.2), TrialProgress())
+        check_sampler_sync(*off_by(0.2), TrialProgress())
 
 
 @pytest.mark.parametrize("broken", [math.nan, -math.inf])
-def test_log_probabilities_that_are_no_numbers_fire(broken: float) -> None:
+def test_nan_logprobs_fail_the_check(broken: float) -> None:
     with pytest.raises(SyncError):
-        check_sync(samples((broken,)), scores((-1.0,)), TrialProgress(sync_floor=0.0))
+        check_sampler_sync(samples((broken,)), scores((-1.0,)), TrialProgress(sync_floor=0.0))
 
 
-def test_a_generator_that_tells_nothing_is_not_compared() -> None:
+def test_a_sampler_without_logprobs_is_not_compared() -> None:
     progress = TrialProgress()
-    assert check_sync([replace(EMPTY, response_ids=(7,))], scores((-1.0,)), progress) == {}
+    assert check_sampler_sync([replace(EMPTY, response_ids=(7,))], scores((-1.0,)), progress) == {}
     assert progress.sync_floor is None
 
 
-def test_of_what_the_generator_told_only_what_the_engine_scored_itself_is_compared() -> None:
+def test_only_rows_that_the_engine_scored_are_compared() -> None:
     drawn = samples((-1.0,), (-2.0,), (-3.0,))
-    found = check_sync(drawn, replace(scores((-1.00002,), (-2.0,), (-3.0,)), told=frozenset({1, 2})), TrialProgress())
+    found = check_sampler_sync(
+        drawn, replace(scores((-1.00002,), (-2.0,), (-3.0,)), told=frozenset({1, 2})), TrialProgress()
+    )
     assert found[keys.SYNC_LOGPROB_DIFF_MEAN] == pytest.approx(2e-5, rel=0.02), "not a third of it"
     with pytest.raises(SyncError):
-        check_sync(drawn, replace(scores((-1.5,), (-2.0,), (-3.0,)), told=frozenset({1, 2})), TrialProgress())
+        check_sampler_sync(drawn, replace(scores((-1.5,), (-2.0,), (-3.0,)), told=frozenset({1, 2})), TrialProgress())
 
 
 def test_the_floor_survives_a_checkpoint(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.records.trial_ids import trial_id
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.build import build_parts
 from minrl.trainer.trial.determinism_check import DeterminismCheck, check_determinism
@@ -26,17 +26,17 @@ Compose = Callable[..., TrialConfig]
 
 
 @pytest.fixture
-def parts(tiny_config: Compose, bases_dir: Path) -> Iterator[Parts]:
+def parts(tiny_config: Compose, bases_dir: Path) -> Iterator[TrialComponents]:
     config = tiny_config("algorithm=grpo", "trainer.deterministic=true")
     yield build_parts(config, ensure_base(config, bases_dir), LocalLauncher())
     torch.use_deterministic_algorithms(False)
 
 
-def weights(parts: Parts) -> dict[str, torch.Tensor]:
+def weights(parts: TrialComponents) -> dict[str, torch.Tensor]:
     return {name: weight.clone() for name, weight in parts.engine.weights()}
 
 
-def test_on_a_cpu_it_holds_and_leaves_the_parts_where_they_were(parts: Parts) -> None:
+def test_on_a_cpu_it_holds_and_leaves_the_parts_where_they_were(parts: TrialComponents) -> None:
     assert torch.are_deterministic_algorithms_enabled()
     before = weights(parts)
     found = check_determinism(parts)
@@ -47,7 +47,9 @@ def test_on_a_cpu_it_holds_and_leaves_the_parts_where_they_were(parts: Parts) ->
     assert not parts.engine.state()["optimizer"]["state"], "as before the first update"
 
 
-def test_an_update_that_rounds_otherwise_each_time_is_told(parts: Parts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_update_that_rounds_otherwise_each_time_is_told(
+    parts: TrialComponents, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """As threads do that add up in whatever order they come: the same metrics at first, and other bits."""
     update, calls = parts.engine.update, iter(range(1, 100))
 
@@ -66,7 +68,7 @@ def test_an_update_that_rounds_otherwise_each_time_is_told(parts: Parts, monkeyp
 
 
 def test_a_sampler_that_draws_otherwise_is_told_by_what_it_measures(
-    parts: Parts, monkeypatch: pytest.MonkeyPatch
+    parts: TrialComponents, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     kind, calls = type(parts.generator), iter(range(100))
     sample = kind.sample
@@ -74,7 +76,7 @@ def test_a_sampler_that_draws_otherwise_is_told_by_what_it_measures(
     assert keys.ROLLOUT_ENTROPY in check_determinism(parts).differs
 
 
-def test_what_only_one_of_them_has_differs_too(parts: Parts, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_what_only_one_of_them_has_differs_too(parts: TrialComponents, monkeypatch: pytest.MonkeyPatch) -> None:
     """A step that diverges the second time alone says so in place of its metrics."""
     update, calls = parts.engine.update, iter(range(100))
     updates = parts.config.trainer.updates_per_step

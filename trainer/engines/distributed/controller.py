@@ -19,27 +19,29 @@ from operator import attrgetter
 from typing import Any
 
 from minrl.core.errors import ConfigError, DivergedError, RankDiedError
-from minrl.trainer.engines.distributed.launch import Launcher, Seat
-from minrl.trainer.engines.distributed.process_group import JOIN_TIMEOUT, World
+from minrl.trainer.engines.distributed.launch import RankConfig, RankLauncher
+from minrl.trainer.engines.distributed.process_group import JOIN_TIMEOUT, TrialProcessGroup
 
 log = logging.getLogger(__name__)
 
-WATCH_EVERY_S = 1.0
-END_PATIENCE_S = 10.0
-END_NOTICE_S = 2.0
-IN_STEP = (DivergedError, ConfigError)  # raised before a collective or after all of them, never in between
+WATCH_INTERVAL_S = 1.0
+SHUTDOWN_TIMEOUT_S = 10.0
+DEATH_NOTICE_S = 2.0
+RECOVERABLE_ERRORS = (DivergedError, ConfigError)  # raised before a collective or after all of them, never in between
 
 
 @dataclass(frozen=True)
-class _Command:
+class _RankCommand:
     method: str
     arguments: tuple[Any, ...]
 
 
-class Controller:
+class RankController:
     """Rank 0's side: calls methods on all ranks at once. Call `close` at the end."""
 
-    def __init__(self, rank_config: Seat, launcher: Launcher, build: Callable[[World], Any]) -> None:
+    def __init__(
+        self, rank_config: RankConfig, launcher: RankLauncher, build: Callable[[TrialProcessGroup], Any]
+    ) -> None:
         """Starts the other ranks. Meanwhile, `build` creates the object on which rank 0 runs commands."""
         self._launcher = launcher
         self._are_ranks_in_sync = True
@@ -47,7 +49,7 @@ class Controller:
         self._launcher_lock = threading.Lock()
         self._closing = threading.Event()
         self._watcher = threading.Thread(target=self._watch_ranks, name="rank watcher", daemon=True)
-        self.world = World(replace(rank_config, host=launcher.host))
+        self.world = TrialProcessGroup(replace(rank_config, host=launcher.host))
         rank_configs = [
             replace(rank_config, rank=rank, host=launcher.host, port=self.world.port)
             for rank in range(1, rank_config.ranks)
@@ -69,13 +71,13 @@ class Controller:
             raise
 
     def call(self, method: str, *arguments: Any) -> list[Any]:
-        """The results of all ranks, in rank order. Raises the first error of the types in `IN_STEP`."""
+        """The results of all ranks, in rank order. Raises the first error of the types in `RECOVERABLE_ERRORS`."""
         with self._guard_command():
-            command = _Command(method, arguments)
+            command = _RankCommand(method, arguments)
             self.world.broadcast(command)
-            results = self.world.collect(_answer(self.served, command))
+            results = self.world.collect(_execute_command(self.served, command))
         for result in results:
-            if isinstance(result, IN_STEP):
+            if isinstance(result, RECOVERABLE_ERRORS):
                 raise result
         return results
 
@@ -85,7 +87,7 @@ class Controller:
         If the caller stops early, the remaining items are computed and dropped, so that the other ranks can finish.
         """
         with self._guard_command():
-            self.world.broadcast(_Command(method, arguments))
+            self.world.broadcast(_RankCommand(method, arguments))
             items = attrgetter(method)(self.served)(*arguments)
             try:
                 for item in items:  # noqa: UP028  # `yield from` would close `items` if the caller stops early
@@ -97,7 +99,7 @@ class Controller:
     def close(self) -> None:
         """Ends the other ranks and leaves the group. Ranks in the middle of a command are killed."""
         self._closing.set()
-        self._watcher.join(END_PATIENCE_S)
+        self._watcher.join(SHUTDOWN_TIMEOUT_S)
         if self._find_dead_rank() is not None:
             self._are_ranks_in_sync = False
         if self._are_ranks_in_sync:
@@ -107,7 +109,7 @@ class Controller:
                 self._are_ranks_in_sync = False
         if self._are_ranks_in_sync:  # all ranks leave at once, because NCCL waits for each of them
             self.world.__exit__(None, None, None)
-            self._launcher.end(END_PATIENCE_S)
+            self._launcher.end(SHUTDOWN_TIMEOUT_S)
         else:
             self._launcher.end(0.0)
             self.world.abandon()
@@ -148,7 +150,7 @@ class Controller:
 
     def _make_dead_rank_error(self) -> RankDiedError | None:
         """An error that names a dead rank, or None. Waits a moment, because a process takes time to end."""
-        deadline = time.monotonic() + END_NOTICE_S
+        deadline = time.monotonic() + DEATH_NOTICE_S
         while (rank := self._find_dead_rank()) is None and time.monotonic() < deadline:
             time.sleep(0.05)
         return None if rank is None else RankDiedError(f"rank {rank} of {self.world.ranks} died: see what it printed")
@@ -163,9 +165,9 @@ class Controller:
     def _watch_ranks(self) -> None:
         """After a rank's death, makes rank 0's wait fail: it may wait for NCCL, or for a rank that waits for NCCL."""
         while self._find_dead_rank() is None:
-            if self._closing.wait(WATCH_EVERY_S):
+            if self._closing.wait(WATCH_INTERVAL_S):
                 return
-        if self._closing.wait(END_NOTICE_S):  # rank 0 has noticed by itself
+        if self._closing.wait(DEATH_NOTICE_S):  # rank 0 has noticed by itself
             return
         log.error("rank %s of %s died, so the other ranks are stopped", self._dead_rank, self.world.ranks)
         with self._launcher_lock:
@@ -173,20 +175,20 @@ class Controller:
         self.world.abort_collectives()
 
 
-def follow_commands(served: Any, world: World) -> None:
+def run_command_loop(served: Any, world: TrialProcessGroup) -> None:
     """The main loop of the other ranks: runs rank 0's commands until it sends None."""
     while (command := world.broadcast()) is not None:
-        result = _answer(served, command)
+        result = _execute_command(served, command)
         if isinstance(result, Iterator):
             _exhaust(result)
             result = None
         world.collect(result)
 
 
-def _answer(served: Any, command: _Command) -> Any:
+def _execute_command(served: Any, command: _RankCommand) -> Any:
     try:
         return attrgetter(command.method)(served)(*command.arguments)
-    except IN_STEP as error:
+    except RECOVERABLE_ERRORS as error:
         return error
 
 

@@ -1,6 +1,6 @@
 """Starts and ends the processes that share a trial's work with rank 0, by default on this machine.
 
-A scheduler that gives a trial several machines passes its own `Launcher`.
+A scheduler that gives a trial several machines passes its own `RankLauncher`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from minrl.trainer.config.device import on_gpu
 
 
 @dataclass(frozen=True)
-class Seat:
+class RankConfig:
     """Everything that a process needs to join. Rank 0 waits for it at `host` and `port`.
 
     `prompt_tokens` is the approximate length of the longest prompts, which only rank 0 has read.
@@ -41,15 +41,15 @@ class Seat:
     port: int = 0
 
 
-class Launcher(Protocol):
-    """Starts processes that call `trainer.trial.rank_worker.follow` with a `Seat`, and ends them.
+class RankLauncher(Protocol):
+    """Starts processes that call `trainer.trial.rank_worker.follow` with a `RankConfig`, and ends them.
 
     `host` is the address where they reach rank 0's process. They must end when that process ends.
     """
 
     host: str
 
-    def start(self, seats: Sequence[Seat]) -> None: ...
+    def start(self, seats: Sequence[RankConfig]) -> None: ...
 
     def list_dead_ranks(self) -> list[int]:
         """The ranks whose processes have ended."""
@@ -67,7 +67,7 @@ class LocalLauncher:
     def __init__(self) -> None:
         self._processes: dict[int, subprocess.Popen[bytes]] = {}
 
-    def start(self, seats: Sequence[Seat]) -> None:
+    def start(self, seats: Sequence[RankConfig]) -> None:
         devices = _visible_devices() if seats and on_gpu(seats[0].config) else None
         if devices is not None and len(seats) >= len(devices):
             raise ConfigError(
@@ -98,20 +98,20 @@ class LocalLauncher:
         self._processes.clear()
 
 
-def read_seat() -> Seat:
+def read_rank_config() -> RankConfig:
     """Reads this process's `RankConfig` from stdin. From then on the process ends when rank 0 ends.
 
     It ignores signals: a terminal's Ctrl-C also reaches rank 0, which then ends it properly.
     """
     for signal_number in REQUESTS:
         signal.signal(signal_number, signal.SIG_IGN)
-    threading.Thread(target=die_with, args=(int(sys.argv[1]),), daemon=True).start()
+    threading.Thread(target=exit_when_parent_dies, args=(int(sys.argv[1]),), daemon=True).start()
     rank_config = pickle.load(sys.stdin.buffer)
-    assert isinstance(rank_config, Seat)
+    assert isinstance(rank_config, RankConfig)
     return rank_config
 
 
-def die_with(parent: int) -> None:
+def exit_when_parent_dies(parent: int) -> None:
     """Exits this process when `parent` has ended. It polls, because a busy process does not notice a closed pipe."""
     while os.getppid() == parent:
         time.sleep(0.5)

@@ -18,41 +18,41 @@ from torch import Tensor
 from minrl.trainer.rollout import Episode, EpisodeHistory, Scores
 
 
-def packed(message: Any) -> bytes:
+def serialize_message(message: Any) -> bytes:
     with io.BytesIO() as file:
-        _Pickler(file, pickle.HIGHEST_PROTOCOL).dump(message)
+        _MessagePickler(file, pickle.HIGHEST_PROTOCOL).dump(message)
         return file.getvalue()
 
 
-class _Pickler(pickle.Pickler):
+class _MessagePickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
-        if _is_plain(value):
+        if _is_plain_cpu_tensor(value):
             return torch.from_numpy, (value.numpy(),)
         if type(value) in (Episode, EpisodeHistory):  # no rank reads them, and a state may be anything
             return type(None), ()
         if type(value) is Scores:
             fields = value.logprobs, value.entropies, value.ref_logprobs, value.values
             return Scores, (
-                *(_Rows(rows) if rows and all(map(_is_plain, rows)) else rows for rows in fields),
+                *(_TensorList(rows) if rows and all(map(_is_plain_cpu_tensor, rows)) else rows for rows in fields),
                 value.told,
             )
-        if type(value) is _Rows:
-            return _split, (torch.cat(list(value.rows)).numpy(), [row.shape[0] for row in value.rows])
+        if type(value) is _TensorList:
+            return _split_into_tensors, (torch.cat(list(value.rows)).numpy(), [row.shape[0] for row in value.rows])
         return NotImplemented
 
 
-class _Rows:
+class _TensorList:
     """Marks tensors that travel together, and arrive as a list."""
 
     def __init__(self, rows: Sequence[Tensor]) -> None:
         self.rows = rows
 
 
-def _is_plain(value: object) -> TypeGuard[Tensor]:
+def _is_plain_cpu_tensor(value: object) -> TypeGuard[Tensor]:
     return type(value) is Tensor and value.dtype is torch.float32 and value.is_cpu and not value.requires_grad
 
 
-def _split(flat: np.ndarray, lengths: Sequence[int]) -> list[Tensor]:
+def _split_into_tensors(flat: np.ndarray, lengths: Sequence[int]) -> list[Tensor]:
     """Splits a flat array into tensors. They are copies, because torch would save the whole array with each view."""
     split: Any = torch.split_with_sizes_copy  # its declared result is None
     return list(split(torch.from_numpy(flat), lengths))

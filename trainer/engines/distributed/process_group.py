@@ -16,26 +16,26 @@ import torch.distributed as dist
 from torch.distributed import distributed_c10d
 
 from minrl.trainer.config.device import on_gpu
-from minrl.trainer.engines.distributed.launch import Seat
-from minrl.trainer.engines.distributed.messages import packed
+from minrl.trainer.engines.distributed.launch import RankConfig
+from minrl.trainer.engines.distributed.messages import serialize_message
 
 COLLECTIVE_TIMEOUT = timedelta(minutes=10)
-WAIT_FOR_A_COMMAND = timedelta(days=30)  # other ranks wait while rank 0 samples, evaluates, or waits for a base model
+COMMAND_TIMEOUT = timedelta(days=30)  # other ranks wait while rank 0 samples, evaluates, or waits for a base model
 JOIN_TIMEOUT = timedelta(minutes=10)
 
 c10d: Any = distributed_c10d  # its tables are not declared
-_SEATED = "seated"
-_BY_GROUP = ("pg_map", "pg_names", "pg_group_ranks", "pg_backend_config", "pg_to_tag")
-_TABLES = (*_BY_GROUP, "tags_to_pg")
+_JOINED_KEY = "seated"
+_PER_GROUP_TABLES = ("pg_map", "pg_names", "pg_group_ranks", "pg_backend_config", "pg_to_tag")
+_TABLES = (*_PER_GROUP_TABLES, "tags_to_pg")
 
 
-class World:
+class TrialProcessGroup:
     """A process group with gloo for CPU tensors, and NCCL for those on CUDA devices (not run on one yet).
 
     Within the `with` block it is the default group, whatever other groups the process has.
     """
 
-    def __init__(self, rank_config: Seat) -> None:
+    def __init__(self, rank_config: RankConfig) -> None:
         """On rank 0, listens on a free port and sets `port` to it. Entering the `with` block waits for the others."""
         self.rank, self.ranks = rank_config.rank, rank_config.ranks
         self._on_gpu = on_gpu(rank_config.config)
@@ -48,7 +48,7 @@ class World:
             wait_for_workers=False,
         )
         self.port: int = self._store.port
-        self._others: _Groups
+        self._others: _SavedProcessGroups
         self._local_rank: str | None
         self._command_group: dist.ProcessGroup
         self._background_group: dist.ProcessGroup
@@ -56,23 +56,23 @@ class World:
 
     def count_joined_ranks(self) -> int:
         """The number of other ranks that have joined."""
-        return int(self._store.add(_SEATED, 0))
+        return int(self._store.add(_JOINED_KEY, 0))
 
     def __enter__(self) -> Self:
         if self.rank > 0:
-            self._store.add(_SEATED, 1)
+            self._store.add(_JOINED_KEY, 1)
         # DeepSpeed needs this variable. This process has been given one device, so it is number 0.
         self._local_rank = os.environ.get("LOCAL_RANK")
         os.environ["LOCAL_RANK"] = "0"
-        self._others = _Groups.detach_from_torch()
+        self._others = _SavedProcessGroups.detach_from_torch()
         backend = "cpu:gloo,cuda:nccl" if self._on_gpu else "gloo"
         dist.init_process_group(
             backend, store=self._store, rank=self.rank, world_size=self.ranks, timeout=COLLECTIVE_TIMEOUT
         )
         # Commands have their own group, so that other ranks can wait for a long time, and results never mix with
         # tensors.
-        self._command_group = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
-        self._background_group = dist.new_group(backend="gloo", timeout=WAIT_FOR_A_COMMAND)
+        self._command_group = dist.new_group(backend="gloo", timeout=COMMAND_TIMEOUT)
+        self._background_group = dist.new_group(backend="gloo", timeout=COMMAND_TIMEOUT)
         return self
 
     def expose_earlier_groups(self) -> None:
@@ -113,20 +113,20 @@ class World:
 
     def broadcast(self, message: Any = None) -> Any:
         """Returns rank 0's message on every rank."""
-        box = [packed(message) if self.rank == 0 and self.ranks > 1 else None]
+        box = [serialize_message(message) if self.rank == 0 and self.ranks > 1 else None]
         dist.broadcast_object_list(box, src=0, group=self._command_group, device=torch.device("cpu"))
         return message if self.rank == 0 else pickle.loads(box[0] or b"")
 
     def collect(self, answer: Any) -> list[Any]:
         """Every rank's answer in rank order on rank 0; an empty list on the others."""
         answers: list[Any] | None = [None] * self.ranks if self.rank == 0 else None
-        dist.gather_object(packed(answer) if self.rank else None, answers, dst=0, group=self._command_group)
+        dist.gather_object(serialize_message(answer) if self.rank else None, answers, dst=0, group=self._command_group)
         return [answer, *map(pickle.loads, answers[1:])] if answers else []
 
     def gather(self, answer: Any) -> list[Any]:
         """Every rank's answer in rank order, on every rank."""
         answers: list[Any] = [None] * self.ranks
-        dist.all_gather_object(answers, packed(answer), group=self._command_group)
+        dist.all_gather_object(answers, serialize_message(answer), group=self._command_group)
         return list(map(pickle.loads, answers))
 
     def broadcast_in_background(self, message: Any, source: int) -> Any:
@@ -157,7 +157,7 @@ def _destroy_groups() -> None:
 
 
 @dataclass
-class _Groups:
+class _SavedProcessGroups:
     """torch's tables of process groups, removed from torch for some time.
 
     An inference engine in rank 0's process creates a default group of one rank. torch allows one default group per
@@ -185,11 +185,11 @@ class _Groups:
 
     def expose(self) -> None:
         """Lets torch find these groups too. No new groups may be created until `hide`."""
-        for name in _BY_GROUP:
+        for name in _PER_GROUP_TABLES:
             getattr(c10d._world, name).update(self.tables[name])
 
     def hide(self) -> None:
-        for name in _BY_GROUP:
+        for name in _PER_GROUP_TABLES:
             for group in self.tables[name]:
                 getattr(c10d._world, name).pop(group, None)
 

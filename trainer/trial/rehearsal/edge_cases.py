@@ -28,9 +28,9 @@ from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import Generator
 from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.step.components import Parts
-from minrl.trainer.step.state import load_method_state, method_state
-from minrl.trainer.step.sync_check import check_sync
+from minrl.trainer.step.components import TrialComponents
+from minrl.trainer.step.state import restore_step_state, serialize_step_state
+from minrl.trainer.step.sync_check import check_sampler_sync
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.checkpoints import Saver
@@ -75,7 +75,9 @@ POWER_TOWERS = (
 )
 
 
-def with_small_batch(parts: Parts, problems: Sequence[Problem] | None = None, at_least: int = 2) -> Parts:
+def with_small_batch(
+    parts: TrialComponents, problems: Sequence[Problem] | None = None, at_least: int = 2
+) -> TrialComponents:
     """The parts for steps with few problems, by default of all training problems."""
     config = parts.config
     problems = parts.order.problems if problems is None else problems
@@ -92,7 +94,9 @@ def with_small_batch(parts: Parts, problems: Sequence[Problem] | None = None, at
 class Drills:
     """Tests edge cases with the `parts` of a trial that has ended. `samples` are ordinary responses of its policy."""
 
-    def __init__(self, job: RehearsalJob, parts: Parts, base: Path, samples: Sequence[Rollout], events: Events) -> None:
+    def __init__(
+        self, job: RehearsalJob, parts: TrialComponents, base: Path, samples: Sequence[Rollout], events: Events
+    ) -> None:
         assert parts.data is not None
         assert parts.data.prompts is not None
         self._job = job
@@ -139,7 +143,7 @@ class Drills:
         parts.generator.load_weights(parts.engine.weights())
         groups = parts.generator.sample(problems, 1, 0, replace(training_sampling(parts.config), stops=False))
         rollouts = [rollout for group in groups for rollout in group]
-        check_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
+        check_sampler_sync(rollouts, parts.engine.score(rollouts), TrialProgress(), parts.dtype)
         verify(parts.task, groups, parts.config.task, TrainerState.at_end(parts.config))
         longest = max(rollout.num_tokens for rollout in rollouts)
         self._events.send_measurements(longest_sampled_tokens=longest)
@@ -269,13 +273,13 @@ class Drills:
         [[rollout]] = Episodes(FixedSampler(tokens, self._rules.eos_ids[0]), self._rules).sample([problem], 1, seed=0)
         return rollout
 
-    def _run_step(self, parts: Parts, sampler: Generator, regrade: Regrade) -> None:
+    def _run_step(self, parts: TrialComponents, sampler: Generator, regrade: Regrade) -> None:
         """Takes the next step. A step function's state must then survive a checkpoint."""
         self._step_number = min(self._step_number + 1, self._job.real_steps)
         seed_generators(parts.config, "step", self._step_number)
         staged = replace(parts, generator=Episodes(sampler, self._rules), regrade=regrade)
         train_step(self._step_number, staged, TrialProgress(step=self._step_number - 1), lambda phase: None)
-        load_method_state(parts, method_state(parts))
+        restore_step_state(parts, serialize_step_state(parts))
         memory.peak(parts.config)  # a GPU's peak is the largest of these readings
 
 

@@ -14,7 +14,7 @@ from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.models.prompt_lengths import PromptRoom, encode_within
 from minrl.trainer.models.prompts import with_thinking_tags
 from minrl.trainer.rollout import Continuation, Group, Problem, Rollout, Verdict
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 
 Regrade = Callable[[list[Group]], list[Group]]
 SHORT = 8  # tokens of a response whose length does not matter
@@ -72,7 +72,7 @@ class StagedSampler:
 
     def __init__(
         self,
-        parts: Parts,
+        parts: TrialComponents,
         tokenizer: PreTrainedTokenizerBase,
         room: PromptRoom,
         tokens: Sequence[int],

@@ -13,7 +13,7 @@ from torch._dynamo.utils import calculate_time_spent
 
 from minrl.core.allocator import give_back
 from minrl.trainer.rollout import CallError, Group
-from minrl.trainer.step.timer import DOING
+from minrl.trainer.step.timer import PHASE_LABELS
 from minrl.trainer.trial.rehearsal.job import resident_bytes
 
 MIN_GROWTH_BYTES = 4 * 2**20  # between two readings; less may come from the allocator
@@ -32,11 +32,11 @@ class CompileMeter:
         total_s = calculate_time_spent()["total_wall_time"]
         self.seconds[self._phase] += total_s - self._counted_s
         self._counted_s = total_s
-        self._phase = next((phase for phase, text in DOING.items() if message.startswith(text)), self._phase)
+        self._phase = next((phase for phase, text in PHASE_LABELS.items() if message.startswith(text)), self._phase)
 
     def seconds_in(self, phase: str) -> float:
         """The compile time in a phase. The phase "step" includes all but the evaluation."""
-        phases = DOING.keys() - {"evaluate"} if phase == "step" else {phase}
+        phases = PHASE_LABELS.keys() - {"evaluate"} if phase == "step" else {phase}
         return sum(self.seconds[name] for name in phases)
 
 

@@ -16,8 +16,8 @@ from transformers import PreTrainedModel
 from minrl.core import keys
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Attention, Baseline, Dtype
-from minrl.trainer.engines.forward_backward import Passes
-from minrl.trainer.engines.optimizers import BUILT_IN
+from minrl.trainer.engines.forward_backward import MicroBatchRunner
+from minrl.trainer.engines.optimizers import BUILT_IN_OPTIMIZERS
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.attention import takes_packed, takes_shared
 from minrl.trainer.models.build import load_trained
@@ -61,7 +61,7 @@ def probe_engine(engine: ProbedEngine, config: TrialConfig, batch: ProbeBatch) -
     with _large_adapter(engine, config) as adapter, _small_passes(engine, config, batch):
         scores = engine.score(batch.rollouts)
         shifted = _shift_scores(scores, batch)
-        if config.algorithm.baseline is Baseline.critic or config.optim.optimizer not in BUILT_IN:
+        if config.algorithm.baseline is Baseline.critic or config.optim.optimizer not in BUILT_IN_OPTIMIZERS:
             # An update would need the critic's returns, and a custom optimizer may move weights at a rate of zero.
             gradient = sketch_gradient(engine.gradient(batch.mini, shifted, batch.algorithm).items())
         else:
@@ -87,7 +87,7 @@ def repeat_in_float32(probe: Probe, folder: Path, config: TrialConfig, device: t
     batch, rollout = probe.batch, config.rollout
     settings.micro_batch_tokens = _choose_token_budget(policy, config, batch)
     settings.logit_chunk_tokens = LOGIT_CHUNK_TOKENS
-    passes = Passes(settings, rollout.max_response_length, device, temperature=rollout.temperature)
+    passes = MicroBatchRunner(settings, rollout.max_response_length, device, temperature=rollout.temperature)
     _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
     passes.forward_backward(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
     return sketch_gradient((name, parameter.grad) for name, parameter in trained(policy).items())
@@ -179,7 +179,7 @@ def _choose_token_budget(policy: PreTrainedModel, config: TrialConfig, batch: Pr
     for budget in range(half, 3 * half // 4, -1):
         settings = replace(config.engine, micro_batch_tokens=budget)
         for rank in range(ranks):
-            passes = Passes(settings, config.rollout.max_response_length, torch.device("cpu"), rank, ranks)
+            passes = MicroBatchRunner(settings, config.rollout.max_response_length, torch.device("cpu"), rank, ranks)
             if not passes.local_micro_batches(policy, batch.mini, batch.algorithm)[-1].counts:
                 return budget
     return half

@@ -10,7 +10,7 @@ from itertools import cycle, islice
 import torch
 from torch import Tensor
 
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, TrialConfig
 from minrl.trainer.config.choices import Ratio
 from minrl.trainer.rollout import Inserted, Rollout
@@ -63,7 +63,7 @@ def build_probe_batch(sampled: Sequence[Rollout], eos: int, config: TrialConfig,
     advantages = [(-1) ** index * rng.uniform(0.5, 1.5) for index in range(len(rollouts))]
     advantages[GROUP_SIZE + 1] = 0.0
     lengths = [len(rollout.response_ids) for rollout in rollouts]
-    samples = tuple(Sample(index, rollout, advantages[index]) for index, rollout in enumerate(rollouts))
+    samples = tuple(TrainingSample(index, rollout, advantages[index]) for index, rollout in enumerate(rollouts))
     rejected_lengths = lengths[::2]
     return ProbeBatch(
         MiniBatch(samples, (*lengths, *rejected_lengths)),

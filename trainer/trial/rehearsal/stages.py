@@ -31,13 +31,13 @@ from minrl.trainer.custom_code.loading import make_importable
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.custom_code.tools import schemas_of
 from minrl.trainer.custom_code.trial_hashes import has_custom_code
-from minrl.trainer.engines.distributed.launch import die_with
+from minrl.trainer.engines.distributed.launch import exit_when_parent_dies
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.records.directory import AVERAGED_POLICY, CODE_WARNINGS, State, Status, TrialRecord
 from minrl.trainer.records.owner import owned
 from minrl.trainer.rollout import Group, Rollout
 from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.step.components import Parts
+from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.determinism_check import weights_digest
@@ -144,7 +144,7 @@ class _Rehearsed:
         self._job = job
         self._events = events
         self._is_small = is_small
-        self.parts: Parts  # at their real size
+        self.parts: TrialComponents  # at their real size
         self.expected_weights: str | None = None
         self.last_weights: WeightChecksums | None = None  # before the averaged weights replace them
         self.called_tools: set[str] = set()
@@ -172,7 +172,7 @@ class _Rehearsed:
                 on_parts=self._on_parts,
             )
 
-    def _on_parts(self, parts: Parts) -> Parts:
+    def _on_parts(self, parts: TrialComponents) -> TrialComponents:
         self.parts = parts
         self._events.send_measurements(start_s=time.monotonic() - self._started_at)
         self._events.send("attention", describe_attention(cast("ProbedEngine", parts.engine).policy))
@@ -207,7 +207,7 @@ class _Rehearsed:
             self.expected_weights = None
 
 
-def _write_probe(job: RehearsalJob, parts: Parts, samples: Sequence[Rollout]) -> None:
+def _write_probe(job: RehearsalJob, parts: TrialComponents, samples: Sequence[Rollout]) -> None:
     assert isinstance(parts.generator, Episodes)
     kl_loss_coef = max(variant.algorithm.kl_loss_coef for variant in job.variants.values())
     config = replace(parts.config, algorithm=replace(parts.config.algorithm, kl_loss_coef=kl_loss_coef))
@@ -216,7 +216,7 @@ def _write_probe(job: RehearsalJob, parts: Parts, samples: Sequence[Rollout]) ->
     (job.folder / PROBE).write_bytes(pickle.dumps(probe))
 
 
-def _report_uncalled_tools(parts: Parts, called: set[str], events: Events) -> None:
+def _report_uncalled_tools(parts: TrialComponents, called: set[str], events: Events) -> None:
     """Warns of tools that no step has called. Only the warning names them, and its text stays out of the report."""
     offered = [schema.get("function", schema)["name"] for schema in schemas_of(parts.task, parts.config.task)]
     if uncalled := [name for name in offered if name not in called]:
@@ -301,7 +301,7 @@ def run_stage(stage: str, job: RehearsalJob, events: Events) -> None:
 
 def main(stage: str, events_file: str, parent: str) -> None:
     """Reads the job from the standard input. The process ends with its parent."""
-    threading.Thread(target=die_with, args=(int(parent),), daemon=True).start()
+    threading.Thread(target=exit_when_parent_dies, args=(int(parent),), daemon=True).start()
     with open(events_file, "a") as file:  # it stays open, because the error may be that no more files can be opened
         run_stage(stage, pickle.load(sys.stdin.buffer), Events(file))
 

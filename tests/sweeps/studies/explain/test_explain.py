@@ -17,8 +17,8 @@ from minrl.sweeps.studies.explain.batches import BatchGradients, Gradients, kind
 from minrl.sweeps.studies.explain.run import Laboratory, Request, explain, explanation_of, weights_for
 from minrl.sweeps.studies.explain.source import Source
 from minrl.sweeps.studies.explain.variants import unseen
-from minrl.trainer.algorithm.advantage import assign
-from minrl.trainer.algorithm.mini_batches import cut
+from minrl.trainer.algorithm.advantage import compute_advantages
+from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.config.choices import Reward
 from minrl.trainer.config.compose import compose
 from minrl.trainer.models.lora import trained
@@ -113,10 +113,10 @@ def test_the_parts_sum_to_the_clipped_gradients_of_the_trainer(settings, laborat
     found, scores = lab.measure_gradients(batch), engine.score([it for group in batch.groups for it in group.rollouts])
     assert min(found.counts) > 0
     for name, config in lab.source.variants.items():
-        credits = assign(batch.groups, config.algorithm, derive(batch.parts.config.seed, "assign", 3))
+        credits = compute_advantages(batch.groups, config.algorithm, derive(batch.parts.config.seed, "assign", 3))
         each = [
             torch.cat([it.flatten() for it in engine.gradient(mini, scores, config.algorithm).values()])
-            for mini in cut(batch.groups, credits, config.trainer.updates_per_step)
+            for mini in split_into_mini_batches(batch.groups, credits, config.trainer.updates_per_step)
         ]
         expected = sum(it * min(1, config.optim.grad_clip / (it.norm() + 1e-6)) for it in each)
         assert (found.variants[name].by_kind.sum(0) - expected).norm() < 1e-5 * expected.norm(), name

@@ -11,8 +11,8 @@ import torch.distributed as dist
 from minrl.core.errors import RankDiedError
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.engines.distributed import controller
-from minrl.trainer.engines.distributed.launch import Seat
-from minrl.trainer.engines.distributed.process_group import World
+from minrl.trainer.engines.distributed.launch import RankConfig
+from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 
 
 @pytest.fixture
@@ -20,9 +20,9 @@ def ranks(monkeypatch, tmp_path):
     dead, aborted = [], threading.Event()
     world = MagicMock(ranks=3, seated=lambda: 2, abort_collectives=aborted.set, collect=lambda answer: [answer])
     launcher = MagicMock(dead=lambda: list(dead), end=lambda patience_s: dead.clear())
-    monkeypatch.setattr(controller, "World", lambda seat: world)
-    monkeypatch.setattr(controller, "WATCH_EVERY_S", 0.01)
-    monkeypatch.setattr(controller, "END_NOTICE_S", 0.01)
+    monkeypatch.setattr(controller, "TrialProcessGroup", lambda seat: world)
+    monkeypatch.setattr(controller, "WATCH_INTERVAL_S", 0.01)
+    monkeypatch.setattr(controller, "DEATH_NOTICE_S", 0.01)
 
     def reduce(seconds, dying):
         dead.extend(dying)
@@ -30,8 +30,8 @@ def ranks(monkeypatch, tmp_path):
             raise RuntimeError("the communicator was aborted")
         return "sum"
 
-    seat = Seat(TrialConfig(), tmp_path, 0, 3, 8)
-    with closing(controller.Controller(seat, launcher, lambda world: SimpleNamespace(reduce=reduce))) as started:
+    seat = RankConfig(TrialConfig(), tmp_path, 0, 3, 8)
+    with closing(controller.RankController(seat, launcher, lambda world: SimpleNamespace(reduce=reduce))) as started:
         yield started
     assert not started._watcher.is_alive()
 
@@ -48,7 +48,7 @@ def test_a_slow_collective_is_left_alone(ranks):
 def test_a_world_can_be_left_after_its_collectives_were_aborted(tmp_path):
     """With gloo in NCCL's place."""
     had_group = dist.is_initialized()
-    with World(Seat(TrialConfig(), tmp_path, 0, 1, 8)) as world:
+    with TrialProcessGroup(RankConfig(TrialConfig(), tmp_path, 0, 1, 8)) as world:
         world.expose_earlier_groups()
         world._on_gpu = True
         world.abort_collectives()

@@ -7,7 +7,7 @@ import pickle
 import pytest
 import torch
 
-from minrl.trainer.engines.distributed.messages import packed
+from minrl.trainer.engines.distributed.messages import serialize_message
 from minrl.trainer.rollout import Scores
 
 
@@ -15,7 +15,7 @@ from minrl.trainer.rollout import Scores
 @pytest.mark.parametrize("with_values", [False, True])
 def test_scores_arrive_with_tensors_of_their_own(lengths, with_values):
     rows_sent = [[torch.randn(length) for length in lengths] for _ in range(3 + with_values)]
-    rows, found = pickle.loads(packed(([4, 7], Scores(*rows_sent, told=frozenset({1})))))
+    rows, found = pickle.loads(serialize_message(([4, 7], Scores(*rows_sent, told=frozenset({1})))))
     assert (rows, found.told, found.values is None) == ([4, 7], {1}, not with_values)
     for sent, arrived in zip(
         rows_sent, (found.logprobs, found.entropies, found.ref_logprobs, found.values), strict=False
@@ -26,5 +26,5 @@ def test_scores_arrive_with_tensors_of_their_own(lengths, with_values):
 
 @pytest.mark.parametrize("sent", [torch.rand(3, 4).T, torch.tensor(2.0), torch.arange(3), torch.rand(2).bfloat16()])
 def test_other_tensors_keep_values_and_type_and_can_be_changed(sent):
-    arrived = pickle.loads(packed({"it": sent}))["it"]
+    arrived = pickle.loads(serialize_message({"it": sent}))["it"]
     torch.testing.assert_close(arrived.add_(0), sent, rtol=0, atol=0)

@@ -36,7 +36,7 @@ def test_the_cumulated_probabilities_are_inverted(uniform: float, token: int) ->
     assert logprobs[0].item() == pytest.approx(HALF[token], abs=1e-6)
 
 
-def test_entropies_are_told_where_asked_for_by_hand() -> None:
+def test_entropies_are_returned_on_request() -> None:
     """Halves and quarters: log(2) / 2 + log(4) / 2. Four even sides: log(4)."""
     logits, uniform = torch.tensor([[*HALF, -1e30], [3.0] * 4]), torch.tensor([0.1, 0.6], dtype=torch.float64)
     tokens, logprobs, entropies = draw_one(logits, uniform, entropies=True)
@@ -73,14 +73,14 @@ def test_neighbours_of_a_probability_below_float32s_steps_are_told_apart() -> No
     assert len(set(tokens.tolist())) > 290
 
 
-def test_of_logits_that_are_no_numbers_the_log_probability_says_so() -> None:
+def test_nan_logits_give_a_nan_logprob() -> None:
     """The loop then finds the two sides of the hand-over to differ; an index beyond the vocabulary would say less."""
     tokens, logprobs = draw_one(torch.full((1, 4), math.nan), torch.tensor([0.5], dtype=torch.float64), entropies=False)
     assert tokens.tolist() == [3]
     assert logprobs.isnan().all()
 
 
-def test_numbers_belong_to_a_seed_alone() -> None:
+def test_random_numbers_depend_only_on_their_seed() -> None:
     three, one = uniforms([5, 6, 7], 9), uniforms([6], 4)
     assert three.shape == (3, 9)
     assert three.dtype == torch.float64

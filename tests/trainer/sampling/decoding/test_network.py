@@ -133,7 +133,7 @@ def test_prompts_that_begin_alike_continue_as_they_would_alone() -> None:
     torch.testing.assert_close(network.logits(torch.stack((first, second), 1)), wanted, rtol=1e-5, atol=2e-5)
 
 
-def test_a_moved_row_goes_on_where_it_was() -> None:
+def test_a_moved_row_continues_where_it_was() -> None:
     model = random_model(KINDS["llama"]())
     network = Network(model, torch.float32, positions=16)
     cache = cache_of(network, rows=3)
@@ -170,7 +170,7 @@ def test_large_scores_are_not_rounded_in_bfloat16(weights: torch.dtype) -> None:
     assert 0 < found < 1.5 * usual
 
 
-def test_what_it_cannot_compute_is_named() -> None:
+def test_an_unsupported_model_gets_a_reason() -> None:
     rope = {"rope_type": "dynamic", "factor": 2.0, "rope_theta": 1e4}
     sliding = Qwen2Config(**SHAPE, use_sliding_window=True, sliding_window=8, max_window_layers=0)
     assert (

@@ -143,7 +143,7 @@ def test_shared_rows_give_each_response_what_it_gets_alone(model: PreTrainedMode
         assert found.logprobs == pytest.approx(wanted.logprobs, abs=1e-5)
 
 
-def test_the_usual_bounds() -> None:
+def test_the_default_limits() -> None:
     """Of a vocabulary of 152,000 the logits of 110 rows at a time, in float32 and cumulated in float64: 200 MB."""
     assert 100 * 152_000 < scheduler.LOGITS < 120 * 152_000
     assert scheduler.PREFILL_TOKENS == 16 * 1024

@@ -79,7 +79,7 @@ def test_a_tool_can_end_the_episode(play):
     assert (rollout.finish_reason, rollout.inserted) == ("stop", ())
 
 
-def test_after_a_stop_text_the_message_continues(play):
+def test_after_a_stop_string_the_message_continues(play):
     task = SimpleNamespace(stops=["</q>"], reply=lambda problem, episode: "=7" if len(episode.turns) < 2 else None)
     rollout = play(task, ["<q>x</q>=invented", "so 7"], model="json")
     assert texts(play, rollout.sequence).endswith("assistant\n<q>x</q>=7so 7<|im_end|>")

@@ -40,7 +40,7 @@ def test_the_tools_of_all_episodes_run_at_the_same_time(play):
     assert {first_call(each).result for each in play.group} == set("01234567")
 
 
-def test_async_tools_too(play):
+def test_async_tools_run_at_the_same_time(play):
     barrier = asyncio.Barrier(8)
 
     async def tool():

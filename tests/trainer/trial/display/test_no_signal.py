@@ -15,12 +15,12 @@ from minrl.core import keys
 from minrl.sweeps.planning.ledger import read_rows
 from minrl.sweeps.progress.table import print_details
 from minrl.sweeps.progress.views import SweepProgress, view
-from minrl.trainer.algorithm.advantage import assign
+from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.config import AlgorithmConfig
 from minrl.trainer.config.compose import compose, flatten
 from minrl.trainer.records.directory import State, Status, TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Group
-from minrl.trainer.step.reward_variance import varied_shares
+from minrl.trainer.step.reward_variance import reward_variation_metrics
 from minrl.trainer.trial.display.no_signal import NO_THINKING, no_signal
 from tests.conftest import Minrl
 
@@ -116,16 +116,16 @@ def test_variation_is_measured_within_groups_among_the_responses_with_a_value(ma
         ({"level": 2, "rare": 2, "some": 5}, {"level": 2}, {"level": 2}),
     ]
     groups = [replace(make_group(i, n=3), scores=(i, i, i), parts=each) for i, each in enumerate(parts)]
-    assert varied_shares(groups, assign(groups, AlgorithmConfig(), 0)) == {
+    assert reward_variation_metrics(groups, compute_advantages(groups, AlgorithmConfig(), 0)) == {
         VARIED: 0.5,
         "group/varied/score": 0.0,
         "group/varied/score_level": 0.0,
         "group/varied/score_some": 1.0,
     }
     abstained = [replace(make_group(2, n=3), unscored=frozenset({2}))]
-    assert varied_shares(abstained, assign(abstained, AlgorithmConfig(), 0)) == {VARIED: 0.0}
+    assert reward_variation_metrics(abstained, compute_advantages(abstained, AlgorithmConfig(), 0)) == {VARIED: 0.0}
     singles = [make_group(correct, n=1) for correct in (0, 1)]
-    assert varied_shares(singles, assign(singles, AlgorithmConfig(), 0)) == {VARIED: 1.0}
+    assert reward_variation_metrics(singles, compute_advantages(singles, AlgorithmConfig(), 0)) == {VARIED: 1.0}
 
 
 @pytest.mark.parametrize("is_terminal", [False, True])

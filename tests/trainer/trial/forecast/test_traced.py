@@ -15,7 +15,7 @@ from torch.utils._pytree import tree_leaves
 from transformers import AutoModelForCausalLM
 
 from benchmarks.work import config_from_init
-from minrl.trainer.algorithm.mini_batches import MiniBatch, Sample
+from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config.choices import Dtype, EngineBackend
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines import forward_backward
@@ -89,7 +89,9 @@ def update(engine, config, prompts, prompt_length, lengths):
         for prompt in range(prompts)
         for index, length in enumerate(lengths)
     ]
-    mini = MiniBatch(tuple(Sample(row, rollout, 1.0) for row, rollout in enumerate(rollouts)), tuple(lengths * prompts))
+    mini = MiniBatch(
+        tuple(TrainingSample(row, rollout, 1.0) for row, rollout in enumerate(rollouts)), tuple(lengths * prompts)
+    )
     zeros = [torch.zeros(length) for length in lengths * prompts]
     engine.update(mini, Scores(zeros, zeros, zeros), config.algorithm, 1e-6)
 

@@ -98,12 +98,20 @@ def transpose_one_matrix(engine, patch):
 
 
 def shrink_the_loss(engine, patch):
-    wrap(patch, forward_backward, "token_weights", lambda weigh, *arguments: [0.93 * it for it in weigh(*arguments)])
+    wrap(
+        patch,
+        forward_backward,
+        "loss_aggregation_weights",
+        lambda weigh, *arguments: [0.93 * it for it in weigh(*arguments)],
+    )
 
 
 def keep_only_the_last_micro_batch(engine, patch):
     wrap(
-        patch, forward_backward.Passes, "_loss", lambda loss, *arguments: engine.policy.zero_grad() or loss(*arguments)
+        patch,
+        forward_backward.MicroBatchRunner,
+        "_loss",
+        lambda loss, *arguments: engine.policy.zero_grad() or loss(*arguments),
     )
 
 
@@ -117,7 +125,8 @@ def skip_clipping(engine, patch):
 
 def detach_the_kl(engine, patch):
     patch.setattr(
-        "minrl.trainer.algorithm.loss.kl_terms", lambda *arguments: forward_backward.kl_terms(*arguments).detach()
+        "minrl.trainer.algorithm.loss.estimate_token_kl",
+        lambda *arguments: forward_backward.estimate_token_kl(*arguments).detach(),
     )
 
 
