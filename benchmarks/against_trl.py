@@ -32,7 +32,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import multiplies_bfloat16
-from minrl.trainer.models.pretrained import fetch
+from minrl.trainer.models.pretrained import fetch_model
 from minrl.trainer.trial.base_models.ensure import ensure_base
 
 TRL = "TRL"
@@ -98,7 +98,7 @@ def real(tiny: bool) -> Case:
 def smollm2(runs_dir: Path) -> Case | None:
     """None if the model cannot be downloaded."""
     try:
-        folder = fetch("smollm2_135m", runs_dir)
+        folder = fetch_model("smollm2_135m", runs_dir)
     except ConfigError:
         return None
     work = Work(str(folder), "benchmarks.peer.work:Stories", prompts=4, n=4, length=24, updates=2, lr=1e-6)

@@ -17,10 +17,10 @@ from typing import Any
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.models.build import load_tokenizer
-from minrl.trainer.models.prompts import render_chat, template_takes_tools
+from minrl.trainer.models.prompts import render_chat, template_supports_tools
 from minrl.trainer.rollout import PlayedTurn, Problem, ToolCall
-from minrl.trainer.sampling.multi_turn.chat_format import CLOSING, Dialogue
-from minrl.trainer.sampling.multi_turn.check import dialogue_of
+from minrl.trainer.sampling.multi_turn.chat_format import CLOSING_TOKENS, ChatFormat
+from minrl.trainer.sampling.multi_turn.check import build_chat_format
 from minrl.trainer.tasks.calculator import add
 
 VOCABULARY = "HuggingFaceTB/SmolLM2-135M-Instruct"
@@ -45,11 +45,13 @@ class Template:
         self.tokenizer.chat_template = text
         specials = sorted({*SPECIAL.findall(text), self.tokenizer.eos_token})
         self.tokenizer.add_special_tokens({"additional_special_tokens": specials})
-        ends = [each for each in specials if each in CLOSING or ENDS.search(each)]
+        ends = [each for each in specials if each in CLOSING_TOKENS or ENDS.search(each)]
         if file.stem.startswith("glm"):  # the next role ends its turn
             ends.append("<|user|>")
         self.ends = self.tokenizer.convert_tokens_to_ids(ends)
-        self.dialogue: Dialogue = dialogue_of(SimpleNamespace(tools=tools), TaskConfig(), self.tokenizer, self.ends)
+        self.dialogue: ChatFormat = build_chat_format(
+            SimpleNamespace(tools=tools), TaskConfig(), self.tokenizer, self.ends
+        )
 
     def compare(self, turn: PlayedTurn, messages: list[dict[str, Any]]) -> str:
         """Whether an end token and minrl's tokens after it are the end of the whole conversation."""
@@ -68,7 +70,7 @@ def row(file: Path) -> tuple[str, str, str]:
     plain, with_tool = Template(file, []), Template(file, [add])
     after_reply = plain.compare(PlayedTurn("", reply="Are you sure?"), WITH_REPLY)
     rewrites = "yes" if any("rewrites" in note for note in plain.dialogue.check_template(PROBLEM)) else "no"
-    if not template_takes_tools(with_tool.tokenizer):
+    if not template_supports_tools(with_tool.tokenizer):
         return after_reply, "has no tools", rewrites
     try:
         list(with_tool.dialogue.check_template(PROBLEM))

@@ -25,11 +25,11 @@ from benchmarks.peer.tool_work import SearchTask, draw_words, write_scripted_mod
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.rollout import Episode, Problem, Rollout
-from minrl.trainer.sampling import Generator
-from minrl.trainer.sampling.build import build_generator
-from minrl.trainer.sampling.decoding.network import Network
-from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling.build import build_sampler
+from minrl.trainer.sampling.decoding.network import NativeDecoder
+from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 
 CPU = torch.device("cpu")
 SMOLLM2 = "HuggingFaceTB/SmolLM2-135M-Instruct"
@@ -99,7 +99,7 @@ def count_tokens(sampler: str, generator: Any) -> Iterator[TokenCounts]:
     """The counts are ready after the block. `native` needs one response per prompt, because equal ones share a row."""
     counts = TokenCounts()
     if sampler == "native":
-        with observe_calls(Network, "logits") as calls:
+        with observe_calls(NativeDecoder, "logits") as calls:
             yield counts
         counts.generated = sum(len(logits) for _, logits in calls)
     elif sampler == "transformers":
@@ -123,8 +123,8 @@ def count_tokens(sampler: str, generator: Any) -> Iterator[TokenCounts]:
             yield counts
 
 
-def play_episodes(generator: Generator, rules: Rules, problems: Sequence[Problem]) -> list[Rollout]:
-    rollouts = [rollout for [rollout] in Episodes(generator, rules).sample(problems, 1, 0)]
+def play_episodes(generator: TrainingSampler, rules: EpisodeRules, problems: Sequence[Problem]) -> list[Rollout]:
+    rollouts = [rollout for [rollout] in EpisodeSampler(generator, rules).sample(problems, 1, 0)]
     close_episodes([rollout.as_episode() for rollout in rollouts])
     return rollouts
 
@@ -151,9 +151,9 @@ def measure_stops(samplers: Sequence[str]) -> None:
     for sampler in samplers:
         settings = ["engine.dtype=float32", "rollout.max_response_length=128", "rollout.max_tokens_in_flight=8192"]
         config = compose([f"rollout={sampler}", "task.max_turns=3", "rollout.temperature=0.7", *settings])
-        with closing(build_generator(config, SMOLLM2, None, CPU, 256)) as generator:
+        with closing(build_sampler(config, SMOLLM2, None, CPU, 256)) as generator:
             with count_tokens(sampler, generator) as counts, observe_calls(generator, "sample") as calls:
-                rollouts = play_episodes(generator, Rules(config, CapitalSearch(), SMOLLM2), problems)
+                rollouts = play_episodes(generator, EpisodeRules(config, CapitalSearch(), SMOLLM2), problems)
             with count_tokens(sampler, generator) as control:
                 for (requests, *others), _ in calls:
                     generator.sample([replace(request, stop_strings=()) for request in requests], *others)
@@ -169,11 +169,11 @@ def measure_cache(folder: Path) -> None:
     problems = [replace(problem, chat=False) for problem in SearchTask().train()[:4]]
     write_scripted_model(folder, [1], call_share=0, width=128, layers=1)
     print_header("Tokens per turn, with the reply", "Tokens of the episodes", "Computed", "Cache cleared in each turn")
-    with closing(build_generator(config, folder, None, CPU, 64)) as generator:
+    with closing(build_sampler(config, folder, None, CPU, 64)) as generator:
         for words, reply_words in TURN_SIZES:
             model = write_scripted_model(folder / str(words), [words], call_share=0, width=128, layers=1)
             generator.load_weights(model.state_dict().items())
-            rules = Rules(config, EndlessDialogue(reply_words), folder)
+            rules = EpisodeRules(config, EndlessDialogue(reply_words), folder)
             with count_tokens("vllm", generator) as counts:
                 rollouts = play_episodes(generator, rules, problems)
             with count_tokens("vllm", generator) as control, mock.patch.object(generator, "keep_awake"):

@@ -28,10 +28,10 @@ from minrl.core.text_table import TextTable
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling import Generator
-from minrl.trainer.sampling.build import build_generator
+from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling.build import build_sampler
 
 BACKENDS = ("transformers", "native", "vllm")
 
@@ -42,7 +42,7 @@ class Sampled:
 
     backend: str
     parameters: int
-    generator: Generator
+    generator: TrainingSampler
     start: float
     taken: list[tuple[int, float, float]] = field(default_factory=list)
     hand_over: float = 0.0
@@ -66,12 +66,12 @@ class Sampled:
 
 
 def build(config: TrialConfig, folder: Path, fixed: bool) -> tuple[Sampled, torch.nn.Module]:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     model = build_model(config.model, tokenizer, seed=0)
     (never_ending(model) if fixed else model).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     policy, begun = load_policy(folder, torch.float32), time.perf_counter()
-    generator = build_generator(config, folder, policy, pick_device(config), prompt_tokens=16)
+    generator = build_sampler(config, folder, policy, pick_device(config), prompt_tokens=16)
     parameters = sum(parameter.numel() for parameter in policy.parameters())
     return Sampled(config.rollout.backend, parameters, generator, time.perf_counter() - begun), policy
 

@@ -21,7 +21,7 @@ from minrl.core.text_table import aligned
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.build import build_parts, close_parts
 from minrl.trainer.trial.rehearsal.float32_check import PlainComparison, compare_with_plain
@@ -35,7 +35,7 @@ def compare_batches(config: TrialConfig, base: Path, batches: int) -> Iterator[P
     """Each batch is cut from two responses to each of two problems, as in a rehearsal."""
     parts = build_parts(config, base, LocalLauncher())
     try:
-        assert isinstance(parts.generator, Episodes)
+        assert isinstance(parts.generator, EpisodeSampler)
         parts.generator.load_weights(parts.engine.weights())
         problems = [problem for number in range(batches) for problem in parts.order.batch(number + 1)[:2]]
         groups = parts.generator.sample(problems, 2, config.seed)

@@ -36,10 +36,10 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.models import lora
 from minrl.trainer.models.build import load_policy
-from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
-from minrl.trainer.sampling.build import build_generator
-from minrl.trainer.sampling.decoding.kv_cache import Cache
-from minrl.trainer.sampling.decoding.network import Network
+from minrl.trainer.models.cpu_bfloat16 import speed_up_cpu_bfloat16
+from minrl.trainer.sampling.build import build_sampler
+from minrl.trainer.sampling.decoding.kv_cache import KVCache
+from minrl.trainer.sampling.decoding.network import NativeDecoder
 
 CPU = torch.device("cpu")
 SETTINGS = ("scale=smollm2_135m", "task=word_problems", "model.lora_rank=32", "optim.lr=1e-5")
@@ -57,7 +57,7 @@ Way = Callable[[AdapterState], Logits]
 def sample_texts(config: TrialConfig, base: str) -> Tensor:
     """[2 TEXTS, length]: the last tokens of prompts with the base model's responses."""
     problems = load_task(config.task).train()[: 2 * TEXTS]
-    with closing(build_generator(config, base, None, CPU, prompt_tokens=100)) as generator:
+    with closing(build_sampler(config, base, None, CPU, prompt_tokens=100)) as generator:
         texts = [rollout.prompt_ids + rollout.response_ids for [rollout] in generator.sample(problems, 1, seed=0)]
     length = min(config.rollout.max_response_length, *map(len, texts))
     return torch.tensor([text[-length:] for text in texts])
@@ -66,8 +66,8 @@ def sample_texts(config: TrialConfig, base: str) -> Tensor:
 def train_adapters(config: TrialConfig, base: str, texts: Tensor, updates: Sequence[int]) -> dict[int, AdapterState]:
     """The adapter after each number of `updates`. An update rewards or punishes one text."""
     model = load_policy(base, torch.float32)
-    lora.add_adapters(model, config.model, seed=0)
-    optimizer = torch.optim.AdamW(lora.trained(model).values(), config.optim.lr, fused=True)
+    lora.add_lora_adapters(model, config.model, seed=0)
+    optimizer = torch.optim.AdamW(lora.trainable_parameters(model).values(), config.optim.lr, fused=True)
     rng = random.Random(0)
     adapters: dict[int, AdapterState] = {}
     for update in range(1, max(updates) + 1):
@@ -76,7 +76,7 @@ def train_adapters(config: TrialConfig, base: str, texts: Tensor, updates: Seque
         optimizer.step()
         optimizer.zero_grad()
         if update in updates:
-            adapters[update] = {name: value.clone() for name, value in lora.own_state(model).items()}
+            adapters[update] = {name: value.clone() for name, value in lora.checkpoint_state_dict(model).items()}
     return adapters
 
 
@@ -94,7 +94,7 @@ def model_logits(model: PreTrainedModel, autocast: bool, tokens: Tensor) -> Tens
 
 
 def with_model(model: PreTrainedModel, autocast: bool, adapter: AdapterState) -> Logits:
-    lora.load_own_state(model, adapter)
+    lora.load_checkpoint_state_dict(model, adapter)
     return partial(model_logits, model, autocast)
 
 
@@ -102,17 +102,17 @@ def peft_model(config: TrialConfig, base: str, dtype: torch.dtype) -> PreTrained
     """With float32 adapters, which is peft's default."""
     settings = LoraConfig(r=config.model.lora_rank, lora_alpha=config.model.lora_alpha, target_modules="all-linear")
     model: PreTrainedModel = inject_adapter_in_model(settings, load_policy(base, dtype))
-    for parameter in lora.trained(model).values():
+    for parameter in lora.trainable_parameters(model).values():
         parameter.data = parameter.data.float()
     return model
 
 
 def with_merging(policy: PreTrainedModel, rounding: Callable[[Tensor], Tensor], adapter: AdapterState) -> Logits:
     """Computes like the trainer, with float32 states between the layers."""
-    lora.load_own_state(policy, adapter)
+    lora.load_checkpoint_state_dict(policy, adapter)
     model = load_policy(policy.name_or_path, torch.float32)
     torch.manual_seed(0)
-    model.load_state_dict({name: rounding(weight.float()) for name, weight in lora.merged_weights(policy)})
+    model.load_state_dict({name: rounding(weight.float()) for name, weight in lora.iter_merged_weights(policy)})
     return partial(model_logits, model, True)
 
 
@@ -123,12 +123,12 @@ def round_randomly(weight: Tensor) -> Tensor:
 
 
 def with_native_sampler(policy: PreTrainedModel, adapter: AdapterState) -> Logits:
-    lora.load_own_state(policy, adapter)
+    lora.load_checkpoint_state_dict(policy, adapter)
 
     def logits(tokens: Tensor) -> Tensor:
         rows, length = tokens.shape
-        network = Network(policy, torch.bfloat16, length)
-        cache = Cache(len(network.layers), rows, network.kv_heads, length, network.head_dim, torch.bfloat16, CPU)
+        network = NativeDecoder(policy, torch.bfloat16, length)
+        cache = KVCache(len(network.layers), rows, network.kv_heads, length, network.head_dim, torch.bfloat16, CPU)
         states = [network.step(tokens[:, at], torch.full((rows,), at), cache, at + 1) for at in range(length)]
         return network.logits(torch.stack(states, 1))
 
@@ -140,7 +140,7 @@ def vllm_way(config: TrialConfig, policy: PreTrainedModel) -> Iterator[Way]:
     """Reads the logits of prompts from vLLM's model, because its API returns only a few for each token."""
     engine = replace(config.engine, dtype=Dtype.bfloat16)
     config = replace(config, engine=engine, rollout=replace(config.rollout, backend=GeneratorBackend.vllm))
-    generator: Any = build_generator(config, policy.name_or_path, None, CPU, prompt_tokens=100)
+    generator: Any = build_sampler(config, policy.name_or_path, None, CPU, prompt_tokens=100)
 
     def logits(tokens: Tensor) -> Tensor:
         from vllm import SamplingParams
@@ -156,8 +156,8 @@ def vllm_way(config: TrialConfig, policy: PreTrainedModel) -> Iterator[Way]:
         return found.view(*tokens.shape, -1)
 
     def with_vllm(adapter: AdapterState) -> Logits:
-        lora.load_own_state(policy, adapter)
-        generator.load_weights(lora.policy_weights(policy))
+        lora.load_checkpoint_state_dict(policy, adapter)
+        generator.load_weights(lora.iter_policy_weights(policy))
         return logits
 
     with closing(generator):
@@ -165,9 +165,9 @@ def vllm_way(config: TrialConfig, policy: PreTrainedModel) -> Iterator[Way]:
 
 
 def bfloat16_ways(config: TrialConfig, base: str) -> Iterator[tuple[str, Way]]:
-    speed_up_bfloat16(torch.bfloat16, CPU)
+    speed_up_cpu_bfloat16(torch.bfloat16, CPU)
     policy = load_policy(base, torch.bfloat16)
-    lora.add_adapters(policy, config.model, seed=0)
+    lora.add_lora_adapters(policy, config.model, seed=0)
     yield "engines, transformers sampler", partial(with_model, policy, True)  # all call it with autocast
     yield "built-in sampler", partial(with_native_sampler, policy)
     if find_spec("vllm") is not None:

@@ -25,9 +25,9 @@ from transformers import PreTrainedModel
 from benchmarks.results import PEAK, Writer
 from minrl.core.text_table import TextTable
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.collate import TokenBatch, collate
-from minrl.trainer.models.logprobs import logprobs_and_entropies, response_states
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.collate import TokenBatch, collate_rollouts
+from minrl.trainer.models.logprobs import logprobs_and_entropies, response_hidden_states
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.forecast.memory import LOGITS_BYTES
 
@@ -52,7 +52,7 @@ def forget_peak() -> None:
 def liger(model: PreTrainedModel, batch: TokenBatch) -> torch.Tensor:
     from liger_kernel.ops import LigerFusedLinearScaledCrossEntropyFunction
 
-    hidden, weight = response_states(model, batch), model.get_output_embeddings().weight
+    hidden, weight = response_hidden_states(model, batch), model.get_output_embeddings().weight
     nll, _ = LigerFusedLinearScaledCrossEntropyFunction.apply(hidden, weight, batch.targets, return_entropy=True)
     logprobs: torch.Tensor = -nll
     return logprobs
@@ -61,14 +61,14 @@ def liger(model: PreTrainedModel, batch: TokenBatch) -> torch.Tensor:
 def measure(tokens: int, vocabulary: int, head: str, answer: Connection) -> None:
     """Sends the peak in bytes, the time in seconds, and a sum over the gradients, which must agree between methods."""
     torch.set_num_threads(1)
-    model = build_model(SHAPE, character_tokenizer(), 0)
+    model = build_model(SHAPE, build_character_tokenizer(), 0)
     torch.manual_seed(0)
     model.resize_token_embeddings(vocabulary, mean_resizing=False)
     problem = Problem("benchmark", "", "", "benchmark", "benchmark")
     responses = [
         tuple((i * 7919 + t * 104729) % vocabulary for t in range(RESPONSE)) for i in range(tokens // RESPONSE)
     ]
-    batch = collate(
+    batch = collate_rollouts(
         [Rollout(problem, i, (1,), ids, "", "stop") for i, ids in enumerate(responses)], torch.device("cpu")
     )
 

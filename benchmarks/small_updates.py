@@ -29,9 +29,9 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import train_step
 from minrl.trainer.models import lora
-from minrl.trainer.models.adapter_weights import Adapter
+from minrl.trainer.models.adapter_weights import LoraAdapter
 from minrl.trainer.models.build import load_policy
-from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rewards.grading import verify
 from minrl.trainer.sampling.decoding import projection
@@ -51,10 +51,13 @@ PROBLEMS, RESPONSES = 256, 8
 def merging_adapters() -> Iterator[None]:
     """Makes trainer and sampler compute with the rounded sum of weight and adapter."""
 
-    def merged_linear(x: Tensor, weight: Tensor, bias: Tensor | None, adapter: Adapter | None) -> Tensor:
+    def merged_linear(x: Tensor, weight: Tensor, bias: Tensor | None, adapter: LoraAdapter | None) -> Tensor:
         return functional.linear(x, weight if adapter is None else torch.addmm(weight, adapter.up, adapter.down), bias)
 
-    with patch.object(lora, "adapted_linear", merged_linear), patch.object(projection, "adapted_linear", merged_linear):
+    with (
+        patch.object(lora, "linear_with_adapter", merged_linear),
+        patch.object(projection, "linear_with_adapter", merged_linear),
+    ):
         yield
 
 
@@ -129,7 +132,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         base = Path(folder)
         save_model(model, base)
-        copy_settings(toy, base)
+        copy_base_model_files(toy, base)
         print(full_training_table(base, full_lr, seeds[0]).markdown(padded=True), flush=True)
         print(lora_table(base, lora_lr, seeds).markdown(padded=True))
 

@@ -29,7 +29,7 @@ from benchmarks.peer.work import LONG, LONG_WORK
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.engines.distributed.messages import serialize_message
 from minrl.trainer.loop import train_step
-from minrl.trainer.models.logprobs import score_targets
+from minrl.trainer.models.logprobs import target_logprobs_and_entropies
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rollout import Problem, Rollout, Scores
@@ -87,10 +87,14 @@ def logits(tokens: int = 256, vocabulary: int = 151_936, width: int = 1024) -> s
     values = states @ head.T
     targets = torch.zeros(tokens, dtype=torch.long)
     fused = torch.compile(plain_scores)
-    torch.testing.assert_close(fused(values, targets), score_targets(values.clone(), targets), rtol=1e-4, atol=1e-4)
+    torch.testing.assert_close(
+        fused(values, targets), target_logprobs_and_entropies(values.clone(), targets), rtol=1e-4, atol=1e-4
+    )
     return compared(
         {
-            "minrl": lambda: score_targets(values, targets),  # it leaves log-probabilities, which are logits, too
+            "minrl": lambda: target_logprobs_and_entropies(
+                values, targets
+            ),  # it leaves log-probabilities, which are logits, too
             "plain PyTorch": lambda: plain_scores(values, targets),
             "fused by torch.compile": lambda: fused(values, targets),
             "the head's product": lambda: states @ head.T,

@@ -38,10 +38,10 @@ from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
 from minrl.trainer.engines.distributed.launch import LocalLauncher, read_rank_config
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.loop import train_step
-from minrl.trainer.models.attention import compute_dtype
-from minrl.trainer.models.build import architecture
-from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
-from minrl.trainer.models.lora import load_models
+from minrl.trainer.models.attention import get_compute_dtype
+from minrl.trainer.models.build import build_hf_config
+from minrl.trainer.models.cpu_bfloat16 import speed_up_cpu_bfloat16
+from minrl.trainer.models.lora import load_training_models
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Scoring, Verdict
 from minrl.trainer.step.components import TrialComponents
@@ -316,12 +316,12 @@ def shrink_config(config: TrialConfig) -> TrialConfig:
 def count_shrunk_step(config: TrialConfig) -> float:
     """The spent operations of one step, divided by the needed ones."""
     config, device = shrink_config(config), torch.device("cpu")
-    shape = architecture(config.model, shape_of(config.model).vocab_size)
-    dtype = compute_dtype(config.engine, device)
-    speed_up_bfloat16(dtype, device)
+    shape = build_hf_config(config.model, shape_of(config.model).vocab_size)
+    dtype = get_compute_dtype(config.engine, device)
+    speed_up_cpu_bfloat16(dtype, device)
     with tempfile.TemporaryDirectory() as folder:
         AutoModelForCausalLM.from_config(shape).save_pretrained(folder)
-        policy, reference = load_models(Path(folder), dtype, config, device)
+        policy, reference = load_training_models(Path(folder), dtype, config, device)
     engine = TorchEngine(policy, reference, config.engine, config.optim, config.rollout.max_response_length, device)
     meter = Meter()
     meter.watch(engine)

@@ -224,7 +224,7 @@ def write_family(family, folder):
     import transformers
     from safetensors.torch import load_file, save_file
 
-    from minrl.trainer.models.build import character_tokenizer
+    from minrl.trainer.models.build import build_character_tokenizer
 
     model_class = getattr(transformers, family.architecture)
     settings = copy.deepcopy(family.config)
@@ -239,7 +239,7 @@ def write_family(family, folder):
     save_file(dict(quantize(tensors)), folder / "model.safetensors", {"format": "pt"})
     header = {"architectures": [family.architecture], "model_type": model.config.model_type, "dtype": "bfloat16"}
     (folder / "config.json").write_text(json.dumps(header | family.config, indent=2))
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     tokenizer.chat_template = TEMPLATE
     tokenizer.save_pretrained(folder)
     return folder

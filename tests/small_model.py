@@ -10,9 +10,9 @@ TEMPLATE = "{% for m in messages %}[{{ m.role }}]{{ m.content }}{% endfor %}[ass
 
 
 def write_model(folder, positions=256, shape=SHAPE):
-    from minrl.trainer.models.build import build_model, character_tokenizer
+    from minrl.trainer.models.build import build_character_tokenizer, build_model
 
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     build_model(replace(shape, max_positions=positions), tokenizer, seed=0).save_pretrained(folder)
     tokenizer.chat_template = TEMPLATE
     tokenizer.save_pretrained(folder)

@@ -18,7 +18,7 @@ from benchmarks.gpu.card import Kept, arguments
 from benchmarks.gpu.rig import SMOLLM2, TINY, random_model
 from benchmarks.parts import LEFT_OUT
 from benchmarks.results import PEAK, WALL, Writer, ratios, read, summary, values
-from minrl.trainer.models.build import character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer
 
 PHASES = ("sampling", "scoring", "updating")
 NEEDS = ("hydra", "omegaconf")  # for minrl's trainer
@@ -40,7 +40,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as scratch:
         folder = Path(scratch)
         random_model(TINY if given.tiny else SMOLLM2).save_pretrained(folder / "model")
-        character_tokenizer().save_pretrained(folder / "model")
+        build_character_tokenizer().save_pretrained(folder / "model")
         prompts, length = (2, 4) if given.tiny else (32, 128)
         dtype = "bfloat16" if given.device == "cuda" else "float32"
         sizes: dict[str, Any] = {"prompts": prompts, "n": 4, "length": length, "updates": 2}

@@ -23,11 +23,11 @@ from transformers import AttentionInterface
 
 from benchmarks.gpu.card import Kept, arguments, peak_gib, product_flops, published_flops, reset_peak, seconds_of
 from benchmarks.gpu.rig import QWEN_1_5B, TINY, Rig, build, flops_of_update, written
-from minrl.trainer.models.tree_attention import ROWS
+from minrl.trainer.models.tree_attention import TREE_ATTENTION
 from minrl.trainer.rollout import Group
 
 VARLEN, PADDED = "varlen", "sdpa"
-SIDES = {VARLEN: "packed, varlen", ROWS: "shared, in rows", PADDED: "padded"}
+SIDES = {VARLEN: "packed, varlen", TREE_ATTENTION: "shared, in rows", PADDED: "padded"}
 RESPONSES, LONGEST, PROMPT, ROUNDS = 16, 2048, 128, 2
 
 
@@ -112,7 +112,7 @@ def main() -> None:
             if peak is not None:
                 kept.add(f"{told}, peak memory", peak, "GiB")
         kept.add(f"{name}: padded / packed", seconds[PADDED] / seconds[VARLEN])
-        kept.add(f"{name}: shared / packed", seconds[ROWS] / seconds[VARLEN])
+        kept.add(f"{name}: shared / packed", seconds[TREE_ATTENTION] / seconds[VARLEN])
     taken_s, sampled = seconds_of(lambda: rig.sample(count // 4, 0), device)
     tokens = sum(len(rollout.response_ids) for group in sampled for rollout in group.rollouts)
     kept.add(f"sampling {count} responses of {longest} tokens", tokens / taken_s, "tokens/s")

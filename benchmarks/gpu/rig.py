@@ -17,12 +17,12 @@ from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batc
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.choices import Architecture, Baseline, Normalize
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.attention import attend_by, compute_dtype
-from minrl.trainer.models.build import architecture, character_tokenizer
-from minrl.trainer.models.gradient_checkpointing import enable_recompute
+from minrl.trainer.models.attention import configure_attention, get_compute_dtype
+from minrl.trainer.models.build import build_character_tokenizer, build_hf_config
+from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.rewards.grading import verify
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
-from minrl.trainer.sampling.native_sampler import NativeGenerator
+from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.trial.forecast.shapes import Shape, shape_of
 
 GRPO = AlgorithmConfig(baseline=Baseline.group_mean, normalize=Normalize.group_std)
@@ -59,7 +59,7 @@ class Rig:
     """An engine on `device` with a sampler. The methods do a step of `trainer.loop`, without its metrics."""
 
     engine: TorchEngine
-    sampler: NativeGenerator
+    sampler: NativeSampler
     task: Coin
     shape: Shape
     n: int
@@ -88,22 +88,22 @@ def build(
 
     attention: the name of an attention implementation of transformers; by default that of a trial.
     """
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     policy = random_model(config, device)
     reference = copy.deepcopy(policy)
     engine_config = EngineConfig(micro_batch_tokens=16_384, logit_chunk_tokens=1024, gradient_checkpointing=recompute)
     where = torch.device(device)
     for model in (policy, reference):
         if attention is None:
-            attend_by(model, engine_config, where)
+            configure_attention(model, engine_config, where)
         else:
             model.set_attn_implementation(attention)
     if recompute:
-        enable_recompute(policy)
+        enable_gradient_checkpointing(policy)
     rollout = RolloutConfig(n=n, max_response_length=length)
     return Rig(
         TorchEngine(policy, reference, engine_config, OptimConfig(), length, where),
-        NativeGenerator(policy, tokenizer, rollout, compute_dtype(engine_config, where)),
+        NativeSampler(policy, tokenizer, rollout, get_compute_dtype(engine_config, where)),
         Coin(),
         shape_of(config),
         n,
@@ -116,8 +116,8 @@ def random_model(config: ModelConfig, device: str = "cpu") -> PreTrainedModel:
     Its vocabulary has `config.vocab_size` entries, including those of the character tokenizer. It is created on the
     device, because a CPU takes a minute for 1.5 billion random numbers.
     """
-    tokenizer = character_tokenizer()
-    described = architecture(config, config.vocab_size or len(tokenizer))
+    tokenizer = build_character_tokenizer()
+    described = build_hf_config(config, config.vocab_size or len(tokenizer))
     described.eos_token_id = tokenizer.eos_token_id
     described.pad_token_id = tokenizer.pad_token_id
     with torch.random.fork_rng(), torch.device(device):

@@ -23,7 +23,7 @@ from minrl.trainer.config.choices import Dtype
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.distributed.launch import LocalLauncher
 from minrl.trainer.loop import train_step
-from minrl.trainer.models.build import build_model, character_tokenizer, load_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_tokenizer
 from minrl.trainer.models.prompts import encode_prompts
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.trial.build import build_parts
@@ -34,7 +34,7 @@ PHASES = {"sampling": "sampling", "checking": "verifying", "scoring": "scoring",
 
 def fixed_length(shape: ModelConfig, prompts: int, length: int, updates: int, folder: Path) -> Work:
     """Work with four responses of exactly `length` tokens per prompt, from a model with random weights in `folder`."""
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     never_ending(build_model(shape, tokenizer, 0)).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     return Work(str(folder), "benchmarks.peer.work:Coin", prompts, n=4, length=length, updates=updates)

@@ -26,7 +26,7 @@ from benchmarks.peer.meter import Meter, forget_peak
 from benchmarks.peer.tool_work import RESPONSE_TEMPLATE, SEARCHED_PAGES
 from benchmarks.peer.turns import Answer, pipe_ends
 from benchmarks.peer.work import Work, read_work
-from minrl.trainer.models.prompts import prompt_texts
+from minrl.trainer.models.prompts import render_prompts
 from minrl.trainer.rollout import Graded, Verdict
 
 
@@ -148,7 +148,7 @@ def build(work: Work, steps: int, folder: str, trainer: type[Metered] = Metered,
     model = AutoModelForCausalLM.from_pretrained(work.model, dtype=torch.float32, attn_implementation="sdpa")
     problems, task = work.problems(steps), work.load()
     rows: dict[str, list[Any]] = {
-        "prompt": [text.text for text in prompt_texts(tokenizer, problems)],
+        "prompt": [text.text for text in render_prompts(tokenizer, problems)],
         "number": list(range(len(problems))),
     }
     if tools := list(getattr(task, "tools", ())):

@@ -11,7 +11,7 @@ import torch
 from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedModel
 
 from benchmarks.peer.work import Coin
-from minrl.trainer.models.build import character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.rollout import Problem
 
 LONGEST_TURN, CHOICES = 64, 4
@@ -75,7 +75,7 @@ def write_scripted_model(
     The first coordinates of an embedding hold the token's state in the script. No layer writes to them, and the head
     maps each state to its next tokens. All other weights are random. `call_share` is rounded to quarters.
     """
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     tokenizer.add_special_tokens({"additional_special_tokens": ["<|im_start|>"], "eos_token": "<|im_end|>"})
     tokenizer.add_tokens([*(word for words in WORDS for word in words), *CALLS, *ANSWERS, *RESULT_WORDS])
     tokenizer.chat_template = CHAT_TEMPLATE

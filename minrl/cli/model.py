@@ -37,11 +37,11 @@ def fetch_command(
     run without a network. The model is stored in the cache of the Hub (HF_HOME),
     with a link in <runs>/models/<name>.
     """
-    from minrl.trainer.models.pretrained import fetch
+    from minrl.trainer.models.pretrained import fetch_model
 
     if wheel is not None:
         print("note: --wheel has no effect: the model comes from the Hugging Face Hub", file=sys.stderr)
-    print(fetch(name, runs_dir))
+    print(fetch_model(name, runs_dir))
 
 
 @model_app.command("merge", cls=Command)
@@ -73,10 +73,10 @@ def merge_command(
         return
     trial = TrialRecord(policy.parent.parent if policy.parent.name == POLICIES else policy.parent)
     base = base or base_of(policy, trial)
-    from minrl.trainer.models.lora_files import merge_saved
+    from minrl.trainer.models.lora_files import merge_saved_adapter
 
     for policy_dir in unmerged:
-        merge_saved(policy_dir, base)
+        merge_saved_adapter(policy_dir, base)
     if (trial.path / SUMS).is_file():
         write_sums(trial.path, trial.permanent_files())
     print(*unmerged, sep="\n")

@@ -10,14 +10,14 @@ import torch
 
 from benchmarks.lora_precision import measure, train_adapters
 from minrl.trainer.config.compose import compose
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 
 
 @pytest.mark.both_transformers  # that environment has vLLM
 def test_minrl_keeps_an_update_that_merging_and_peft_lose(tmp_path: Path) -> None:
     config = compose(["model.num_layers=1", "model.num_heads=2", "model.lora_rank=4", "optim.lr=4e-6"])
-    build_model(config.model, character_tokenizer(), seed=1).bfloat16().save_pretrained(tmp_path)
-    character_tokenizer().save_pretrained(tmp_path)
+    build_model(config.model, build_character_tokenizer(), seed=1).bfloat16().save_pretrained(tmp_path)
+    build_character_tokenizer().save_pretrained(tmp_path)
     texts = torch.randint(2, 90, (768, 24), generator=torch.Generator().manual_seed(0))
     adapters = train_adapters(config, str(tmp_path), texts, [10])
     kept = {name: share for name, [(share, _, _)] in measure(config, str(tmp_path), [adapters[10]], texts).items()}

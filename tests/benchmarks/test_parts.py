@@ -14,7 +14,7 @@ from benchmarks.bench import PARTS
 from benchmarks.gpu.rig import TINY, flops_of_update, written
 from benchmarks.peer.environment import trl_python
 from benchmarks.results import read
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.trial.forecast.shapes import shape_of
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ def test_operations_of_a_pass_are_those_of_its_products() -> None:
     from torch.utils.flop_counter import FlopCounterMode
 
     length, config = 16, dataclasses.replace(TINY, num_kv_heads=4)
-    model = build_model(dataclasses.replace(config, vocab_size=None), character_tokenizer(), 0)
+    model = build_model(dataclasses.replace(config, vocab_size=None), build_character_tokenizer(), 0)
     model.set_attn_implementation("eager")  # of the fused one torch counts nothing on a CPU
     counter = FlopCounterMode(display=False)
     with counter, torch.no_grad():

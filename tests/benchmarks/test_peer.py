@@ -21,10 +21,10 @@ from benchmarks.results import PROCESSOR, Writer, read, values
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.compose import compose
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Verdict
-from minrl.trainer.sampling.native_sampler import NativeGenerator
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 LENGTH = 20
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=64, num_layers=2, num_heads=2, max_positions=128)
@@ -34,7 +34,7 @@ ECHO = "from benchmarks.peer.turns import serve; serve({'name': %r}, lambda: {'r
 @pytest.fixture(scope="module")
 def work(tmp_path_factory: pytest.TempPathFactory) -> Work:
     folder = tmp_path_factory.mktemp("never_ending")
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     never_ending(build_model(SHAPE, tokenizer, 0)).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     return Work(str(folder), "benchmarks.peer.work:Coin", prompts=4, n=4, length=8, updates=2)
@@ -47,13 +47,13 @@ def test_a_never_ending_model_draws_full_responses_by_every_sampler(
     family: Architecture, tied: bool, scale: float
 ) -> None:
     shape = dataclasses.replace(SHAPE, architecture=family, tie_embeddings=tied, initializer_range=scale)
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     model = never_ending(build_model(shape, tokenizer, 0))
     config = compose([f"rollout.max_response_length={LENGTH}"]).rollout
     problems = Coin().train()[:16]
     for sampler in (
-        NativeGenerator(model, tokenizer, config, torch.float32),
-        TransformersGenerator(model, tokenizer, config),
+        NativeSampler(model, tokenizer, config, torch.float32),
+        TransformersSampler(model, tokenizer, config),
     ):
         drawn = [rollout for group in sampler.sample(problems, 4, 0) for rollout in group]
         assert {len(rollout.response_ids) for rollout in drawn} == {LENGTH}
@@ -62,9 +62,9 @@ def test_a_never_ending_model_draws_full_responses_by_every_sampler(
 
 
 def test_an_ordinary_model_of_that_size_does_end() -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     config = compose([f"rollout.max_response_length={LENGTH}"]).rollout
-    sampler = NativeGenerator(build_model(SHAPE, tokenizer, 0), tokenizer, config, torch.float32)
+    sampler = NativeSampler(build_model(SHAPE, tokenizer, 0), tokenizer, config, torch.float32)
     drawn = [rollout for group in sampler.sample(Coin().train()[:16], 4, 0) for rollout in group]
     assert min(len(rollout.response_ids) for rollout in drawn) < LENGTH
 

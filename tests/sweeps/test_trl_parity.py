@@ -7,7 +7,7 @@ import pytest
 from minrl.sweeps.file.spec import find_spec, load_spec
 from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 
 pytest.importorskip("trl")
 
@@ -25,7 +25,7 @@ def test_the_settings_of_the_study_under_trls_names(tmp_path):
 def test_the_log_has_minrls_steps_and_evaluations(tmp_path):
     sizes = ["rollout.prompts_per_step=4", "rollout.max_response_length=6", "trainer.steps=3", "evaluation.every=2"]
     config = compose([*sizes, "algorithm=grpo", "evaluation.problems=4", "evaluation.final_k=8"])
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     build_model(config.model, tokenizer, 0).save_pretrained(tmp_path / "base")
     tokenizer.save_pretrained(tmp_path / "base")
     Trial(config, tmp_path / "base", tmp_path).run()

@@ -15,14 +15,14 @@ from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.adapter_weights import Adapter, adapted_linear
-from minrl.trainer.models.build import build_model, load_pair, load_policy, load_tokenizer
-from minrl.trainer.models.collate import collate
-from minrl.trainer.models.gradient_checkpointing import enable_recompute
+from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter
+from minrl.trainer.models.build import build_model, load_policy, load_policy_and_reference, load_tokenizer
+from minrl.trainer.models.collate import collate_rollouts
+from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.records.directory import State, TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.run import run_trial
 
@@ -44,7 +44,7 @@ def test_float32_scores_agree_with_the_cpu(tiny_config: Compose, bases_dir: Path
     config = tiny_config("engine.dtype=float32")
     base = ensure_base(config, bases_dir)
     on_cpu, on_gpu = _engine(config, base, "cpu"), _engine(config, base, "cuda")
-    generator = TransformersGenerator(on_gpu.policy, load_tokenizer(base), config.rollout)
+    generator = TransformersSampler(on_gpu.policy, load_tokenizer(base), config.rollout)
     rollouts = [r for group in generator.sample(load_task(config.task).heldout(), 4, seed=0) for r in group]
     expected, found = on_cpu.score(rollouts), on_gpu.score(rollouts)
     for name in ("logprobs", "entropies", "ref_logprobs"):
@@ -76,10 +76,10 @@ def test_flash_on_packed_tokens_scores_and_updates_like_torch_s_attention_on_pad
 
     def run(*overrides: str) -> tuple[list[torch.Tensor], dict[str, float]]:
         config = tiny_config("engine.dtype=bfloat16", "algorithm=reinforce", *overrides)
-        policy, reference = load_pair(base, torch.float32, config.engine, device)
+        policy, reference = load_policy_and_reference(base, torch.float32, config.engine, device)
         limit = config.rollout.max_response_length
         engine = TorchEngine(policy, reference, config.engine, config.optim, limit, device)
-        sampler = TransformersGenerator(engine.policy, load_tokenizer(base), config.rollout)
+        sampler = TransformersSampler(engine.policy, load_tokenizer(base), config.rollout)
         groups = sampler.sample(load_task(config.task).heldout(), 4, seed=0)  # in float32, and so the same for all
         rollouts = [rollout for group in groups for rollout in group]
         scores = engine.score(rollouts)
@@ -104,9 +104,9 @@ def test_gradient_checkpointing_lowers_the_peak_of_an_update(tiny_config: Compos
         shape = ModelConfig(hidden_size=256, intermediate_size=1024, num_layers=12)
         model = build_model(shape, load_tokenizer(base), 0).eval().to(device)
         if recompute:
-            enable_recompute(model)
+            enable_gradient_checkpointing(model)
         problem = Problem("p", "", "", "s", "d")
-        batch = collate([Rollout(problem, i, (1,), (2,) * 255, "", "stop") for i in range(64)], device)
+        batch = collate_rollouts([Rollout(problem, i, (1,), (2,) * 255, "", "stop") for i in range(64)], device)
         torch.cuda.reset_peak_memory_stats()
         logprobs_and_entropies(model, batch, 4096)[0].sum().backward()
         return torch.cuda.max_memory_allocated()
@@ -119,9 +119,9 @@ def test_a_product_keeps_an_adapters_small_change(rows: int) -> None:
     noise = torch.Generator().manual_seed(0)
     shapes = [(4096, 1536), (1536, 1536), (4, 1536), (1536, 4)]
     x, weight, down, up = (torch.randn(shape, generator=noise).to("cuda", torch.bfloat16) for shape in shapes)
-    adapter = Adapter(down, 1e-4 * up)
+    adapter = LoraAdapter(down, 1e-4 * up)
     after, before = (
-        torch.cat([adapted_linear(part, weight, None, applied) for part in x.split(rows)])
+        torch.cat([linear_with_adapter(part, weight, None, applied) for part in x.split(rows)])
         for applied in (adapter, None)
     )
     exact = x.float() @ adapter.weight_change().T

@@ -19,13 +19,13 @@ from minrl.trainer.config import EngineConfig, ModelConfig, OptimConfig, Rollout
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.sampling import GREEDY, Sampling
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
-from minrl.trainer.sampling import Generator
-from minrl.trainer.sampling.decoding.scheduler import shaped
-from minrl.trainer.sampling.for_evaluation import evaluating
-from minrl.trainer.sampling.native_sampler import NativeGenerator
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling.decoding.scheduler import apply_temperature_and_top_p
+from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
+from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2, initializer_range=0.15)
 PROBLEMS = [Problem(f"p{i}", f"{i}+{i}=", "", "set", "level") for i in range(4)]
@@ -33,14 +33,14 @@ T = 0.6
 
 
 def model(seed: int = 1) -> PreTrainedModel:
-    return build_model(SHAPE, character_tokenizer(), seed).eval()
+    return build_model(SHAPE, build_character_tokenizer(), seed).eval()
 
 
-def generator(kind: type[NativeGenerator] | type[TransformersGenerator], policy: PreTrainedModel) -> Generator:
+def generator(kind: type[NativeSampler] | type[TransformersSampler], policy: PreTrainedModel) -> TrainingSampler:
     config = RolloutConfig(max_response_length=12, temperature=T)
-    if kind is NativeGenerator:
-        return NativeGenerator(policy, character_tokenizer(), config, torch.float32)
-    return TransformersGenerator(policy, character_tokenizer(), config)
+    if kind is NativeSampler:
+        return NativeSampler(policy, build_character_tokenizer(), config, torch.float32)
+    return TransformersSampler(policy, build_character_tokenizer(), config)
 
 
 @torch.no_grad()
@@ -51,9 +51,9 @@ def independent(policy: PreTrainedModel, rollout: Rollout, temperature: float = 
     return logits.log_softmax(-1).gather(-1, torch.tensor(rollout.response_ids)[:, None])[:, 0]
 
 
-@pytest.mark.parametrize("kind", [NativeGenerator, TransformersGenerator])
+@pytest.mark.parametrize("kind", [NativeSampler, TransformersSampler])
 def test_the_first_update_has_a_ratio_of_1_and_log_probabilities_of_the_sampled_distribution(
-    kind: type[NativeGenerator] | type[TransformersGenerator],
+    kind: type[NativeSampler] | type[TransformersSampler],
 ) -> None:
     policy, reference = model(), model(seed=2)
     untrained = copy.deepcopy(policy)
@@ -85,7 +85,9 @@ def test_the_first_update_has_a_ratio_of_1_and_log_probabilities_of_the_sampled_
 def test_a_lower_temperature_sharpens_what_is_drawn() -> None:
     """A hundred draws of a first token at temperature 0.25: shares follow softmax(logits / 0.25)."""
     policy, config = model(), RolloutConfig(max_response_length=1, temperature=0.25)
-    [group] = NativeGenerator(policy, character_tokenizer(), config, torch.float32).sample(PROBLEMS[:1], 2000, seed=0)
+    [group] = NativeSampler(policy, build_character_tokenizer(), config, torch.float32).sample(
+        PROBLEMS[:1], 2000, seed=0
+    )
     with torch.no_grad():
         expected = (policy(torch.tensor([group[0].prompt_ids])).logits[0, -1] / 0.25).softmax(-1)
     drawn = torch.tensor([rollout.response_ids[0] for rollout in group]).bincount(minlength=len(expected)) / 2000
@@ -96,28 +98,30 @@ def test_a_lower_temperature_sharpens_what_is_drawn() -> None:
 @pytest.mark.parametrize(("temperature", "top_p"), [(0.6, 0.95), (1.0, 0.5), (2.0, 0.1), (1.0, 1e-6)])
 def test_top_p_keeps_the_tokens_that_transformers_keeps(temperature: float, top_p: float) -> None:
     logits = 3 * torch.randn(50, 300, generator=torch.Generator().manual_seed(0))
-    found = shaped(logits, Sampling(temperature, top_p))
+    found = apply_temperature_and_top_p(logits, Sampling(temperature, top_p))
     ids = torch.zeros(50, 1, dtype=torch.long)
     expected = TopPLogitsWarper(top_p)(ids, TemperatureLogitsWarper(temperature)(ids, logits))
     assert torch.equal(found.isfinite(), expected.isfinite())
     assert torch.allclose(found.softmax(-1), expected.softmax(-1))
 
 
-@pytest.mark.parametrize("kind", [NativeGenerator, TransformersGenerator])
+@pytest.mark.parametrize("kind", [NativeSampler, TransformersSampler])
 def test_an_evaluation_has_its_own_temperature(
-    kind: type[NativeGenerator] | type[TransformersGenerator],
+    kind: type[NativeSampler] | type[TransformersSampler],
 ) -> None:
     policy = model()
     trained = generator(kind, policy)
     own = ["evaluation.temperature=0", "evaluation.k=1", "evaluation.final_k=null"]
-    greedy = evaluating(trained, compose([f"rollout.temperature={T}", *own])).sample(PROBLEMS, 1, seed=0)
-    assert greedy == evaluating(trained, compose([*own])).sample(PROBLEMS, 1, seed=5), "no random number is used"
+    greedy = make_evaluation_sampler(trained, compose([f"rollout.temperature={T}", *own])).sample(PROBLEMS, 1, seed=0)
+    assert greedy == make_evaluation_sampler(trained, compose([*own])).sample(PROBLEMS, 1, seed=5), (
+        "no random number is used"
+    )
     for [rollout] in greedy:
         assert rollout.logprobs is None, "they would be of another distribution than the trainer's"
         with torch.no_grad():
             logits = policy(torch.tensor([[*rollout.prompt_ids, *rollout.response_ids]])).logits[0]
         assert logits.argmax(-1)[len(rollout.prompt_ids) - 1 : -1].tolist() == list(rollout.response_ids)
-    assert evaluating(trained, compose([f"rollout.temperature={T}"])) is trained
+    assert make_evaluation_sampler(trained, compose([f"rollout.temperature={T}"])) is trained
     assert [replace(each, logprobs=None) for [each] in trained.sample(PROBLEMS, 1, 0, GREEDY)] == [e for [e] in greedy]
 
 
@@ -136,9 +140,9 @@ def test_sampling_without_a_meaning_is_rejected(settings: list[str], says: str) 
 
 
 def test_an_evaluations_length_limit_equals_sampling_with_that_limit():
-    policy, tokenizer = model(), character_tokenizer()
+    policy, tokenizer = model(), build_character_tokenizer()
     config = compose([f"rollout.temperature={T}", "rollout.max_response_length=12", "evaluation.max_response_length=5"])
-    short = NativeGenerator(policy, tokenizer, RolloutConfig(max_response_length=5, temperature=T), torch.float32)
+    short = NativeSampler(policy, tokenizer, RolloutConfig(max_response_length=5, temperature=T), torch.float32)
 
     def responses(sampler):
         return [
@@ -147,7 +151,7 @@ def test_an_evaluations_length_limit_equals_sampling_with_that_limit():
             for it in group
         ]
 
-    assert responses(evaluating(generator(NativeGenerator, policy), config, tokenizer)) == responses(short)
+    assert responses(make_evaluation_sampler(generator(NativeSampler, policy), config, tokenizer)) == responses(short)
     assert {reason for _, reason, _ in responses(short)} == {"stop", "length"}
     with pytest.raises(ConfigError, match=r"evaluation\.max_response_length"):
         compose(["rollout.max_response_length=4", "evaluation.max_response_length=5"])

@@ -15,7 +15,7 @@ def test_a_group_is_only_in_the_tables_that_minrl_swaps() -> None:
     from torch.distributed import distributed_c10d as c10d
 
     from minrl.trainer.engines.distributed.process_group import _TABLES
-    from minrl.trainer.sampling.vllm_isolation import GROUPS
+    from minrl.trainer.sampling.vllm_isolation import GROUP_TABLES
 
     def sizes() -> dict[str, int]:
         return {name: len(table) for name, table in vars(c10d).items() if isinstance(table, dict)}
@@ -23,8 +23,10 @@ def test_a_group_is_only_in_the_tables_that_minrl_swaps() -> None:
     before = sizes()
     dist.init_process_group("gloo", store=dist.HashStore(), rank=0, world_size=1)
     try:
-        assert {name for name, size in sizes().items() if size != before.get(name)} == set(GROUPS)
-        assert {id(getattr(c10d._world, name)) for name in _TABLES} == {id(getattr(c10d, name)) for name in GROUPS}
+        assert {name for name, size in sizes().items() if size != before.get(name)} == set(GROUP_TABLES)
+        assert {id(getattr(c10d._world, name)) for name in _TABLES} == {
+            id(getattr(c10d, name)) for name in GROUP_TABLES
+        }
         assert c10d._world.group_count == c10d._group_count > 0
         for name in (
             "_update_default_pg",

@@ -38,7 +38,8 @@ def call_loss_function(function: CustomFunction, inputs: LossInputs) -> CustomLo
     """Calls a custom loss function, and checks what it returns.
 
     A loss of shape [B] has one value per response, which each of its tokens gets. Values on padding become 0, even if
-    they are not finite. Their gradient may be NaN, but does not reach the model (`trainer.models.logprobs.to_rows`).
+    they are not finite. Their gradient may be NaN, but does not reach the model
+    (`trainer.models.logprobs.scatter_to_padded_rows`).
     """
     returned = function(inputs)
     loss, metrics = returned if isinstance(returned, tuple) and len(returned) == 2 else (returned, {})

@@ -23,10 +23,20 @@ from minrl.trainer.custom_code.task_protocols import CleaningTask, Task, TaskWit
 from minrl.trainer.custom_code.tools import has_turns, tools_of
 from minrl.trainer.data.heldout_sample import evaluated_in_training, fixed_sample, split
 from minrl.trainer.data.overlap import refuse_overlap
-from minrl.trainer.models.prompt_lengths import Fitting, fit_prompts, positions_of, prompt_room
+from minrl.trainer.models.prompt_lengths import (
+    FilteredPrompts,
+    compute_length_limits,
+    filter_overlong_prompts,
+    get_context_length,
+)
 from minrl.trainer.models.templated_prompts import TEMPLATE_MARK
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.multi_turn.check import check_prefixes, dialogue_of, notes_on_model, notes_on_task
+from minrl.trainer.sampling.multi_turn.check import (
+    build_chat_format,
+    check_chat_format,
+    check_episode_settings,
+    check_response_prefixes,
+)
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -45,7 +55,7 @@ class CheckedData:
 
     training: Sequence[Problem]
     evaluated: Sequence[Problem]
-    prompts: Fitting | None
+    prompts: FilteredPrompts | None
     notes: Sequence[str]
 
 
@@ -89,7 +99,7 @@ def _check_problems(config: TrialConfig, task: Task, base: Path | None) -> Check
     refuse_overlap(config.task.name, training, heldout)
     if isinstance(task, CleaningTask):
         notes += task.data_notes()
-    notes += notes_on_task(task, config.task)
+    notes += check_episode_settings(task, config.task)
     if config.task.tool_params and not tools_of(task, config.task):
         notes.append("task.tool_params has no effect, because neither the task nor task.tools lists a function")
     evaluated = _evaluated(config, task, heldout)
@@ -135,27 +145,29 @@ def _evaluated(config: TrialConfig, task: Task, heldout: Sequence[Problem]) -> l
 
 def _check_prompts(
     config: TrialConfig, task: Task, files: Path | None, training: Sequence[Problem], evaluated: Sequence[Problem]
-) -> Fitting:
+) -> FilteredPrompts:
     """Checks the prompts' lengths, tokens and templates. `files` is None for a toy model not yet trained."""
     problems = [*training, *evaluated]
     if files is None:
-        check_prefixes(config, None, problems)
-        return fit_prompts(None, prompt_room(config.rollout, config.model.max_positions, TOY), training, evaluated)
+        check_response_prefixes(config, None, problems)
+        return filter_overlong_prompts(
+            None, compute_length_limits(config.rollout, config.model.max_positions, TOY), training, evaluated
+        )
     # Imported only here, because they bring torch.
-    from minrl.trainer.models.build import load_shape, load_tokenizer
-    from minrl.trainer.models.eos_tokens import ends_of, read_generation
+    from minrl.trainer.models.build import load_hf_config, load_tokenizer
+    from minrl.trainer.models.eos_tokens import get_eos_token_ids, read_generation_config
 
-    model_config = load_shape(files)
+    model_config = load_hf_config(files)
     tokenizer = load_tokenizer(files, config.model.chat_template_kwargs)
-    prompt_limit = prompt_room(
-        config.rollout, positions_of(model_config), "the model" if is_given(config.model) else TOY
+    prompt_limit = compute_length_limits(
+        config.rollout, get_context_length(model_config), "the model" if is_given(config.model) else TOY
     )
-    check_prefixes(config, tokenizer, problems)
+    check_response_prefixes(config, tokenizer, problems)
     notes = []
     if has_turns(task, config.task):
-        eos_tokens = ends_of(read_generation(files, model_config), model_config, tokenizer)
-        notes = notes_on_model(dialogue_of(task, config.task, tokenizer, eos_tokens), problems)
-    prompts = fit_prompts(tokenizer, prompt_limit, training, evaluated)
+        eos_tokens = get_eos_token_ids(read_generation_config(files, model_config), model_config, tokenizer)
+        notes = check_chat_format(build_chat_format(task, config.task, tokenizer, eos_tokens), problems)
+    prompts = filter_overlong_prompts(tokenizer, prompt_limit, training, evaluated)
     _refuse_unknown_tokens(
         tokenizer, model_config.get_text_config(decoder=True).vocab_size, [*prompts.training, *evaluated]
     )

@@ -23,7 +23,7 @@ from minrl.core.former import hint
 from minrl.core.tables import name_key
 from minrl.core.values import plural
 from minrl.trainer.data.cell_text import answer_text, text_of
-from minrl.trainer.models.templated_prompts import is_finished_prompt
+from minrl.trainer.models.templated_prompts import is_templated_prompt
 from minrl.trainer.rewards.answers.boxed import MAX_ANSWER_CHARACTERS
 from minrl.trainer.rewards.answers.dates import is_date
 from minrl.trainer.rewards.answers.reader import read_reference
@@ -124,7 +124,7 @@ def read_chat(value: object, system: object = None, *, solved: bool = False) -> 
 
 def _read_question(value: object) -> str | None:
     """The text in a cell. A finished prompt keeps its white space, because the model continues it."""
-    if isinstance(value, str) and is_finished_prompt(value):
+    if isinstance(value, str) and is_templated_prompt(value):
         return value.encode(errors="replace").decode()
     return text_of(value)
 

@@ -17,7 +17,7 @@ from minrl.trainer.data.columns import RowContent, RowReader, describe_missing_h
 from minrl.trainer.data.multiple_choice import ANSWER_FORMATS, LETTERS, Choices, find_answer_formats, read_choices
 from minrl.trainer.data.prepared import read_manifest
 from minrl.trainer.data.templates import format_variable, is_template
-from minrl.trainer.models.templated_prompts import is_finished_prompt
+from minrl.trainer.models.templated_prompts import is_templated_prompt
 
 MIN_WORDS = 5  # of a passage
 SOLUTION_END = 40  # last characters of a worked solution, which state the reference
@@ -155,7 +155,7 @@ def _warn_about_unused(reader: RowReader, unused: Sequence[str]) -> list[str]:
         return []
     settings = reader.settings
     contents = [reader.read(*row) for row in reader.sample]
-    if all(any(map(is_finished_prompt, _flatten(parse_collection(content.question)))) for content in contents):
+    if all(any(map(is_templated_prompt, _flatten(parse_collection(content.question)))) for content in contents):
         return []  # its author has already chosen what the model sees
     cells = {name: [parse_collection(field(row, name)) for _, row in reader.sample] for name in unused}
     prompts = [_squeeze("".join(_flatten(parse_collection(content.question)))) for content in contents]

@@ -25,7 +25,7 @@ from minrl.trainer.data.multiple_choice import (
     shuffle_order,
 )
 from minrl.trainer.data.templates import RowTemplate, is_template, uses_positions
-from minrl.trainer.models.templated_prompts import is_finished_prompt
+from minrl.trainer.models.templated_prompts import is_templated_prompt
 
 KEYS = ("question", "answer", "choices", "answer_format")
 TRAIN = "train"  # the training set's name in `task.params.columns`
@@ -197,7 +197,7 @@ class RowReader:
             return RowContent(question, None, f"{row_label} has {error}")
         question, order = str(question), list(range(len(choices.texts)))
         if not shows_choices(question, choices):
-            if is_finished_prompt(question):
+            if is_templated_prompt(question):
                 raise ConfigError(
                     f"{row_label} has a finished chat prompt: place its choices with the filter `lettered`"
                 )

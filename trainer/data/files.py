@@ -35,7 +35,7 @@ from minrl.trainer.data.column_detection import (
 from minrl.trainer.data.column_report import ColumnReport, report_columns
 from minrl.trainer.data.columns import SAMPLE_ROWS, USUAL_COLUMNS, ColumnSettings, RowReader, complete_settings
 from minrl.trainer.data.prepared import COLUMNS, EXPRESSION, NUMBER, PROBLEMS, SYSTEM, TURNS, PreparedProblem
-from minrl.trainer.models.templated_prompts import is_finished_prompt
+from minrl.trainer.models.templated_prompts import is_templated_prompt
 
 TOP = 20  # first rows, whose nested fields become columns
 
@@ -221,7 +221,7 @@ def find_finished_prompt(path: Path, column: str) -> str | None:
         for _, row in islice(table.rows(), SAMPLE_ROWS):
             for name in names:
                 chat = read_chat(field(row, name), solved=has_solutions(name))
-                if chat.question and is_finished_prompt(chat.question):
+                if chat.question and is_templated_prompt(chat.question):
                     return chat.question
     except (ConfigError, OSError, TypeError, ValueError):  # loading the task reports this
         return None

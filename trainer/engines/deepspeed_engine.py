@@ -39,8 +39,8 @@ from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
 from minrl.trainer.engines.sharded_checkpoints import join_tensor_shards
-from minrl.trainer.models.lora import has_adapters, trained
-from minrl.trainer.models.lora_files import save_adapted
+from minrl.trainer.models.lora import has_adapters, trainable_parameters
+from minrl.trainer.models.lora_files import save_lora_policy
 from minrl.trainer.models.saving import save_model
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
@@ -112,11 +112,11 @@ class DeepSpeedEngine:
         return {name: join_tensor_shards(parts(name), shape) for name, shape in self._parameter_shapes().items()}
 
     def set_average(self, weights: Mapping[str, Tensor]) -> None:
-        for name in trained(self._shard.policy):
+        for name in trainable_parameters(self._shard.policy):
             self._controller.call("shard.state.set_average", name, weights[name])
 
     def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:
-        for name in trained(self._shard.policy):
+        for name in trainable_parameters(self._shard.policy):
             self._controller.call("shard.state.set", name, weights[name], {})
 
     def state(self) -> dict[str, Any]:
@@ -150,14 +150,14 @@ class DeepSpeedEngine:
         state = drop_frozen_parameters(state, self._shard.policy)
         moments = state["optimizer"]["state"]
         self._controller.call("shard.state.set_updates", int(moments[0]["step"]) if moments else 0)
-        for index, name in enumerate(trained(self._shard.policy)):
+        for index, name in enumerate(trainable_parameters(self._shard.policy)):
             parameter_moments = {key: value for key, value in moments.get(index, {}).items() if key != "step"}
             self._controller.call("shard.state.set", name, state["policy"][name], parameter_moments)
 
     def save_policy(self, path: Path, merged: bool = True) -> None:
         policy = self._shard.policy
         if has_adapters(policy):
-            save_adapted(policy, path, self.state()["policy"], self.weights() if merged else None)
+            save_lora_policy(policy, path, self.state()["policy"], self.weights() if merged else None)
         else:
             save_model(policy, path, {name: weight.cpu() for name, weight in self.weights()})
 
@@ -172,13 +172,13 @@ class DeepSpeedEngine:
         """The complete shape of each trained parameter."""
         return {
             name: tuple(getattr(parameter, "ds_shape", parameter.shape))
-            for name, parameter in trained(self._shard.policy).items()
+            for name, parameter in trainable_parameters(self._shard.policy).items()
         }
 
     def _canonical_parameter_names(self) -> dict[str, str]:
         """Maps each name of a trained parameter to its first name. They differ only for tied parameters."""
         names = self._shard.policy.named_parameters(remove_duplicate=False)
-        first = {id(parameter): name for name, parameter in trained(self._shard.policy).items()}
+        first = {id(parameter): name for name, parameter in trainable_parameters(self._shard.policy).items()}
         return {name: first[id(parameter)] for name, parameter in names if id(parameter) in first}
 
     def _param_groups(self, count: int) -> list[dict[str, Any]]:

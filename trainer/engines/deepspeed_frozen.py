@@ -21,7 +21,7 @@ from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.frozen_models import FrozenModels, check_context_length, load_frozen_model
-from minrl.trainer.models.build import load_shape
+from minrl.trainer.models.build import load_hf_config
 from minrl.trainer.rollout import Rollout
 
 MOVED_REFERENCE = "reference"
@@ -134,7 +134,7 @@ class DistributedFrozenModels(FrozenModels):
     def score(self, name: str, rollouts: Sequence[Rollout]) -> tuple[list[Tensor], list[Tensor]]:
         if name not in self._distributed_paths:
             return super().score(name, rollouts)
-        check_context_length(name, load_shape(self._distributed_paths[name]), rollouts)
+        check_context_length(name, load_hf_config(self._distributed_paths[name]), rollouts)
         shares = self._controller.call("frozen.score", name, list(rollouts))
         by_row = {row: scores for share in shares for row, scores in share.items()}
         rows = [by_row[row] for row in range(len(rollouts))]

@@ -36,9 +36,14 @@ from minrl.trainer.engines.deepspeed_state import ShardState, gathered_parameter
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite, merge_loss_totals
-from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.models.lora import adapter_autocast, policy_weights, trained, unmerged_layers
+from minrl.trainer.models.lora import (
+    adapter_autocast,
+    iter_policy_weights,
+    list_unmerged_lora_layers,
+    trainable_parameters,
+)
 from minrl.trainer.rollout import Rollout, Scores, Scoring
 
 
@@ -75,7 +80,7 @@ class DeepSpeedShard:
         self._world = world
         self._stage = config.engine.zero_stage
         self._grad_clip = config.optim.grad_clip
-        bf16 = compute_dtype(config.engine, device) is torch.bfloat16
+        bf16 = get_compute_dtype(config.engine, device) is torch.bfloat16
         if bf16 and self._stage == 0:
             raise ConfigError(
                 "engine.zero_stage=0 trains float32 weights, and these are bfloat16: "
@@ -182,13 +187,13 @@ class DeepSpeedShard:
         """
         if self._deepspeed_clips:
             return 0.0
-        return torch.nn.utils.clip_grad_norm_(trained(self.policy).values(), self._grad_clip).item()
+        return torch.nn.utils.clip_grad_norm_(trainable_parameters(self.policy).values(), self._grad_clip).item()
 
     def _is_true_on_all_ranks(self, condition: bool) -> bool:
         return all(self._world.gather(condition))
 
     def _iter_local_weights(self) -> Iterator[Tensor]:
-        parameters: Iterable[Any] = trained(self.policy).values()  # which have more attributes with ZeRO-3
+        parameters: Iterable[Any] = trainable_parameters(self.policy).values()  # which have more attributes with ZeRO-3
         for parameter in parameters:
             if self._stage == 3:
                 yield strip_shard_padding(parameter.ds_tensor, parameter.ds_numel, self._world.rank)
@@ -202,7 +207,7 @@ class DeepSpeedShard:
 
         With ZeRO-3 they are gathered one at a time, each as a copy.
         """
-        return policy_weights(self.policy, self._gather_full_weight)
+        return iter_policy_weights(self.policy, self._gather_full_weight)
 
     def _gather_full_weight(self, parameter: torch.nn.Parameter) -> Tensor:
         with gathered_parameter(parameter, self._stage):
@@ -227,7 +232,7 @@ def _initialize_deepspeed(root: _PolicyWrapper, config: TrialConfig, bf16: bool)
     load_deepspeed_ops(offloaded=config.engine.offload is not Offload.none)
     _import_muon()
     if config.engine.zero_stage == 3:  # it would gather a submodule's weights only when that is called
-        for layer in unmerged_layers(root):
+        for layer in list_unmerged_lora_layers(root):
             for parameter in layer.parameters():
                 deepspeed.zero.register_external_parameter(layer, parameter)
     engine, *_ = deepspeed.initialize(
@@ -272,7 +277,7 @@ def _build_adamw(root: _PolicyWrapper, config: TrialConfig) -> torch.optim.Optim
     """AdamW. With its state offloaded to the host, DeepSpeed's version, which is several times faster there."""
     optim = config.optim
     betas, decay = (optim.beta1, optim.beta2), optim.weight_decay
-    parameters = list(trained(root).values())
+    parameters = list(trainable_parameters(root).values())
     if config.engine.offload is Offload.none:
         return torch.optim.AdamW(parameters, lr=0.0, betas=betas, weight_decay=decay)
     from deepspeed.ops.adam import DeepSpeedCPUAdam

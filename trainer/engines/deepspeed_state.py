@@ -20,7 +20,7 @@ from minrl.core.files import atomic_path
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.engines.sharded_checkpoints import AVERAGE_KEY, START_KEY, WEIGHT_KEY
 from minrl.trainer.engines.weight_average import update_running_average
-from minrl.trainer.models.lora import trained
+from minrl.trainer.models.lora import trainable_parameters
 
 ADAM_MOMENTS = ("exp_avg", "exp_avg_sq")
 WRITER_JOIN_TIMEOUT_S = 1.0  # for a file that is complete: rank 0 waits for the others before it ends
@@ -66,7 +66,7 @@ class ShardState:
         from deepspeed.utils import safe_get_full_fp32_param, safe_get_full_optimizer_state
 
         moment_keys = self._moment_keys()
-        for name, parameter in trained(self._policy).items():
+        for name, parameter in trainable_parameters(self._policy).items():
             if self._is_unsharded:
                 weight = parameter.detach()
                 moments = {key: self._engine.optimizer.state[parameter][key] for key in moment_keys}
@@ -142,7 +142,7 @@ class ShardState:
         """Averages the optimizer's float32 weights: in bfloat16, most small updates are lost."""
         local = (
             (name, self._get_local_shard(parameter, ())[1][WEIGHT_KEY])
-            for name, parameter in trained(self._policy).items()
+            for name, parameter in trainable_parameters(self._policy).items()
         )
         update_running_average(self._average, local, kept)
 
@@ -163,7 +163,7 @@ class ShardState:
     def stage(self) -> None:
         """Copies this rank's part of each trained parameter to the host's memory, for `write`."""
         self._parts = {}
-        for name, parameter in trained(self._policy).items():
+        for name, parameter in trainable_parameters(self._policy).items():
             start, values = self._get_local_shard(parameter, self._moment_keys())
             if self._average:
                 values[AVERAGE_KEY] = self._average[name]

@@ -30,12 +30,17 @@ from minrl.trainer.config import AlgorithmConfig, EngineConfig
 from minrl.trainer.config.choices import Objective
 from minrl.trainer.config.device import same_bits_backward
 from minrl.trainer.engines.update_metrics import merge_loss_totals
-from minrl.trainer.models.attention import compute_dtype, takes_packed, takes_shared
-from minrl.trainer.models.collate import TokenBatch, collate_for
-from minrl.trainer.models.logprobs import logprobs_alone, logprobs_and_entropies, of_states, response_states
-from minrl.trainer.models.lora import adapters_off
-from minrl.trainer.models.packing import MicroBatch, deal, pack_pairs
-from minrl.trainer.models.prompt_sharing import deal_shared
+from minrl.trainer.models.attention import get_compute_dtype, uses_packed_sequences, uses_prefix_tree
+from minrl.trainer.models.collate import TokenBatch, collate_for_model
+from minrl.trainer.models.logprobs import (
+    compute_logprobs_no_grad,
+    logprobs_and_entropies,
+    response_hidden_states,
+    score_hidden_states,
+)
+from minrl.trainer.models.lora import disable_adapters
+from minrl.trainer.models.packing import MicroBatch, distribute_micro_batches, pack_preference_pairs
+from minrl.trainer.models.prompt_sharing import distribute_prompt_groups
 from minrl.trainer.rollout import Rollout, Scores, Scoring, is_scored
 
 SYNC_CHECK_EVERY = (
@@ -45,7 +50,9 @@ SYNC_CHECK_EVERY = (
 
 def make_autocast(config: EngineConfig, device: torch.device) -> torch.autocast:
     """Uses bfloat16 if the configuration asks for it, or sets no type and the device is a GPU."""
-    return torch.autocast(device.type, dtype=torch.bfloat16, enabled=compute_dtype(config, device) is torch.bfloat16)
+    return torch.autocast(
+        device.type, dtype=torch.bfloat16, enabled=get_compute_dtype(config, device) is torch.bfloat16
+    )
 
 
 class MicroBatchRunner:
@@ -103,7 +110,7 @@ class MicroBatchRunner:
         for rows in ([row for row in range(len(rollouts)) if row not in from_sampler], sorted(from_sampler)):
             for micro_batch in self._split_rollouts_for_rank(policy, [rollouts[row] for row in rows]):
                 batch_rows = [rows[index] for index in micro_batch.rows]
-                batch = collate_for(policy, [rollouts[row] for row in batch_rows], self._device)
+                batch = collate_for_model(policy, [rollouts[row] for row in batch_rows], self._device)
                 outputs: list[tuple[dict[int, Tensor], Tensor]] = []
                 with self._autocast:
                     if Scoring.policy in models and batch_rows[0] not in from_sampler:
@@ -139,7 +146,7 @@ class MicroBatchRunner:
         for micro_batch in self._split_rollouts_for_rank(model, rollouts):
             if not micro_batch.counts:
                 continue
-            batch = collate_for(model, [rollouts[row] for row in micro_batch.rows], self._device)
+            batch = collate_for_model(model, [rollouts[row] for row in micro_batch.rows], self._device)
             with self._autocast:
                 logprobs, entropies = self._forward(model, batch, self._config.logit_chunk_tokens)
             padded_rows = zip(micro_batch.rows, logprobs.cpu(), entropies.cpu(), batch.mask.cpu(), strict=True)
@@ -150,8 +157,8 @@ class MicroBatchRunner:
         self, policy: PreTrainedModel, reference: PreTrainedModel | None, batch: TokenBatch
     ) -> Tensor:
         if reference is not None:
-            return logprobs_alone(reference, batch, self._config.logit_chunk_tokens, self._temperature)
-        with adapters_off(policy):
+            return compute_logprobs_no_grad(reference, batch, self._config.logit_chunk_tokens, self._temperature)
+        with disable_adapters(policy):
             return self._forward(policy, batch, self._config.logit_chunk_tokens)[0]
 
     def forward_backward(
@@ -219,14 +226,16 @@ class MicroBatchRunner:
         Yields a set's number and its sum over one micro-batch. Call ``backward(retain_graph=True)`` on each at once.
         """
         for micro_batch in self._split_rollouts_for_rank(policy, rollouts):
-            batch = collate_for(policy, [rollouts[row] for row in micro_batch.rows], self._device)
+            batch = collate_for_model(policy, [rollouts[row] for row in micro_batch.rows], self._device)
             with self._autocast:
-                hidden = response_states(policy, batch)
+                hidden = response_hidden_states(policy, batch)
             for index, weight_set in enumerate(weights):
                 with self._autocast:
                     chunk = self._config.logit_chunk_tokens
                     temperature = self._temperature
-                    outputs = of_states(policy, hidden, batch, chunk, entropy_grad=True, temperature=temperature)
+                    outputs = score_hidden_states(
+                        policy, hidden, batch, chunk, entropy_grad=True, temperature=temperature
+                    )
                 yield (
                     index,
                     (torch.stack(outputs, dim=2) * self._padded([weight_set[row].T for row in micro_batch.rows])).sum(),
@@ -242,7 +251,9 @@ class MicroBatchRunner:
         rows = find_rows_with_gradient(mini_batch.samples, algorithm)
         if algorithm.objective is Objective.dpo:
             lengths = [mini_batch.samples[row].num_tokens for row in rows]
-            packed = pack_pairs(lengths, self._config.micro_batch_tokens, padded=not takes_packed(policy))
+            packed = pack_preference_pairs(
+                lengths, self._config.micro_batch_tokens, padded=not uses_packed_sequences(policy)
+            )
             return [MicroBatch(tuple(indices)) for indices in packed]
         micro_batches = self._split_rollouts_for_rank(policy, [mini_batch.samples[row].rollout for row in rows])
         return [
@@ -251,10 +262,12 @@ class MicroBatchRunner:
 
     def _split_rollouts_for_rank(self, policy: PreTrainedModel, rollouts: Sequence[Rollout]) -> list[MicroBatch]:
         budget = self._config.micro_batch_tokens
-        if takes_shared(policy):
-            return deal_shared(rollouts, budget, self._ranks)[self._rank]
+        if uses_prefix_tree(policy):
+            return distribute_prompt_groups(rollouts, budget, self._ranks)[self._rank]
         lengths = [num_tokens(rollout) for rollout in rollouts]
-        return deal(lengths, budget, self._ranks, padded=not takes_packed(policy))[self._rank]
+        return distribute_micro_batches(lengths, budget, self._ranks, padded=not uses_packed_sequences(policy))[
+            self._rank
+        ]
 
     def _micro_batch_loss(
         self,
@@ -268,7 +281,7 @@ class MicroBatchRunner:
     ) -> tuple[Tensor, dict[str, Tensor]]:
         """One micro-batch's share of the mini-batch's loss and sums."""
         samples = [mini_batch.samples[row] for row in micro_batch.rows]
-        batch = collate_for(policy, [sample.rollout for sample in samples], self._device)
+        batch = collate_for_model(policy, [sample.rollout for sample in samples], self._device)
         with self._autocast:
             logprobs, entropies = self._forward(
                 policy, batch, self._config.logit_chunk_tokens, entropy_grad=algorithm.entropy_coeff > 0
@@ -344,7 +357,9 @@ class MicroBatchRunner:
         """
         local_logprobs: dict[int, Tensor] = {}
         for micro_batch in self.local_micro_batches(policy, mini_batch, algorithm):
-            batch = collate_for(policy, [mini_batch.samples[row].rollout for row in micro_batch.rows], self._device)
+            batch = collate_for_model(
+                policy, [mini_batch.samples[row].rollout for row in micro_batch.rows], self._device
+            )
             with self._autocast:
                 logprobs, _ = self._forward(policy, batch, self._config.logit_chunk_tokens)
             if micro_batch.counts:

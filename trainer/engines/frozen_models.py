@@ -20,12 +20,12 @@ from minrl.trainer.config.choices import Attention, Dtype
 from minrl.trainer.config.model import OWN_MODELS
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, num_tokens
 from minrl.trainer.models.adapter_weights import merge_adapters
-from minrl.trainer.models.attention import attend_by, compute_dtype
+from minrl.trainer.models.attention import configure_attention, get_compute_dtype
 from minrl.trainer.models.build import load_policy, load_tokenizer
-from minrl.trainer.models.fused_kernels import MODEL_TYPES, fuse
+from minrl.trainer.models.fused_kernels import FUSED_MODEL_TYPES, enable_fused_kernels
 from minrl.trainer.models.lora import copy_weights, load_policy_copy
-from minrl.trainer.models.lora_files import saved_adapter_rank, unmerge_saved
-from minrl.trainer.models.prompt_lengths import positions_of
+from minrl.trainer.models.lora_files import load_unmerged_weights, read_saved_adapter_rank
+from minrl.trainer.models.prompt_lengths import get_context_length
 from minrl.trainer.rollout import Rollout
 
 
@@ -34,22 +34,22 @@ def load_frozen_model(path: Path, config: TrialConfig, device: torch.device, is_
 
     A saved policy with LoRA keeps its adapter, unless it `is_base`: the engine loads only its merged weights.
     """
-    dtype = compute_dtype(config.engine, device)
-    adapter_rank = 0 if is_base else saved_adapter_rank(path, dtype)
+    dtype = get_compute_dtype(config.engine, device)
+    adapter_rank = 0 if is_base else read_saved_adapter_rank(path, dtype)
     with torch.random.fork_rng(devices=[]):  # a resumed trial loads at another moment
         model = load_policy_copy(path, dtype, adapter_rank)
     if adapter_rank:
-        copy_weights(model, unmerge_saved(path, dtype))
-    attend_by(model, config.engine, device)
-    if config.engine.fused and model.config.model_type in MODEL_TYPES:
-        fuse(model)
+        copy_weights(model, load_unmerged_weights(path, dtype))
+    configure_attention(model, config.engine, device)
+    if config.engine.fused and model.config.model_type in FUSED_MODEL_TYPES:
+        enable_fused_kernels(model)
     frozen: PreTrainedModel = model.to(device).eval().requires_grad_(False)
     return frozen
 
 
 def check_context_length(name: str, hf_config: PreTrainedConfig, rollouts: Sequence[Rollout]) -> None:
     """Raises `ConfigError` if a rollout exceeds the context length of the model `name`."""
-    positions = positions_of(hf_config)
+    positions = get_context_length(hf_config)
     longest = max(map(num_tokens, rollouts), default=0)
     if positions is not None and longest > positions:
         raise ConfigError(f"the model {name} has {positions} positions, too few for a text of {longest} tokens")
@@ -66,7 +66,7 @@ class FrozenModels:
         self._base = base
         self._device = device
         self._reference_engine = config.engine
-        if config.model.lora_rank and compute_dtype(config.engine, device) is not torch.float32:
+        if config.model.lora_rank and get_compute_dtype(config.engine, device) is not torch.float32:
             # A moved reference has merged weights, and autocast would round the adapter's small change away.
             self._reference_engine = replace(config.engine, dtype=Dtype.float32, attention=Attention.sdpa)
         for name, path in others.items():
@@ -120,7 +120,7 @@ class FrozenModels:
         if not self.has_reference:
             with torch.random.fork_rng(devices=[]):
                 model = load_policy(self._base, torch.float32)
-            attend_by(model, self._reference_engine, self._device)
+            configure_attention(model, self._reference_engine, self._device)
             self._models["reference"] = model.to(self._device).eval().requires_grad_(False)
         return dict(self._models["reference"].named_parameters())
 

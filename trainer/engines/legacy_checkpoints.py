@@ -8,7 +8,7 @@ from typing import Any
 from torch import Tensor, nn
 
 from minrl.trainer.engines.optimizers import MORE_OPTIMIZERS
-from minrl.trainer.models.lora import has_adapters, trained
+from minrl.trainer.models.lora import has_adapters, trainable_parameters
 
 
 def drop_frozen_parameters(state: Mapping[str, Any], model: nn.Module, is_critic: bool = False) -> dict[str, Any]:
@@ -17,7 +17,7 @@ def drop_frozen_parameters(state: Mapping[str, Any], model: nn.Module, is_critic
     weights: Mapping[str, Tensor] = state[weights_key]
     optimizers = [state[optimizer_key], *(() if is_critic else state.get(MORE_OPTIMIZERS, ()))]
     groups = [group["params"] for optimizer in optimizers for group in optimizer.get("param_groups", ())]
-    names = trained(model).keys()
+    names = trainable_parameters(model).keys()
     earlier_names = list(weights if has_adapters(model) else dict(model.named_parameters()))
     if not len(names) < len(earlier_names) == sum(map(len, groups)):
         return dict(state)

@@ -29,10 +29,16 @@ from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
 from minrl.trainer.engines.optimizers import CombinedOptimizer
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, is_update_finite
 from minrl.trainer.engines.weight_average import update_running_average
-from minrl.trainer.models.collate import collate
-from minrl.trainer.models.lora import has_adapters, load_own_state, own_state, policy_weights, trained
-from minrl.trainer.models.lora_files import save_adapted
-from minrl.trainer.models.packing import pack
+from minrl.trainer.models.collate import collate_rollouts
+from minrl.trainer.models.lora import (
+    checkpoint_state_dict,
+    has_adapters,
+    iter_policy_weights,
+    load_checkpoint_state_dict,
+    trainable_parameters,
+)
+from minrl.trainer.models.lora_files import save_lora_policy
+from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.models.saving import save_model
 from minrl.trainer.models.value_model import Critic
 from minrl.trainer.rollout import Rollout, Scores, Scoring
@@ -65,8 +71,8 @@ class TorchEngine:
         self.reference = None if reference is None else reference.to(device).eval().requires_grad_(False)
         self._passes = MicroBatchRunner(config, max_response_length, device, temperature=temperature)
         self._grad_clip = optim.grad_clip
-        self._trainable = list(trained(policy).values())
-        self._optimizers = CombinedOptimizer(list(trained(policy).items()), optim)
+        self._trainable = list(trainable_parameters(policy).values())
+        self._optimizers = CombinedOptimizer(list(trainable_parameters(policy).items()), optim)
         self.warnings = self._optimizers.warnings
         self._average: dict[str, Tensor] = {}
         self._critic = None if critic is None else CriticTrainer(critic, config, optim, device)
@@ -94,7 +100,7 @@ class TorchEngine:
         try:
             if mini.samples:
                 self._passes.forward_backward(self.policy, mini, scores, algorithm, Tensor.backward)
-            parameters = trained(self.policy).items()
+            parameters = trainable_parameters(self.policy).items()
             return {
                 name: torch.zeros_like(parameter) if parameter.grad is None else parameter.grad
                 for name, parameter in parameters
@@ -103,10 +109,10 @@ class TorchEngine:
             self.policy.zero_grad(set_to_none=True)
 
     def weights(self) -> Iterator[tuple[str, Tensor]]:
-        return policy_weights(self.policy)
+        return iter_policy_weights(self.policy)
 
     def add_to_average(self, kept: float) -> None:
-        update_running_average(self._average, trained(self.policy).items(), kept)
+        update_running_average(self._average, trainable_parameters(self.policy).items(), kept)
 
     def average(self) -> dict[str, Tensor]:
         return {name: weight.clone() for name, weight in self._average.items()}
@@ -116,12 +122,12 @@ class TorchEngine:
 
     @torch.no_grad()
     def set_trained_weights(self, weights: Mapping[str, Tensor]) -> None:
-        for name, parameter in trained(self.policy).items():
+        for name, parameter in trainable_parameters(self.policy).items():
             parameter.copy_(weights[name])
 
     def state(self) -> dict[str, Any]:
         critic = {} if self._critic is None else self._critic.state()
-        state = {"policy": own_state(self.policy), **self._optimizers.state(), **critic}
+        state = {"policy": checkpoint_state_dict(self.policy), **self._optimizers.state(), **critic}
         with closing(DefaultStager(SYNCHRONOUS_STAGING)) as stager:  # else it holds the copy until a garbage collection
             copied = stager.stage(state)  # keeps tied weights tied
         assert isinstance(copied, dict)  # and no future, as it is not asynchronous
@@ -132,7 +138,7 @@ class TorchEngine:
 
     def load_state(self, state: dict[str, Any]) -> None:
         state = drop_frozen_parameters(state, self.policy)
-        load_own_state(self.policy, state["policy"])
+        load_checkpoint_state_dict(self.policy, state["policy"])
         self._optimizers.load_state(state)
         self.policy.zero_grad(set_to_none=True)  # of an update that has diverged
         if self._critic is not None:
@@ -142,7 +148,7 @@ class TorchEngine:
         if not has_adapters(self.policy):
             save_model(self.policy, path)
             return
-        save_adapted(self.policy, path, own_state(self.policy), self.weights() if merged else None)
+        save_lora_policy(self.policy, path, checkpoint_state_dict(self.policy), self.weights() if merged else None)
 
     def close(self) -> None:
         """There is nothing to release."""
@@ -171,7 +177,7 @@ class CriticTrainer:
         self._device = device
         self._grad_clip = optim.grad_clip
         self._autocast = make_autocast(config, device)
-        self._trainable = list(trained(critic).values())
+        self._trainable = list(trainable_parameters(critic).values())
         self._optimizer = torch.optim.AdamW(
             self._trainable, betas=(optim.beta1, optim.beta2), weight_decay=optim.weight_decay, fused=True
         )
@@ -180,8 +186,10 @@ class CriticTrainer:
     def score(self, rollouts: Sequence[Rollout]) -> list[Tensor]:
         """The values of each response's tokens, [T] each, on the CPU, in the order of `rollouts`."""
         values: dict[int, Tensor] = {}
-        for rows in pack([num_tokens(rollout) for rollout in rollouts], self._config.micro_batch_tokens):
-            batch = collate([rollouts[row] for row in rows], self._device)
+        for rows in pack_by_token_budget(
+            [num_tokens(rollout) for rollout in rollouts], self._config.micro_batch_tokens
+        ):
+            batch = collate_rollouts([rollouts[row] for row in rows], self._device)
             with self._autocast:
                 padded_rows = self.critic(batch).cpu()
             values |= {
@@ -200,7 +208,9 @@ class CriticTrainer:
         assert algorithm.critic_lr_scale is not None  # checked by `validate`
         self._optimizer.zero_grad(set_to_none=True)
         loss = clipped = 0.0
-        for rows in pack([sample.num_tokens for sample in mini.samples], self._config.micro_batch_tokens):
+        for rows in pack_by_token_budget(
+            [sample.num_tokens for sample in mini.samples], self._config.micro_batch_tokens
+        ):
             losses, is_clipped = self._compute_value_losses(mini, rows, old_values, algorithm)
             micro_loss = losses.sum() / sum(mini.kept_lengths)
             with same_bits_backward():
@@ -227,7 +237,7 @@ class CriticTrainer:
     ) -> tuple[Tensor, Tensor]:
         """The losses of one micro-batch's tokens, and 1.0 where they are clipped. Both are zero on padding."""
         samples = [mini.samples[row] for row in rows]
-        batch = collate([sample.rollout for sample in samples], self._device)
+        batch = collate_rollouts([sample.rollout for sample in samples], self._device)
         with self._autocast:
             values = self.critic(batch)
         old = pad_sequence([old_values[sample.index] for sample in samples], batch_first=True)
@@ -241,10 +251,10 @@ class CriticTrainer:
         return compute_value_loss(values, old.to(self._device), returns.to(self._device), algorithm.value_clip)
 
     def state(self) -> dict[str, Any]:
-        return {"critic": own_state(self.critic), "critic_optimizer": self._optimizer.state_dict()}
+        return {"critic": checkpoint_state_dict(self.critic), "critic_optimizer": self._optimizer.state_dict()}
 
     def load_state(self, state: dict[str, Any]) -> None:
         state = drop_frozen_parameters(state, self.critic, is_critic=True)
-        load_own_state(self.critic, state["critic"])
+        load_checkpoint_state_dict(self.critic, state["critic"])
         param_groups = self._optimizer.state_dict()["param_groups"]  # a trunk may have other settings
         self._optimizer.load_state_dict({**state["critic_optimizer"], "param_groups": param_groups})

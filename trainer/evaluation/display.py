@@ -22,7 +22,7 @@ from minrl.trainer.evaluation.evaluated_model import Subject
 from minrl.trainer.evaluation.metrics import ALL, Measures
 from minrl.trainer.evaluation.run import By, EvaluationPlan, EvaluationResult
 from minrl.trainer.evaluation.sampling import OnProgress, SamplingProgress
-from minrl.trainer.models.prompts import added_text, frame_of
+from minrl.trainer.models.prompts import extract_default_system_text, render_prompt_frame
 
 LINE_EVERY_S = 10.0  # in a log
 DASH = "-"  # for undefined values
@@ -104,7 +104,10 @@ def _other_system_texts(plan: EvaluationPlan) -> Iterator[str]:
     if "tools" in plan.find_differing_rules():  # templates describe the tools there, and that has its own warning
         return
     problem = plan.problems[0]
-    texts = {model.name: added_text(frame_of(model.tokenizer, problem)) for model in plan.subjects}
+    texts = {
+        model.name: extract_default_system_text(render_prompt_frame(model.tokenizer, problem))
+        for model in plan.subjects
+    }
     if problem.system is None and len(set(texts.values())) > 1:
         listing = "; ".join(f"{name}: {text!r}" if text else f"{name}: none" for name, text in texts.items())
         yield (

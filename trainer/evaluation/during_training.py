@@ -15,13 +15,13 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.sampling import evaluation_sampling, training_sampling
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.engines import Engine
-from minrl.trainer.models.token_texts import pieces
+from minrl.trainer.models.token_texts import decode_each_token
 from minrl.trainer.records.samples import SampleRow
 from minrl.trainer.rewards.accuracy import accuracy, mean_of_sets, mean_scores, pass_curve, unclosed_thinking
 from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem, Scores
 from minrl.trainer.sampling import Sampler
-from minrl.trainer.sampling.multi_turn.metrics import episode_metrics
+from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics
 from minrl.trainer.step.rollout_metrics import build_sample_rows, compute_entropy_and_kl
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ def evaluate(
     is_on_policy = evaluation_sampling(config) == training_sampling(config)
     kl_metrics = _divergences(scored, scores, k) if is_on_policy else {}
     metrics = _accuracies(groups, k) | kl_metrics
-    metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in episode_metrics(groups).items()}
+    metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in compute_episode_metrics(groups).items()}
     if config.evaluation.mean_of_sets:
         metrics |= {keys.val(keys.VAL_ALL, name): value for name, value in mean_of_sets(groups, k).items()}
     if count < min(len(groups), config.evaluation.record_problems):  # recorded samples need scores, too
@@ -91,7 +91,7 @@ def recorded_samples(
     count = sum(len(group.rollouts) for group in groups)
     penalty_sums = [penalty.sum().item() for penalty in compute_kl_penalties(result.scores, config.algorithm)[:count]]
     advantages = compute_advantages(groups, config.algorithm, derive(config.seed, "assign", step), penalty_sums)
-    return build_sample_rows(step, groups, advantages, result.scores, partial(pieces, tokenizer))
+    return build_sample_rows(step, groups, advantages, result.scores, partial(decode_each_token, tokenizer))
 
 
 def _accuracies(groups: Sequence[Group], k: int) -> dict[str, float]:

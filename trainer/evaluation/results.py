@@ -21,11 +21,11 @@ from minrl.trainer.evaluation.evaluated_model import Subject
 from minrl.trainer.evaluation.metrics import LEVEL
 from minrl.trainer.evaluation.rules import copy_rules
 from minrl.trainer.evaluation.run import EvaluationPlan, EvaluationResult
-from minrl.trainer.models.prompts import frame_of
+from minrl.trainer.models.prompts import render_prompt_frame
 from minrl.trainer.records.environment import environment
 from minrl.trainer.records.samples import EARLIER, TURNS, earlier_messages
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.multi_turn.metrics import episode_metrics, recorded_turns
+from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics, turns_to_json
 
 RESPONSES, SUMMARY = "responses.parquet", "summary.json"
 SCHEMA = pa.schema(
@@ -69,7 +69,7 @@ def summary(plan: EvaluationPlan, result: EvaluationResult) -> dict[str, Any]:
                 **_model(model, plan.problems[0]),
                 "rules": rules,
                 "measures": _plain(metrics),
-                **episode_metrics(groups),
+                **compute_episode_metrics(groups),
             }
             for model, rules, metrics, groups in models
         ],
@@ -107,7 +107,7 @@ def _rows(plan: EvaluationPlan, result: EvaluationResult) -> Iterator[dict[str, 
                     EARLIER: earlier_messages(problem),
                     "prompt": problem.prompt,
                     "response": rollout.response,
-                    TURNS: recorded_turns(rollout),
+                    TURNS: turns_to_json(rollout),
                     "reference": problem.answer,
                     "verdict": str(verdict),
                     "score": score,
@@ -124,7 +124,7 @@ def _model(model: Subject, problem: Problem) -> dict[str, Any]:
         "place": str(Path(model.place).resolve()) if Path(model.place).is_dir() else model.place,
         "identity": model.identity,
         "trial": None if model.trial is None else asdict(model.trial.identity()),
-        "prompt_frame": frame_of(model.tokenizer, problem),
+        "prompt_frame": render_prompt_frame(model.tokenizer, problem),
     }
 
 

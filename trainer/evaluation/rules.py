@@ -21,7 +21,7 @@ from minrl.trainer.custom_code.tools import RemoteTurns, has_turns, own_tools, r
 from minrl.trainer.evaluation.settings import check_recorded, reads_datasets
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.multi_turn.check import stops_of
+from minrl.trainer.sampling.multi_turn.check import get_stop_strings
 
 WITHOUT_RULES = "add --single-turn to evaluate without tools and replies"
 _SETTINGS = (*EPISODE_RULES, "concurrency", "timeout_s", "retries")  # of `TaskConfig`
@@ -52,7 +52,7 @@ class ModelRules:
     @property
     def is_plain(self) -> bool:
         """Whether a response has one turn and no stop strings."""
-        return not self.has_turns and not stops_of(self.task, self.settings)
+        return not self.has_turns and not get_stop_strings(self.task, self.settings)
 
     def summarize(self) -> dict[str, Any]:
         """The rules that are in effect, for JSON."""
@@ -67,7 +67,7 @@ class ModelRules:
             "tool_errors": settings.tool_errors.name if tools else None,
             "tool_timeout_s": settings.tool_timeout_s if tools else None,
             "reply": has_reply,
-            "stops": list(stops_of(task, settings)),
+            "stops": list(get_stop_strings(task, settings)),
             "max_turns": settings.max_turns if self.has_turns else 1,
         }
 
@@ -176,7 +176,7 @@ def _fit_to_problems(name: str, task: Task, settings: TaskConfig, shared: Shared
     systems = {problem.system for problem in task_problems.values() if problem.system} - {
         problem.system for problem in shared.problems
     }
-    if stops_of(task, settings) or (systems and has_turns(task, settings)):
+    if get_stop_strings(task, settings) or (systems and has_turns(task, settings)):
         warnings.append(
             f"{name} gets the prompts of task {prompt_task}. If its own prompts explain the tools, give that text as "
             "task.params.system or task.params.instruction"

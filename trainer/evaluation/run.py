@@ -37,7 +37,7 @@ from minrl.trainer.evaluation.settings import (
     resolve_episode_overrides,
     with_sampling,
 )
-from minrl.trainer.models.prompts import encode_prompts, offer_tools
+from minrl.trainer.models.prompts import encode_prompts, set_tool_schemas
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.input_hashes import changed_grading
 from minrl.trainer.rewards.reward_functions import check_reward
@@ -151,7 +151,7 @@ def plan(request: EvaluationRequest) -> EvaluationPlan:
     shared = SharedTask(task, config, problems, is_named=not request.data and "task.name" in map(key_of, overrides))
     rules = _choose_rules(replace(request, overrides=overrides), trials, shared)
     for model, model_rules in zip(models, rules, strict=True):
-        offer_tools(model.tokenizer, schemas_of(model_rules.task, model_rules.settings))
+        set_tool_schemas(model.tokenizer, schemas_of(model_rules.task, model_rules.settings))
     prompt_lengths = [list(map(len, encode_prompts(model.tokenizer, problems))) for model in models]
     limit, length_from = _length(request, config, models, prompt_lengths, trials[0] is not None)
     for model, model_rules, lengths in zip(models, rules, prompt_lengths, strict=True):

@@ -15,15 +15,15 @@ from minrl.trainer.config.sampling import PROBLEMS, problems_in_a_call
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.evaluation.rules import ModelRules
 from minrl.trainer.models.build import load_tokenizer
-from minrl.trainer.models.packing import pack
+from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem, Rollout
 from minrl.trainer.sampling import Sampler
-from minrl.trainer.sampling.build import build_saved_generator
-from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.sampling.for_evaluation import evaluating
-from minrl.trainer.sampling.multi_turn.rules import Rules
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.build import build_saved_model_sampler
+from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 
 @dataclass(frozen=True)
@@ -63,10 +63,10 @@ def respond(
     own seed, and chunks change nothing. Equal arguments give equal responses on a CPU.
     """
     model_rules = model_rules or ModelRules(task, config.task)
-    rules = Rules(replace(config, task=model_rules.settings), model_rules.task, model_path, max(prompts))
-    backend = build_saved_generator(_sized(config, len(problems), k), model_path, pick_device(config), max(prompts))
+    rules = EpisodeRules(replace(config, task=model_rules.settings), model_rules.task, model_path, max(prompts))
+    backend = build_saved_model_sampler(_sized(config, len(problems), k), model_path, pick_device(config), max(prompts))
     tokenizer = None if config.evaluation.max_response_length is None else load_tokenizer(model_path)
-    sampler = evaluating(Episodes(backend, rules), config, tokenizer)
+    sampler = make_evaluation_sampler(EpisodeSampler(backend, rules), config, tokenizer)
     graded = dict[int, Group]()
 
     def report_progress(phase: str) -> None:
@@ -76,7 +76,7 @@ def respond(
         )
 
     try:
-        by_batch = isinstance(backend, TransformersGenerator)
+        by_batch = isinstance(backend, TransformersSampler)
         for chunk_index, rows in enumerate(_chunks(prompts, k, config, by_batch)):
             report_progress("sampling")
             per_call = _at_once([prompts[row] for row in rows], k, config.rollout) if by_batch else k
@@ -113,7 +113,7 @@ def _chunks(prompts: Sequence[int], k: int, config: TrialConfig, by_batch: bool)
             yield rows[start : start + size]
         return
     token_counts = [k * (prompt + config.rollout.max_response_length) for prompt in prompts]
-    yield from map(sorted, pack(token_counts, config.rollout.max_tokens_in_flight))
+    yield from map(sorted, pack_by_token_budget(token_counts, config.rollout.max_tokens_in_flight))
 
 
 def _at_once(prompts: Sequence[int], k: int, config: RolloutConfig) -> int:

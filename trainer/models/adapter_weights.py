@@ -2,7 +2,7 @@
 
 bfloat16 has 8 significant bits. A small number that is added to a bfloat16 value is therefore lost. This happens if an
 adapter is merged into its weight W. It also happens if the adapter's output is added to the rounded W x, as peft and
-vLLM do. `adapted_linear` adds it to the float32 sum of that product instead, before the only rounding.
+vLLM do. `linear_with_adapter` adds it to the float32 sum of that product instead, before the only rounding.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from torch.nn import functional
 
 from minrl.core.values import few
 
-Weights = Iterable[tuple[str, Tensor]]
+NamedWeights = Iterable[tuple[str, Tensor]]
 
-# In `Weights`, the adapter of "layer.weight" comes just before it, as "layer.weight.down" and "layer.weight.up".
-DOWN, UP = ".down", ".up"
+# In `NamedWeights`, the adapter of "layer.weight" comes just before it, as "layer.weight.down" and "layer.weight.up".
+DOWN_SUFFIX, UP_SUFFIX = ".down", ".up"
 
 
-class Adapter(NamedTuple):
+class LoraAdapter(NamedTuple):
     """A change of `up` [rows, rank] @ `down` [rank, columns] to a weight. These include LoRA's alpha / rank."""
 
     down: Tensor
@@ -32,12 +32,12 @@ class Adapter(NamedTuple):
         """[rows, columns] in float32."""
         return self.up.float() @ self.down.float()
 
-    def transposed(self) -> Adapter:
+    def transposed(self) -> LoraAdapter:
         """The adapter of the transposed weight."""
-        return Adapter(self.up.T, self.down.T)
+        return LoraAdapter(self.up.T, self.down.T)
 
 
-def adapted_linear(x: Tensor, weight: Tensor, bias: Tensor | None, adapter: Adapter | None) -> Tensor:
+def linear_with_adapter(x: Tensor, weight: Tensor, bias: Tensor | None, adapter: LoraAdapter | None) -> Tensor:
     """Like `functional.linear` with the changed weight. An adapter of zeros gives the same result as none."""
     rows = x.reshape(-1, x.shape[-1])
     if adapter is None:
@@ -50,13 +50,13 @@ def adapted_linear(x: Tensor, weight: Tensor, bias: Tensor | None, adapter: Adap
     return output if x.dim() == 2 else output.view(*x.shape[:-1], len(weight))
 
 
-def stack_adapters(adapters: Sequence[Adapter]) -> Adapter:
+def stack_adapters(adapters: Sequence[LoraAdapter]) -> LoraAdapter:
     """The adapter of weights whose rows are concatenated, such as those of queries, keys and values."""
     down = torch.cat([adapter.down for adapter in adapters])
-    return Adapter(down, torch.block_diag(*(adapter.up for adapter in adapters)))
+    return LoraAdapter(down, torch.block_diag(*(adapter.up for adapter in adapters)))
 
 
-def base_tensors(model: nn.Module) -> dict[str, Tensor]:
+def get_base_tensors(model: nn.Module) -> dict[str, Tensor]:
     """The parameters and stored buffers of the model without its adapters, under the base model's names."""
     return {
         name.replace(".base_layer.", "."): tensor
@@ -65,9 +65,9 @@ def base_tensors(model: nn.Module) -> dict[str, Tensor]:
     }
 
 
-def check_all_tensors(model: nn.Module, names: Collection[str]) -> None:
-    """Raises `RuntimeError` unless `names` are exactly the `base_tensors`. A tied weight needs one of its names."""
-    tensors = base_tensors(model)
+def check_tensor_names(model: nn.Module, names: Collection[str]) -> None:
+    """Raises `RuntimeError` unless `names` are exactly the `get_base_tensors`. A tied weight needs one of its names."""
+    tensors = get_base_tensors(model)
     covered = {tensors[name] for name in names if name in tensors}
     missing = [name for name, tensor in tensors.items() if tensor not in covered]
     unknown = [name for name in names if name not in tensors]
@@ -76,27 +76,27 @@ def check_all_tensors(model: nn.Module, names: Collection[str]) -> None:
         raise RuntimeError(f"a copy of {type(model).__name__} {problem}: please report this as a bug of minrl")
 
 
-def named_tensors(name: str, weight: Tensor, adapter: Adapter | None) -> Iterator[tuple[str, Tensor]]:
-    """The entries of `Weights` for one weight."""
+def iter_weight_entries(name: str, weight: Tensor, adapter: LoraAdapter | None) -> Iterator[tuple[str, Tensor]]:
+    """The entries of `NamedWeights` for one weight."""
     if adapter is not None:
-        yield name + DOWN, adapter.down
-        yield name + UP, adapter.up
+        yield name + DOWN_SUFFIX, adapter.down
+        yield name + UP_SUFFIX, adapter.up
     yield name, weight
 
 
-def pair_with_adapters(weights: Weights) -> Iterator[tuple[str, Tensor, Adapter | None]]:
-    """Each weight of the base model, with its name and its adapter. The inverse of `named_tensors`."""
+def pair_with_adapters(weights: NamedWeights) -> Iterator[tuple[str, Tensor, LoraAdapter | None]]:
+    """Each weight of the base model, with its name and its adapter. The inverse of `iter_weight_entries`."""
     matrices: dict[str, Tensor] = {}
     for name, tensor in weights:
-        if name.endswith((".weight" + DOWN, ".weight" + UP)):
+        if name.endswith((".weight" + DOWN_SUFFIX, ".weight" + UP_SUFFIX)):
             matrices[name] = tensor
         elif matrices:
-            yield name, tensor, Adapter(matrices.pop(name + DOWN), matrices.pop(name + UP))
+            yield name, tensor, LoraAdapter(matrices.pop(name + DOWN_SUFFIX), matrices.pop(name + UP_SUFFIX))
         else:
             yield name, tensor, None
 
 
-def merge_adapters(weights: Weights) -> Iterator[tuple[str, Tensor]]:
+def merge_adapters(weights: NamedWeights) -> Iterator[tuple[str, Tensor]]:
     """Adds each adapter to its weight, which becomes float32."""
     for name, weight, adapter in pair_with_adapters(weights):
         yield name, weight if adapter is None else weight + adapter.weight_change()

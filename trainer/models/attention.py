@@ -22,55 +22,58 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import EngineConfig
 from minrl.trainer.config.choices import Attention, Dtype
 from minrl.trainer.config.device import hide_broken_flash_attn
-from minrl.trainer.models.loading import padded_attention
-from minrl.trainer.models.packing_check import FLASH, find_packing_obstacle
-from minrl.trainer.models.tree_attention import ROWS
+from minrl.trainer.models.loading import choose_padded_attention
+from minrl.trainer.models.packing_check import FLASH_ATTENTION, find_packing_obstacle
+from minrl.trainer.models.tree_attention import TREE_ATTENTION
 
 log = logging.getLogger(__name__)
 
 SDPA = "sdpa"  # Hugging Face's name
-PADDED = (SDPA, "eager", ROWS)  # ROWS pads too if it gets no rows
-SHARING = ("llama", "qwen2")  # model types that use the given positions, and pass extra arguments on to attention
+PADDED_ATTENTIONS = (SDPA, "eager", TREE_ATTENTION)  # ROWS pads too if it gets no rows
+PREFIX_TREE_MODEL_TYPES = (
+    "llama",
+    "qwen2",
+)  # model types that use the given positions, and pass extra arguments on to attention
 
 
-def compute_dtype(config: EngineConfig, device: torch.device) -> torch.dtype:
+def get_compute_dtype(config: EngineConfig, device: torch.device) -> torch.dtype:
     """The dtype that `engine.dtype` means on this device."""
-    return resolved(config.dtype, device)
+    return resolve_dtype(config.dtype, device)
 
 
-def resolved(dtype: Dtype, device: torch.device) -> torch.dtype:
+def resolve_dtype(dtype: Dtype, device: torch.device) -> torch.dtype:
     """Converts the setting to a torch dtype. Auto is bfloat16 on a GPU and float32 on a CPU."""
     bf16 = dtype is Dtype.bfloat16 or (dtype is Dtype.auto and device.type == "cuda")
     return torch.bfloat16 if bf16 else torch.float32
 
 
-def implementation(config: EngineConfig, device: torch.device) -> str:
+def choose_attention_backend(config: EngineConfig, device: torch.device) -> str:
     """The attention to load a model with. Raises `ConfigError` if flash is required but cannot run."""
     if config.attention is Attention.sdpa:
         return SDPA
-    obstacle = _lacking(config, device)
+    obstacle = _find_flash_obstacle(config, device)
     if config.attention is Attention.flash and obstacle:
         raise ConfigError(f"engine.attention=flash {obstacle}: set engine.attention=auto, which then takes sdpa")
-    return SDPA if obstacle else FLASH
+    return SDPA if obstacle else FLASH_ATTENTION
 
 
-def takes_packed(model: PreTrainedModel) -> bool:
+def uses_packed_sequences(model: PreTrainedModel) -> bool:
     """Whether the model's attention supports packed sequences, which are concatenated in one row."""
-    return model.config._attn_implementation not in PADDED
+    return model.config._attn_implementation not in PADDED_ATTENTIONS
 
 
-def attend_by(model: PreTrainedModel, config: EngineConfig, device: torch.device) -> None:
+def configure_attention(model: PreTrainedModel, config: EngineConfig, device: torch.device) -> None:
     """Sets the attention of `model`: flash-attn, else tree attention if the model supports it, else padded.
 
     Models with sliding-window attention keep plain sdpa, because rows would ignore the window. Those that cannot
     train on packed sequences get no flash-attn.
     """
-    if implementation(config, device) == FLASH and check_flash_support(model, config):
-        model.set_attn_implementation(FLASH)
-    elif model.config.model_type in SHARING and not slides(model.config):
-        model.set_attn_implementation(ROWS)
+    if choose_attention_backend(config, device) == FLASH_ATTENTION and check_flash_support(model, config):
+        model.set_attn_implementation(FLASH_ATTENTION)
+    elif model.config.model_type in PREFIX_TREE_MODEL_TYPES and not has_sliding_window(model.config):
+        model.set_attn_implementation(TREE_ATTENTION)
     else:
-        model.set_attn_implementation(padded_attention(type(model)))
+        model.set_attn_implementation(choose_padded_attention(type(model)))
 
 
 def check_flash_support(model: PreTrainedModel, config: EngineConfig) -> bool:
@@ -85,33 +88,33 @@ def check_flash_support(model: PreTrainedModel, config: EngineConfig) -> bool:
     return False
 
 
-def takes_shared(model: PreTrainedModel) -> bool:
+def uses_prefix_tree(model: PreTrainedModel) -> bool:
     """Whether sequences may share their common prefixes in a pass."""
-    return bool(model.config._attn_implementation == ROWS)
+    return bool(model.config._attn_implementation == TREE_ATTENTION)
 
 
-def slides(config: PreTrainedConfig) -> bool:
+def has_sliding_window(config: PreTrainedConfig) -> bool:
     """Whether a layer of the model has sliding-window attention."""
     return "sliding_attention" in (getattr(config, "layer_types", None) or ())
 
 
 @contextmanager
-def attending_to_padding(model: PreTrainedModel) -> Iterator[None]:
+def use_padded_attention(model: PreTrainedModel) -> Iterator[None]:
     """Makes the model attend by sdpa within the block: generation in float32 cannot use a kernel for bfloat16."""
     original = model.config._attn_implementation
-    if original not in PADDED:
+    if original not in PADDED_ATTENTIONS:
         model.set_attn_implementation(SDPA)
     try:
         yield
     finally:
-        if original not in PADDED:
+        if original not in PADDED_ATTENTIONS:
             model.set_attn_implementation(original)
 
 
-def _lacking(config: EngineConfig, device: torch.device) -> str | None:
+def _find_flash_obstacle(config: EngineConfig, device: torch.device) -> str | None:
     if device.type != "cuda":
         return "needs a CUDA device"
-    if compute_dtype(config, device) is not torch.bfloat16:
+    if get_compute_dtype(config, device) is not torch.bfloat16:
         return "computes in bfloat16 only, and engine.dtype is float32"
     if error := hide_broken_flash_attn():
         return f"needs flash-attn, which fails to import ({error})"

@@ -16,8 +16,8 @@ from minrl.core.files import disk_errors, read_json
 from minrl.trainer.models.loading import inspect_model
 from minrl.trainer.models.weight_files import add_tensors, read_meta_tensors, read_tensors
 
-CONFIG = "config.json"
-_DTYPES, _QUANTIZED = ("dtype", "torch_dtype"), "quantization_config"
+CONFIG_FILE = "config.json"
+_DTYPE_KEYS, _QUANTIZATION_KEY = ("dtype", "torch_dtype"), "quantization_config"
 
 
 def complete_from_base(base: Path, policy: Path) -> None:
@@ -25,48 +25,48 @@ def complete_from_base(base: Path, policy: Path) -> None:
 
     Raises `ConfigError` if the result would not load with all its tensors.
     """
-    keep_config(base, policy)
+    copy_base_config(base, policy)
     if _read_shapes(policy) != _read_shapes(base):
         _add_unused_tensors(base, policy)
         inspect_model(policy)
 
 
-def keep_config(base: Path, policy: Path) -> None:
+def copy_base_config(base: Path, policy: Path) -> None:
     """Replaces the config.json of `policy` by that of `base`, which is copied unchanged if it is still true.
 
     It gets the type of the saved weights: users would otherwise load float32 weights in bfloat16, and lose the updates.
     """
-    original, saved = (read_json(folder / CONFIG) for folder in (base, policy))
-    config = {key: value for key, value in original.items() if key != _QUANTIZED or key in saved}
+    original, saved = (read_json(folder / CONFIG_FILE) for folder in (base, policy))
+    config = {key: value for key, value in original.items() if key != _QUANTIZATION_KEY or key in saved}
     config = _with_dtype(config, saved["dtype"])
-    if not config.keys() & _DTYPES:
+    if not config.keys() & _DTYPE_KEYS:
         config["dtype"] = saved["dtype"]
-    config = _with_former_rope(config)
+    config = _add_legacy_rope_keys(config)
     if config != original:
-        (policy / CONFIG).write_text(json.dumps(config, indent=2) + "\n")
+        (policy / CONFIG_FILE).write_text(json.dumps(config, indent=2) + "\n")
     elif base != policy:
-        shutil.copyfile(base / CONFIG, policy / CONFIG)
+        shutil.copyfile(base / CONFIG_FILE, policy / CONFIG_FILE)
 
 
 def set_saved_dtype(folder: Path, dtype: str) -> None:
     """Records the type of the weights in `folder`. transformers writes that of the model in memory."""
-    config = _with_dtype(read_json(folder / CONFIG), dtype)
+    config = _with_dtype(read_json(folder / CONFIG_FILE), dtype)
     with disk_errors(folder):
-        (folder / CONFIG).write_text(json.dumps(config, indent=2) + "\n")
+        (folder / CONFIG_FILE).write_text(json.dumps(config, indent=2) + "\n")
 
 
 def _with_dtype(config: Mapping[str, Any], dtype: str) -> dict[str, Any]:
     """A copy of `config` with this dtype, also in its nested configurations."""
     changed = dict(config)
     for key, value in config.items():
-        if key in _DTYPES and value:
+        if key in _DTYPE_KEYS and value:
             changed[key] = dtype
         elif isinstance(value, dict):
             changed[key] = _with_dtype(value, dtype)
     return changed
 
 
-def _with_former_rope(config: dict[str, Any]) -> dict[str, Any]:
+def _add_legacy_rope_keys(config: dict[str, Any]) -> dict[str, Any]:
     """Adds the keys that transformers 4 reads, if transformers 5 has written the base model's file."""
     rope = config.get("rope_parameters") or {}
     if "rope_theta" in config or "rope_theta" not in rope:

@@ -24,13 +24,13 @@ from transformers import (
 )
 from transformers.utils import logging as transformers_logging
 
-from minrl.trainer.models.attention import attend_by, compute_dtype
-from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
-from minrl.trainer.models.fused_kernels import fuse
-from minrl.trainer.models.gradient_checkpointing import enable_recompute
-from minrl.trainer.models.loading import load_checked_model, loading_errors
-from minrl.trainer.models.loading import load_shape as load_shape
-from minrl.trainer.models.logit_transforms import note_after_head
+from minrl.trainer.models.attention import configure_attention, get_compute_dtype
+from minrl.trainer.models.cpu_bfloat16 import speed_up_cpu_bfloat16
+from minrl.trainer.models.fused_kernels import enable_fused_kernels
+from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
+from minrl.trainer.models.loading import load_checked_model, translate_loading_errors
+from minrl.trainer.models.loading import load_hf_config as load_hf_config
+from minrl.trainer.models.logit_transforms import detect_logit_transform
 from minrl.trainer.models.prompts import set_template_kwargs
 
 if TYPE_CHECKING:
@@ -39,18 +39,18 @@ if TYPE_CHECKING:
 transformers_logging.disable_progress_bar()  # a bar for loading 38 tensors only clutters the logs
 
 PAD, EOS = "<pad>", "<eos>"
-ORDINARY_TEXT = "What is 12 + 3?\nIt is 15"
+ROUND_TRIP_TEXT = "What is 12 + 3?\nIt is 15"
 CHARACTERS = string.digits + string.ascii_letters + string.punctuation + " \n"
 
 
-def character_tokenizer() -> PreTrainedTokenizerFast:
+def build_character_tokenizer() -> PreTrainedTokenizerFast:
     """One token per printable ASCII character, plus padding and end of sequence. Pads on the left, as generation needs.
 
     This is a byte-level BPE without merges, because `AutoTokenizer` builds a byte-level BPE from the vocabulary of
     every qwen2 model. From a plain table of characters, that would lose spaces and line ends. The unknown token is set
     for the same reason: otherwise `AutoTokenizer` would add one outside the model's vocabulary.
     """
-    vocabulary = {token: index for index, token in enumerate([PAD, EOS, *map(_byte_level, CHARACTERS)])}
+    vocabulary = {token: index for index, token in enumerate([PAD, EOS, *map(_to_byte_level_token, CHARACTERS)])}
     tokenizer = Tokenizer(models.BPE(vocabulary, merges=[], unk_token=PAD))
     tokenizer.pre_tokenizer = pre_tokenizers.ByteLevel(add_prefix_space=False, use_regex=False)
     tokenizer.decoder = decoders.ByteLevel()
@@ -59,7 +59,7 @@ def character_tokenizer() -> PreTrainedTokenizerFast:
     )
 
 
-def _byte_level(character: str) -> str:
+def _to_byte_level_token(character: str) -> str:
     """The printable character that stands for `character` in a byte-level BPE."""
     [(token, _)] = pre_tokenizers.ByteLevel(add_prefix_space=False, use_regex=False).pre_tokenize_str(character)
     return token
@@ -67,7 +67,7 @@ def _byte_level(character: str) -> str:
 
 def build_model(config: ModelConfig, tokenizer: PreTrainedTokenizerBase, seed: int) -> PreTrainedModel:
     """A randomly initialised Qwen2 or Llama model of the configured shape. Equal seeds give equal weights."""
-    hf_config = architecture(config, len(tokenizer))
+    hf_config = build_hf_config(config, len(tokenizer))
     hf_config.eos_token_id = tokenizer.eos_token_id
     hf_config.pad_token_id = tokenizer.pad_token_id
     with torch.random.fork_rng(devices=[]):
@@ -75,7 +75,7 @@ def build_model(config: ModelConfig, tokenizer: PreTrainedTokenizerBase, seed: i
         return AutoModelForCausalLM.from_config(hf_config, attn_implementation="sdpa", dtype=torch.float32)
 
 
-def architecture(config: ModelConfig, vocab_size: int) -> PreTrainedConfig:
+def build_hf_config(config: ModelConfig, vocab_size: int) -> PreTrainedConfig:
     """The configured shape as a Hugging Face configuration."""
     family = {"qwen2": Qwen2Config, "llama": LlamaConfig}[config.architecture]
     return family(
@@ -98,34 +98,36 @@ def architecture(config: ModelConfig, vocab_size: int) -> PreTrainedConfig:
 def load_policy(path: Path | str, dtype: torch.dtype) -> PreTrainedModel:
     """The model in a Hugging Face folder or of a hub name, ready to train. Raises `ConfigError` if there is none."""
     model = load_checked_model(path, dtype)
-    note_after_head(model)
+    detect_logit_transform(model)
     return model
 
 
-def load_trained(path: Path | str, dtype: torch.dtype, config: EngineConfig, device: torch.device) -> PreTrainedModel:
+def load_policy_for_training(
+    path: Path | str, dtype: torch.dtype, config: EngineConfig, device: torch.device
+) -> PreTrainedModel:
     """The model in `path` with the configured attention and gradient checkpointing.
 
     It is not moved to `device`, which only says where it will run.
     """
-    speed_up_bfloat16(compute_dtype(config, device), device)
+    speed_up_cpu_bfloat16(get_compute_dtype(config, device), device)
     policy = load_policy(path, dtype)
-    attend_by(policy, config, device)
+    configure_attention(policy, config, device)
     if config.gradient_checkpointing:
-        enable_recompute(policy, config.stored_layers)
+        enable_gradient_checkpointing(policy, config.stored_layers)
     if config.fused:
-        fuse(policy)
+        enable_fused_kernels(policy)
     return policy
 
 
-def load_pair(
+def load_policy_and_reference(
     path: Path | str, dtype: torch.dtype, config: EngineConfig, device: torch.device
 ) -> tuple[PreTrainedModel, PreTrainedModel]:
     """Policy and reference, both from `path`. Only the policy has gradient checkpointing."""
-    policy = load_trained(path, dtype, config, device)
+    policy = load_policy_for_training(path, dtype, config, device)
     reference = load_policy(path, dtype)
-    attend_by(reference, config, device)
+    configure_attention(reference, config, device)
     if config.fused:
-        fuse(reference)
+        enable_fused_kernels(reference)
     return policy, reference
 
 
@@ -134,10 +136,10 @@ def load_tokenizer(path: Path | str, template_kwargs: Mapping[str, Any] | None =
 
     `template_kwargs` are for its chat template. Raises `ConfigError` if there is no tokenizer.
     """
-    with loading_errors(path):
+    with translate_loading_errors(path):
         tokenizer = AutoTokenizer.from_pretrained(path, padding_side="left", trust_remote_code=False)
-    if not _keeps_text(tokenizer):
-        tokenizer = _as_in_its_file(path) or tokenizer
+    if not _round_trips_text(tokenizer):
+        tokenizer = _load_from_tokenizer_json(path) or tokenizer
     if tokenizer.pad_token_id is None:
         tokenizer.pad_token = tokenizer.eos_token
     if template_kwargs:
@@ -145,16 +147,16 @@ def load_tokenizer(path: Path | str, template_kwargs: Mapping[str, Any] | None =
     return tokenizer
 
 
-def _keeps_text(tokenizer: PreTrainedTokenizerBase) -> bool:
+def _round_trips_text(tokenizer: PreTrainedTokenizerBase) -> bool:
     """Whether ordinary text is the same after encoding and decoding."""
     try:
-        tokens = tokenizer.encode(ORDINARY_TEXT, add_special_tokens=False)
+        tokens = tokenizer.encode(ROUND_TRIP_TEXT, add_special_tokens=False)
     except Exception:  # `tokenizers` raises a plain Exception for a word that a small vocabulary lacks
         return False
-    return str(tokenizer.decode(tokens)).strip() == ORDINARY_TEXT
+    return str(tokenizer.decode(tokens)).strip() == ROUND_TRIP_TEXT
 
 
-def _as_in_its_file(path: Path | str) -> PreTrainedTokenizerBase | None:
+def _load_from_tokenizer_json(path: Path | str) -> PreTrainedTokenizerBase | None:
     """The tokenizer exactly as tokenizer.json defines it; None if there is no such file, or it changes text, too.
 
     transformers builds a tokenizer by the class that its configuration names. Some byte-level tokenizers name Llama's
@@ -164,4 +166,4 @@ def _as_in_its_file(path: Path | str) -> PreTrainedTokenizerBase | None:
         tokenizer = PreTrainedTokenizerFast.from_pretrained(path, padding_side="left")
     except (OSError, ValueError, ImportError):
         return None
-    return tokenizer if _keeps_text(tokenizer) else None
+    return tokenizer if _round_trips_text(tokenizer) else None

@@ -10,14 +10,14 @@ import torch
 from torch import Tensor
 from transformers import PreTrainedModel
 
-from minrl.trainer.models.attention import takes_packed, takes_shared
-from minrl.trainer.models.prefix_tree import Numbers, tree_of
-from minrl.trainer.models.tree_attention import Rows, rows_of
+from minrl.trainer.models.attention import uses_packed_sequences, uses_prefix_tree
+from minrl.trainer.models.prefix_tree import IntArray, build_prefix_tree
+from minrl.trainer.models.tree_attention import TreeRowLayout, build_row_layout
 from minrl.trainer.rollout import Rollout
 
 
 @dataclass(frozen=True, slots=True)
-class Packing:
+class PackedLayout:
     """Where concatenated sequences begin and end, for attention that keeps them apart.
 
     - position_ids: [1, N], starting from 0 in each sequence
@@ -33,7 +33,7 @@ class Packing:
 
 
 @dataclass(frozen=True, slots=True)
-class Sharing:
+class PrefixTreeLayout:
     """The nodes of a prefix tree, in one row (`trainer.models.prefix_tree`).
 
     - position_ids: [1, N], the position of each node in its sequences
@@ -42,7 +42,7 @@ class Sharing:
     """
 
     position_ids: Tensor
-    rows: Rows
+    rows: TreeRowLayout
     picks: Tensor
 
 
@@ -63,56 +63,60 @@ class TokenBatch:
     mask: Tensor
     targets: Tensor
     positions: Tensor
-    packing: Packing | None = None
-    sharing: Sharing | None = None
+    packing: PackedLayout | None = None
+    sharing: PrefixTreeLayout | None = None
 
 
-def collate_for(model: PreTrainedModel, rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
+def collate_for_model(model: PreTrainedModel, rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
     """The batch in the layout that the model's attention takes."""
-    return collate_shared(rollouts, device) if takes_shared(model) else collate(rollouts, device, takes_packed(model))
+    return (
+        collate_prefix_tree(rollouts, device)
+        if uses_prefix_tree(model)
+        else collate_rollouts(rollouts, device, uses_packed_sequences(model))
+    )
 
 
-def collate_shared(rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
+def collate_prefix_tree(rollouts: Sequence[Rollout], device: torch.device) -> TokenBatch:
     """The batch of responses as a prefix tree. A response's last token predicts nothing, so it is no input."""
-    tree = tree_of([rollout.sequence[:-1] for rollout in rollouts])
+    tree = build_prefix_tree([rollout.sequence[:-1] for rollout in rollouts])
     parent_nodes = np.concatenate(
-        [path[predictors(rollout)] for rollout, path in zip(rollouts, tree.paths, strict=True)]
+        [path[find_logit_positions(rollout)] for rollout, path in zip(rollouts, tree.paths, strict=True)]
     )
     tokens = np.concatenate([rollout.response_ids for rollout in rollouts])
     pair_ids = parent_nodes * (tokens.max() + 1) + tokens  # equal for the same token after the same node
     _, first, picks = np.unique(pair_ids, return_index=True, return_inverse=True)
 
-    def to_device(numbers: Numbers) -> Tensor:
+    def to_device(numbers: IntArray) -> Tensor:
         return torch.from_numpy(numbers).to(device)
 
-    sharing = Sharing(to_device(tree.depths[None]), rows_of(tree, device), to_device(picks))
-    mask = _mask(rollouts).to(device)
+    sharing = PrefixTreeLayout(to_device(tree.depths[None]), build_row_layout(tree, device), to_device(picks))
+    mask = _make_response_mask(rollouts).to(device)
     return TokenBatch(
         to_device(tree.tokens[None]), mask, to_device(tokens[first]), to_device(parent_nodes[first]), sharing=sharing
     )
 
 
-def collate(rollouts: Sequence[Rollout], device: torch.device, packed: bool = False) -> TokenBatch:
+def collate_rollouts(rollouts: Sequence[Rollout], device: torch.device, packed: bool = False) -> TokenBatch:
     """The batch of responses, padded or `packed`. Padding is token 0, but its states are never read."""
     sequences = [torch.tensor(rollout.sequence) for rollout in rollouts]
     lengths = [len(sequence) for sequence in sequences]
     ends = torch.tensor([0, *lengths]).cumsum(0)
     starts = ends[:-1] if packed else torch.arange(len(rollouts)) * max(lengths)
-    indices = [predictors(rollout) + start for rollout, start in zip(rollouts, starts.tolist(), strict=True)]
+    indices = [find_logit_positions(rollout) + start for rollout, start in zip(rollouts, starts.tolist(), strict=True)]
     positions = torch.from_numpy(np.concatenate(indices))
     targets = torch.tensor([token for rollout in rollouts for token in rollout.response_ids])
     packing = None
     if packed:
         input_ids = torch.cat(sequences)[None]
         position_ids = torch.cat([torch.arange(length) for length in lengths])[None]
-        packing = Packing(position_ids.to(device), ends.to(device, torch.int32), max(lengths))
+        packing = PackedLayout(position_ids.to(device), ends.to(device, torch.int32), max(lengths))
     else:
         input_ids = torch.nn.utils.rnn.pad_sequence(sequences, batch_first=True)
-    mask = _mask(rollouts)
+    mask = _make_response_mask(rollouts)
     return TokenBatch(input_ids.to(device), mask.to(device), targets.to(device), positions.to(device), packing)
 
 
-def predictors(rollout: Rollout) -> Numbers:
+def find_logit_positions(rollout: Rollout) -> IntArray:
     """For each sampled token, the index in `rollout.sequence` whose hidden state predicts it: int64 [T].
 
     Inserted tokens have no entry. So no loss, average or metric needs a mask for them.
@@ -124,7 +128,7 @@ def predictors(rollout: Rollout) -> Numbers:
     return indices
 
 
-def _mask(rollouts: Sequence[Rollout]) -> Tensor:
+def _make_response_mask(rollouts: Sequence[Rollout]) -> Tensor:
     """bool [B, T], true on response tokens."""
     lengths = torch.tensor([len(rollout.response_ids) for rollout in rollouts])
     return torch.arange(int(lengths.max())) < lengths[:, None]

@@ -22,18 +22,27 @@ from minrl.trainer.models.thinking import has_thinking_tag
 if TYPE_CHECKING:
     from jinja2 import Environment
 
-NO_END = (
+NO_EOS_MESSAGE = (
     "names no EOS token, in generation_config.json, config.json or its tokenizer, so that every response would "
     "run to rollout.max_response_length: add eos_token_id to its generation_config.json"
 )
 
 
-SPEAKING = ("ForCausalLM", "LMHead", "ForConditionalGeneration")  # parts of class names with a language-model head
+LM_HEAD_CLASS_MARKERS = (
+    "ForCausalLM",
+    "LMHead",
+    "ForConditionalGeneration",
+)  # parts of class names with a language-model head
 # Some templates insert today's date (Llama 3.x). Then a trial that runs tomorrow would have other prompts than its
 # baseline. So the date is always this one, which the same templates use if they do not know the date.
-DATE = datetime(2024, 7, 26)
-UNSPOKEN = ("eos_token", "pad_token", "bos_token", "unk_token")  # the tokens that are never part of a response's text
-TURN_ENDS = frozenset(("<|im_end|>", "<end_of_turn>", "<|eot_id|>"))
+TEMPLATE_DATE = datetime(2024, 7, 26)
+HIDDEN_TOKEN_NAMES = (
+    "eos_token",
+    "pad_token",
+    "bos_token",
+    "unk_token",
+)  # the tokens that are never part of a response's text
+TURN_END_TOKENS = frozenset(("<|im_end|>", "<end_of_turn>", "<|eot_id|>"))
 _CLOSING_TAG = re.compile(r"<\|?/[^<>]+>|\[/[^\[\]]+\]|<\|end_of_(?:thought|solution)\|>")
 
 
@@ -41,15 +50,17 @@ class RefusedError(Exception):
     """A chat template rejects these messages. The text is the template's own message."""
 
 
-def check_ends(folder: Path) -> None:
+def require_eos_token(folder: Path) -> None:
     """Raises `ConfigError` if the model has no EOS token at which a response could stop."""
-    configuration = settings(folder, "config.json")
-    configs = [configuration, *_nested(configuration)]
+    configuration = read_model_json(folder, "config.json")
+    configs = [configuration, *_iter_text_configs(configuration)]
     vocab_size = next((content["vocab_size"] for content in configs if "vocab_size" in content), sys.maxsize)
-    configs.append(settings(folder, "generation_config.json"))
-    if any(ends_among(content.get("eos_token_id"), vocab_size) for content in configs):
+    configs.append(read_model_json(folder, "generation_config.json"))
+    if any(parse_eos_token_ids(content.get("eos_token_id"), vocab_size) for content in configs):
         return
-    if any(settings(folder, name).get("eos_token") for name in ("tokenizer_config.json", "special_tokens_map.json")):
+    if any(
+        read_model_json(folder, name).get("eos_token") for name in ("tokenizer_config.json", "special_tokens_map.json")
+    ):
         return
     # Imported here because it takes seconds. Older files leave out defaults of their model type (Llama: token 2).
     from transformers import AutoConfig, AutoTokenizer
@@ -59,11 +70,13 @@ def check_ends(folder: Path) -> None:
         tokenizer = AutoTokenizer.from_pretrained(folder, trust_remote_code=False)
     except (OSError, ValueError, KeyError):  # loading the model reports this error
         return
-    if not ends_among([getattr(hf_config, "eos_token_id", None), tokenizer.eos_token_id], hf_config.vocab_size):
-        raise ConfigError(f"the model in {folder} {NO_END}")
+    if not parse_eos_token_ids(
+        [getattr(hf_config, "eos_token_id", None), tokenizer.eos_token_id], hf_config.vocab_size
+    ):
+        raise ConfigError(f"the model in {folder} {NO_EOS_MESSAGE}")
 
 
-def ends_among(value: object, vocab_size: int) -> list[int]:
+def parse_eos_token_ids(value: object, vocab_size: int) -> list[int]:
     """The tokens in an ``eos_token_id``, which may be one token, several or none.
 
     Tokens outside the model's vocabulary are left out, because they are never sampled. Some tokenizers have their own
@@ -73,47 +86,49 @@ def ends_among(value: object, vocab_size: int) -> list[int]:
     return [token for token in listed if isinstance(token, int) and 0 <= token < vocab_size]
 
 
-def positions(folder: Path) -> int | None:
+def read_context_length(folder: Path) -> int | None:
     """The context length, for prompt and response together; None if config.json sets no limit."""
-    configuration = settings(folder, "config.json")
-    for content in (configuration, *_nested(configuration)):
+    configuration = read_model_json(folder, "config.json")
+    for content in (configuration, *_iter_text_configs(configuration)):
         for name in ("max_position_embeddings", "n_positions"):
             if isinstance(content.get(name), int):
                 return int(content[name])
     return None
 
 
-def architectures(folder: Path) -> list[str]:
+def read_architectures(folder: Path) -> list[str]:
     """The model classes that config.json names; empty if it names none."""
-    class_names = settings(folder, "config.json").get("architectures")
+    class_names = read_model_json(folder, "config.json").get("architectures")
     return [name for name in class_names if isinstance(name, str)] if isinstance(class_names, list) else []
 
 
-def check_head(folder: Path) -> None:
+def require_lm_head(folder: Path) -> None:
     """Raises `ConfigError` for a model that was saved without a language-model head.
 
     transformers would load it with a randomly initialised head, and only log a warning.
     """
-    class_names = architectures(folder)
-    if class_names and not any(part in name for name in class_names for part in SPEAKING):
+    class_names = read_architectures(folder)
+    if class_names and not any(part in name for name in class_names for part in LM_HEAD_CLASS_MARKERS):
         raise ConfigError(
             f"the model in {folder} is a {' or '.join(class_names)}, which cannot generate text: give one that is "
             "...ForCausalLM in its config.json"
         )
 
 
-def changes_logits(folder: Path) -> bool:
+def has_logit_transform(folder: Path) -> bool:
     """Whether config.json has one of the usual settings that limit or scale the logits."""
-    configuration = settings(folder, "config.json")
+    configuration = read_model_json(folder, "config.json")
     names = ("final_logit_softcapping", "logits_scaling", "logit_scale", "lm_head_multiplier")
     return any(
-        content.get(name) not in (None, 1) for content in (configuration, *_nested(configuration)) for name in names
+        content.get(name) not in (None, 1)
+        for content in (configuration, *_iter_text_configs(configuration))
+        for name in names
     )
 
 
 def has_recurrent_layers(configuration: Mapping[str, Any]) -> bool:
     """Whether a config.json has layers that keep a state instead of keys and values, such as convolutions."""
-    for content in (configuration, *_nested(configuration)):
+    for content in (configuration, *_iter_text_configs(configuration)):
         if {"linear_attention", "conv", "mamba"}.intersection(content.get("layer_types") or ()):
             return True
         if any("conv" in key.split("_") for key in content):
@@ -121,10 +136,10 @@ def has_recurrent_layers(configuration: Mapping[str, Any]) -> bool:
     return False
 
 
-def head_size(folder: Path) -> int | None:
+def read_attention_head_size(folder: Path) -> int | None:
     """The size of one attention head; None if config.json does not give it in the usual settings."""
-    configuration = settings(folder, "config.json")
-    for content in (configuration, *_nested(configuration)):
+    configuration = read_model_json(folder, "config.json")
+    for content in (configuration, *_iter_text_configs(configuration)):
         if isinstance(content.get("head_dim"), int):
             return int(content["head_dim"])
         width = content.get("hidden_size")
@@ -134,20 +149,20 @@ def head_size(folder: Path) -> int | None:
     return None
 
 
-def template(folder: Path) -> str | None:
+def read_chat_template(folder: Path) -> str | None:
     """The chat template that transformers uses, from chat_template.jinja or the tokenizer's configuration.
 
     If there are several, this is the one named default. None if there is none.
     """
     if (folder / "chat_template.jinja").is_file():
         return (folder / "chat_template.jinja").read_text()
-    stored = settings(folder, "tokenizer_config.json").get("chat_template")
+    stored = read_model_json(folder, "tokenizer_config.json").get("chat_template")
     if isinstance(stored, list):
         stored = next((entry.get("template") for entry in stored if entry.get("name") == "default"), None)
     return stored if isinstance(stored, str) else None
 
 
-def rendered(
+def render_chat_from_files(
     folder: Path, messages: Iterable[Mapping[str, str]], kwargs: Mapping[str, Any] | None = None
 ) -> str | None:
     """The text that a local model's chat template makes of messages and arguments; None if the model has no template.
@@ -155,25 +170,31 @@ def rendered(
     Also None if this function cannot render the template, which transformers may still be able to. Raises
     `RefusedError` if the template itself rejects the messages.
     """
-    text = template(folder)
+    text = read_chat_template(folder)
     if text is None:
         return None
     from jinja2 import TemplateError
 
     variables = {"messages": list(messages), "add_generation_prompt": True, "tools": None, "documents": None}
     try:
-        return _jinja().from_string(text).render({**variables, **_special_tokens(folder), **(kwargs or {})})
+        return (
+            _get_jinja_environment()
+            .from_string(text)
+            .render({**variables, **_read_special_tokens(folder), **(kwargs or {})})
+        )
     except (TemplateError, TypeError, ValueError, LookupError, ArithmeticError):
         return None
 
 
 @cache
-def names_read(text: str) -> frozenset[str] | None:
+def find_template_variables(text: str) -> frozenset[str] | None:
     """The variables that a chat template reads; None if it cannot be parsed, which rendering it reports."""
     from jinja2 import TemplateError, nodes
 
     try:
-        return frozenset(name.name for name in _jinja().parse(text).find_all(nodes.Name) if name.ctx == "load")
+        return frozenset(
+            name.name for name in _get_jinja_environment().parse(text).find_all(nodes.Name) if name.ctx == "load"
+        )
     except TemplateError:
         return None
 
@@ -182,26 +203,26 @@ def has_unlisted_turn_end(folder: Path) -> bool:
     """Whether the tokenizer has a token for the end of a turn, at which the model's files do not stop a response."""
     listed: list[int] = []
     for name in ("config.json", "generation_config.json"):
-        listed += ends_among(settings(folder, name).get("eos_token_id"), sys.maxsize)
-    unlisted = TURN_ENDS - {_special_tokens(folder).get("eos_token")}
-    added = settings(folder, "tokenizer.json").get("added_tokens", ())
+        listed += parse_eos_token_ids(read_model_json(folder, name).get("eos_token_id"), sys.maxsize)
+    unlisted = TURN_END_TOKENS - {_read_special_tokens(folder).get("eos_token")}
+    added = read_model_json(folder, "tokenizer.json").get("added_tokens", ())
     return any(token["content"] in unlisted and token.get("id") not in listed for token in added)
 
 
-def has_tags(folder: Path) -> bool:
+def has_thinking_or_special_tags(folder: Path) -> bool:
     """Whether the model's template or tokenizer has tags for thinking, or other tags that are special tokens."""
     added = [
-        *settings(folder, "tokenizer.json").get("added_tokens", ()),
-        *settings(folder, "tokenizer_config.json").get("added_tokens_decoder", {}).values(),
+        *read_model_json(folder, "tokenizer.json").get("added_tokens", ()),
+        *read_model_json(folder, "tokenizer_config.json").get("added_tokens_decoder", {}).values(),
     ]
-    hidden = {text for name, text in _special_tokens(folder).items() if name in UNSPOKEN}
+    hidden = {text for name, text in _read_special_tokens(folder).items() if name in HIDDEN_TOKEN_NAMES}
     special = {token["content"] for token in added if token.get("special")} - hidden
-    texts = [template(folder) or "", *(token["content"] for token in added)]
+    texts = [read_chat_template(folder) or "", *(token["content"] for token in added)]
     return any(map(has_thinking_tag, texts)) or any(map(_CLOSING_TAG.fullmatch, special))
 
 
 @cache
-def _jinja() -> Environment:
+def _get_jinja_environment() -> Environment:
     # Imported here because few trials need it. The setup is that of `apply_chat_template` in transformers.
     from jinja2 import nodes
     from jinja2.ext import Extension, loopcontrols
@@ -224,11 +245,11 @@ def _jinja() -> Environment:
         trim_blocks=True, lstrip_blocks=True, extensions=[Generation, loopcontrols]
     )
     environment.filters["tojson"] = partial(json.dumps, ensure_ascii=False)
-    environment.globals |= {"raise_exception": raise_exception, "strftime_now": DATE.strftime}
+    environment.globals |= {"raise_exception": raise_exception, "strftime_now": TEMPLATE_DATE.strftime}
     return environment
 
 
-def settings(folder: Path, name: str) -> dict[str, Any]:
+def read_model_json(folder: Path, name: str) -> dict[str, Any]:
     """The JSON object in a file of the model; empty if there is no such file.
 
     Raises `ConfigError` for a damaged one.
@@ -244,14 +265,14 @@ def settings(folder: Path, name: str) -> dict[str, Any]:
     return content
 
 
-def _nested(configuration: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
+def _iter_text_configs(configuration: Mapping[str, Any]) -> Iterator[Mapping[str, Any]]:
     """The text settings of a multimodal model."""
     text_config = configuration.get("text_config")
     if isinstance(text_config, dict):
         yield text_config
 
 
-def _special_tokens(folder: Path) -> dict[str, str]:
-    entries = settings(folder, "special_tokens_map.json") | settings(folder, "tokenizer_config.json")
+def _read_special_tokens(folder: Path) -> dict[str, str]:
+    entries = read_model_json(folder, "special_tokens_map.json") | read_model_json(folder, "tokenizer_config.json")
     texts = {name: value.get("content") if isinstance(value, dict) else value for name, value in entries.items()}
     return {name: text for name, text in texts.items() if name.endswith("_token") and isinstance(text, str)}

@@ -13,11 +13,11 @@ from typing import Any
 import torch
 from torch import Tensor
 
-PRODUCTS = ("mm", "addmm", "bmm")
-LARGEST_COPY = 2**20  # numbers; a larger matrix is converted in parts, which stay in the cache
+MATMUL_OPS = ("mm", "addmm", "bmm")
+MAX_COPY_NUMEL = 2**20  # numbers; a larger matrix is converted in parts, which stay in the cache
 
 
-def speed_up_bfloat16(dtype: torch.dtype, device: torch.device) -> None:
+def speed_up_cpu_bfloat16(dtype: torch.dtype, device: torch.device) -> None:
     """Replaces the slow kernels for the rest of this process, if `dtype` on `device` would use them."""
     if dtype is torch.bfloat16 and device.type == "cpu" and not _has_fast_kernels():
         _replace_kernels()
@@ -32,17 +32,17 @@ def _replace_kernels() -> torch.library.Library:
     library = torch.library.Library("aten", "IMPL")
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", message="(?s).*Overriding a previously registered kernel")
-        for name in PRODUCTS:
+        for name in MATMUL_OPS:
             original = torch.library.get_kernel(f"aten::{name}", "CPU")
-            library.impl(name, partial(_multiply, original), "CPU", with_keyset=True)
+            library.impl(name, partial(_matmul_in_float32, original), "CPU", with_keyset=True)
     return library
 
 
-def _multiply(kernel: Any, dispatch_keys: Any, *operands: Tensor, **factors: float) -> Any:
+def _matmul_in_float32(kernel: Any, dispatch_keys: Any, *operands: Tensor, **factors: float) -> Any:
     if any(operand.dtype is not torch.bfloat16 for operand in operands):
         return kernel.call_boxed(dispatch_keys, *operands, **factors)
-    if len(operands) == 2 and operands[1].dim() == 2 and operands[0].numel() < LARGEST_COPY < operands[1].numel():
+    if len(operands) == 2 and operands[1].dim() == 2 and operands[0].numel() < MAX_COPY_NUMEL < operands[1].numel():
         left = operands[0].float()
-        parts = operands[1].split(max(1, LARGEST_COPY // len(operands[1])), dim=1)
+        parts = operands[1].split(max(1, MAX_COPY_NUMEL // len(operands[1])), dim=1)
         return torch.cat([kernel.call_boxed(dispatch_keys, left, part.float()).bfloat16() for part in parts], dim=1)
     return kernel.call_boxed(dispatch_keys, *(operand.float() for operand in operands), **factors).bfloat16()

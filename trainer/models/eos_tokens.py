@@ -23,37 +23,39 @@ from jinja2 import TemplateError
 from transformers import GenerationConfig, PreTrainedConfig, PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.models.config_files import NO_END, TURN_ENDS, UNSPOKEN, ends_among
+from minrl.trainer.models.config_files import HIDDEN_TOKEN_NAMES, NO_EOS_MESSAGE, TURN_END_TOKENS, parse_eos_token_ids
 
 # Tokens around a turn of a chat. Base models write them too, and do not list them as ends.
-TURN_STARTS = frozenset(("<|im_start|>", "<start_of_turn>", "<|start_header_id|>"))
-TEXT_ENDS = frozenset(("<|endoftext|>", "<|end_of_text|>"))
-TURN_MARKS = TURN_STARTS | TURN_ENDS | TEXT_ENDS | {"<|end_header_id|>"}
+TURN_START_TOKENS = frozenset(("<|im_start|>", "<start_of_turn>", "<|start_header_id|>"))
+TEXT_END_TOKENS = frozenset(("<|endoftext|>", "<|end_of_text|>"))
+TURN_MARKS = TURN_START_TOKENS | TURN_END_TOKENS | TEXT_END_TOKENS | {"<|end_header_id|>"}
 USER_MARKS = frozenset(("<|user|>", "<\uff5cUser\uff5c>", "[INST]"))  # each begins a message of the user
-ROLE_TOKENS = 6  # tokens after the start of a turn that are enough to spell its role
+MAX_ROLE_TOKENS = 6  # tokens after the start of a turn that are enough to spell its role
 
 
-def ends_of(
+def get_eos_token_ids(
     generation: GenerationConfig | None, config: PreTrainedConfig, tokenizer: PreTrainedTokenizerBase
 ) -> tuple[int, ...]:
     """The EOS tokens of a model, without duplicates, the tokenizer's first.
 
-    `generation` are the model's generation settings, from `read_generation` or a loaded model's ``generation_config``.
-    Tokens outside the model's vocabulary are left out, because they are never sampled. Raises `ConfigError` for a model
-    without any.
+    `generation` are the model's generation settings, from `read_generation_config` or a loaded model's
+    ``generation_config``. Tokens outside the model's vocabulary are left out, because they are never sampled. Raises
+    `ConfigError` for a model without any.
     """
     text_config = config.get_text_config(decoder=True)
     candidates = [
         tokenizer.eos_token_id,
         *(getattr(part, "eos_token_id", None) for part in (generation, config, text_config)),
     ]
-    eos_ids = tuple(dict.fromkeys(token for value in candidates for token in ends_among(value, text_config.vocab_size)))
+    eos_ids = tuple(
+        dict.fromkeys(token for value in candidates for token in parse_eos_token_ids(value, text_config.vocab_size))
+    )
     if not eos_ids:
-        raise ConfigError(f"the model {config.name_or_path or 'of this trial'} {NO_END}")
+        raise ConfigError(f"the model {config.name_or_path or 'of this trial'} {NO_EOS_MESSAGE}")
     return eos_ids
 
 
-def read_generation(model: Path | str, config: PreTrainedConfig) -> GenerationConfig:
+def read_generation_config(model: Path | str, config: PreTrainedConfig) -> GenerationConfig:
     """The generation settings of a model that is not loaded: from its file, or else from its `config`."""
     try:
         return GenerationConfig.from_pretrained(model)
@@ -67,20 +69,20 @@ def decode_response(tokenizer: PreTrainedTokenizerBase, response_ids: Sequence[i
     If the model ends its turn with a token that its files do not list as an end, the text ends there.
     """
     content_ids = response_ids[:-1] if response_ids and response_ids[-1] in ends else response_ids
-    hidden = _hidden(tokenizer)
+    hidden = _find_hidden_token_ids(tokenizer)
     visible = [token for token in first_turn_tokens(tokenizer, content_ids) if token not in hidden]
     return str(tokenizer.decode(visible, skip_special_tokens=False))
 
 
 def decode_transcript(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int], eos_ids: Sequence[int]) -> str:
     """The text of several turns and their replies, without the tokens that begin, end or pad messages."""
-    hidden = _hidden(tokenizer).union(eos_ids)
+    hidden = _find_hidden_token_ids(tokenizer).union(eos_ids)
     return str(tokenizer.decode([token for token in tokens if token not in hidden], skip_special_tokens=False))
 
 
 def find_turn_end_tokens(tokenizer: PreTrainedTokenizerBase) -> list[int]:
     """The tokens with which a model ends its turn, whether or not its files list them as EOS tokens."""
-    known = {token for token, text in _marks(tokenizer).items() if text not in TURN_STARTS}
+    known = {token for token, text in _find_turn_boundary_tokens(tokenizer).items() if text not in TURN_START_TOKENS}
     return sorted(known.union(find_template_end_token(tokenizer)))
 
 
@@ -99,13 +101,13 @@ def find_template_end_token(tokenizer: PreTrainedTokenizerBase) -> list[int]:
 
 def first_turn_tokens(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int]) -> Sequence[int]:
     """The tokens before the model ends its turn, or begins one of the user."""
-    marks = _marks(tokenizer)
+    marks = _find_turn_boundary_tokens(tokenizer)
     if marks.keys().isdisjoint(tokens):
         return tokens
     for index, token in enumerate(tokens):
         mark = marks.get(token)
-        if mark in TURN_STARTS:  # some models also begin their thinking and their answer with it
-            role = str(tokenizer.decode(tokens[index + 1 : index + 1 + ROLE_TOKENS]))
+        if mark in TURN_START_TOKENS:  # some models also begin their thinking and their answer with it
+            role = str(tokenizer.decode(tokens[index + 1 : index + 1 + MAX_ROLE_TOKENS]))
             if role.startswith(("user", "system")):
                 return tokens[:index]
         elif mark is not None:
@@ -114,16 +116,16 @@ def first_turn_tokens(tokenizer: PreTrainedTokenizerBase, tokens: Sequence[int])
 
 
 @lru_cache(maxsize=8)
-def _marks(tokenizer: PreTrainedTokenizerBase) -> dict[int, str]:
+def _find_turn_boundary_tokens(tokenizer: PreTrainedTokenizerBase) -> dict[int, str]:
     """The tokens at which the model's turn may be over, with their texts."""
-    boundaries = TURN_STARTS | TURN_ENDS | TEXT_ENDS | USER_MARKS
+    boundaries = TURN_START_TOKENS | TURN_END_TOKENS | TEXT_END_TOKENS | USER_MARKS
     added = tokenizer.added_tokens_decoder.items()
     return {token_id: token.content for token_id, token in added if token.content in boundaries}
 
 
 @lru_cache(maxsize=8)
-def _hidden(tokenizer: PreTrainedTokenizerBase) -> frozenset[int]:
-    special_ids = (getattr(tokenizer, f"{name}_id") for name in UNSPOKEN)
+def _find_hidden_token_ids(tokenizer: PreTrainedTokenizerBase) -> frozenset[int]:
+    special_ids = (getattr(tokenizer, f"{name}_id") for name in HIDDEN_TOKEN_NAMES)
     added = tokenizer.added_tokens_decoder.items()
     marks = (token_id for token_id, token in added if token.special and token.content in TURN_MARKS)
     return frozenset(token for token in (*special_ids, *marks) if token is not None)

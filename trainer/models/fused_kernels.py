@@ -17,8 +17,8 @@ from transformers import PreTrainedModel
 
 from minrl.core.errors import ConfigError
 
-MODEL_TYPES = ("llama", "qwen2", "qwen3")
-MOST_KERNELS = 256  # of one function: each model has several, by its types and by what needs a gradient
+FUSED_MODEL_TYPES = ("llama", "qwen2", "qwen3")
+RECOMPILE_LIMIT = 256  # of one function: each model has several, by its types and by what needs a gradient
 
 
 def _rms_norm(states: Tensor, weight: Tensor, epsilon: float) -> Tensor:
@@ -27,34 +27,34 @@ def _rms_norm(states: Tensor, weight: Tensor, epsilon: float) -> Tensor:
     return weight * normalized.to(states.dtype)
 
 
-def _gated(gate: Tensor, up: Tensor) -> Tensor:
+def _swiglu(gate: Tensor, up: Tensor) -> Tensor:
     return torch.nn.functional.silu(gate) * up
 
 
 @cache
-def _compiled(function: Callable[..., Tensor]) -> Callable[..., Tensor]:
-    limit: dict[str, Any] = {"recompile_limit": MOST_KERNELS}  # torch's types lack this argument
+def _compile_once(function: Callable[..., Tensor]) -> Callable[..., Tensor]:
+    limit: dict[str, Any] = {"recompile_limit": RECOMPILE_LIMIT}  # torch's types lack this argument
     return torch.compile(function, dynamic=True, fullgraph=True, **limit)
 
 
 def _norm_forward(norm: Any, states: Tensor) -> Tensor:
     rows = states.reshape(-1, states.shape[-1])
-    return _compiled(_rms_norm)(rows, norm.weight, norm.variance_epsilon).view(states.shape)
+    return _compile_once(_rms_norm)(rows, norm.weight, norm.variance_epsilon).view(states.shape)
 
 
 def _mlp_forward(mlp: Any, states: Tensor) -> Tensor:
     gate = mlp.gate_proj(states)
     up = mlp.up_proj(states)
-    output: Tensor = mlp.down_proj(_compiled(_gated)(gate.flatten(), up.flatten()).view(gate.shape))
+    output: Tensor = mlp.down_proj(_compile_once(_swiglu)(gate.flatten(), up.flatten()).view(gate.shape))
     return output
 
 
-def fuse(model: PreTrainedModel) -> None:
+def enable_fused_kernels(model: PreTrainedModel) -> None:
     """Makes `model` use the fused kernels, which compile at its first passes. Raises `ConfigError` for other models."""
     hf_config = model.config
-    if hf_config.model_type not in MODEL_TYPES or hf_config.hidden_act != "silu":
+    if hf_config.model_type not in FUSED_MODEL_TYPES or hf_config.hidden_act != "silu":
         raise ConfigError(
-            f"engine.fused supports the model types {', '.join(MODEL_TYPES)}, and not {hf_config.model_type}: "
+            f"engine.fused supports the model types {', '.join(FUSED_MODEL_TYPES)}, and not {hf_config.model_type}: "
             "set engine.fused=false"
         )
     for module in model.modules():

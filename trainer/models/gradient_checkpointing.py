@@ -15,10 +15,10 @@ from transformers import PreTrainedModel
 from transformers.modeling_layers import GradientCheckpointingLayer
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.models.loading import language_model
+from minrl.trainer.models.loading import get_language_model
 
 
-def enable_recompute(model: PreTrainedModel, stored_layers: int = 0) -> None:
+def enable_gradient_checkpointing(model: PreTrainedModel, stored_layers: int = 0) -> None:
     """Prepares the model for `checkpoint_activations`. Raises `ConfigError` if its layers do not support it.
 
     The last `stored_layers` are not recomputed. The backward pass frees their activations before it recomputes others.
@@ -40,14 +40,18 @@ def enable_recompute(model: PreTrainedModel, stored_layers: int = 0) -> None:
     # The first releases of transformers 5 have only the older name, and newer ones warn about it.
     enable = getattr(model, "activation_checkpointing_enable", None) or model.gradient_checkpointing_enable
     enable({"use_reentrant": False, "preserve_rng_state": False})  # nothing is random, so there is no state to preserve
-    for layer in _layers(model)[::-1][:stored_layers]:
+    for layer in _list_checkpointable_layers(model)[::-1][:stored_layers]:
         layer.gradient_checkpointing = False
 
 
 @contextmanager
-def recomputed(model: PreTrainedModel) -> Iterator[None]:
+def checkpoint_activations(model: PreTrainedModel) -> Iterator[None]:
     """Within the block, forward passes with gradients keep only the input of each checkpointed layer."""
-    layers = [layer for layer in _layers(model) if layer.gradient_checkpointing] if torch.is_grad_enabled() else []
+    layers = (
+        [layer for layer in _list_checkpointable_layers(model) if layer.gradient_checkpointing]
+        if torch.is_grad_enabled()
+        else []
+    )
     was_training = [layer.training for layer in layers]
     for layer in layers:
         layer.training = True  # of the layer alone; train() would change its submodules too
@@ -58,5 +62,5 @@ def recomputed(model: PreTrainedModel) -> Iterator[None]:
             layer.training = training
 
 
-def _layers(model: PreTrainedModel) -> list[GradientCheckpointingLayer]:
-    return [module for module in language_model(model).modules() if isinstance(module, GradientCheckpointingLayer)]
+def _list_checkpointable_layers(model: PreTrainedModel) -> list[GradientCheckpointingLayer]:
+    return [module for module in get_language_model(model).modules() if isinstance(module, GradientCheckpointingLayer)]

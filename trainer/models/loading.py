@@ -23,7 +23,7 @@ from minrl.core.errors import ConfigError
 from minrl.core.values import few
 from minrl.trainer.models.weight_files import read_meta_tensors
 
-DEQUANTIZED = ("fp8", "mxfp4")  # transformers expands these without further packages
+DEQUANTIZABLE_METHODS = ("fp8", "mxfp4")  # transformers expands these without further packages
 
 
 @dataclass(frozen=True)
@@ -34,9 +34,9 @@ class ModelInventory:
     unused: tuple[str, ...]
 
 
-def load_shape(path: Path | str) -> PreTrainedConfig:
+def load_hf_config(path: Path | str) -> PreTrainedConfig:
     """Only the configuration of a model. Raises `ConfigError` if there is none."""
-    with loading_errors(path):
+    with translate_loading_errors(path):
         return AutoConfig.from_pretrained(path, trust_remote_code=False)
 
 
@@ -45,14 +45,14 @@ def load_checked_model(path: Path | str, dtype: torch.dtype, attention: str | No
 
     Raises `ConfigError` if its tensors do not match its configuration.
     """
-    model, _ = _load(path, path, dtype=dtype, attn_implementation=attention)
+    model, _ = _load_pretrained(path, path, dtype=dtype, attn_implementation=attention)
     return model
 
 
 def inspect_model(folder: Path) -> ModelInventory:
     """Makes the checks of `load_checked_model` from the headers of the files, without memory for any weight."""
     stored = read_meta_tensors(folder)
-    model, unexpected = _load(folder, None, state_dict=dict(stored), device_map="meta", dtype=torch.float32)
+    model, unexpected = _load_pretrained(folder, None, state_dict=dict(stored), device_map="meta", dtype=torch.float32)
     loaded = {name.removeprefix(f"{model.base_model_prefix}.") for name in model.state_dict()}
     others = [name for name in stored if name.removeprefix(f"{model.base_model_prefix}.") not in loaded]
     patterns = [*(model._keys_to_ignore_on_load_unexpected or ()), r"rotary_emb\.inv_freq$", r"\.position_ids$"]
@@ -62,19 +62,21 @@ def inspect_model(folder: Path) -> ModelInventory:
 
 def build_meta_model(hf_config: PreTrainedConfig) -> PreTrainedModel:
     """The model of this configuration, without weights."""
-    model_class, hf_config = _choose_class(hf_config)
-    with loading_errors(hf_config.name_or_path), torch.device("meta"):
-        model: PreTrainedModel = model_class._from_config(hf_config, attn_implementation=padded_attention(model_class))
+    model_class, hf_config = _choose_model_class(hf_config)
+    with translate_loading_errors(hf_config.name_or_path), torch.device("meta"):
+        model: PreTrainedModel = model_class._from_config(
+            hf_config, attn_implementation=choose_padded_attention(model_class)
+        )
     _freeze_other_modalities(model)
     return model
 
 
-def padded_attention(model_class: type[PreTrainedModel]) -> str:
+def choose_padded_attention(model_class: type[PreTrainedModel]) -> str:
     """sdpa, unless the family needs more than it offers, such as the attention sinks of gpt-oss."""
     return "sdpa" if model_class._supports_sdpa else "eager"
 
 
-def language_model(model: PreTrainedModel) -> PreTrainedModel:
+def get_language_model(model: PreTrainedModel) -> PreTrainedModel:
     """The module with the layers that read text. For a model without images or audio, that is the model itself."""
     is_multimodal = model.config.get_text_config(decoder=True) is not model.config
     decoder: PreTrainedModel = model.get_decoder() if is_multimodal else model
@@ -87,7 +89,7 @@ def read_quantization(hf_config: PreTrainedConfig) -> str | None:
     if not quantization:
         return None
     method = str(quantization.get("quant_method", "an unknown method"))
-    if method not in DEQUANTIZED:
+    if method not in DEQUANTIZABLE_METHODS:
         raise ConfigError(
             f"the model at {hf_config.name_or_path} is quantized with {method}, which minrl cannot train: use the "
             "unquantized model"
@@ -96,7 +98,7 @@ def read_quantization(hf_config: PreTrainedConfig) -> str | None:
 
 
 @contextmanager
-def loading_errors(path: Path | str) -> Iterator[None]:
+def translate_loading_errors(path: Path | str) -> Iterator[None]:
     """Turns errors of transformers for a missing, corrupted or unknown model into a one-line `ConfigError`."""
     try:
         yield
@@ -107,7 +109,7 @@ def loading_errors(path: Path | str) -> Iterator[None]:
         raise ConfigError(f"no model at {path}: {lines[0]}") from error
 
 
-def _choose_class(config: PreTrainedConfig) -> tuple[type[PreTrainedModel], PreTrainedConfig]:
+def _choose_model_class(config: PreTrainedConfig) -> tuple[type[PreTrainedModel], PreTrainedConfig]:
     """The class of `AutoModelForCausalLM`, or else of `AutoModelForImageTextToText`, with its part of `config`."""
     for classes in (transformers.MODEL_FOR_CAUSAL_LM_MAPPING, transformers.MODEL_FOR_IMAGE_TEXT_TO_TEXT_MAPPING):
         if type(config) in classes and not config.is_encoder_decoder:
@@ -120,16 +122,18 @@ def _choose_class(config: PreTrainedConfig) -> tuple[type[PreTrainedModel], PreT
     )
 
 
-def _load(path: Path | str, weights_path: Path | str | None, **options: Any) -> tuple[PreTrainedModel, Collection[str]]:
+def _load_pretrained(
+    path: Path | str, weights_path: Path | str | None, **options: Any
+) -> tuple[PreTrainedModel, Collection[str]]:
     """The model, and the harmless tensors that transformers has not expected."""
-    stored_config = load_shape(path)
+    stored_config = load_hf_config(path)
     is_quantized = read_quantization(stored_config) is not None
-    model_class, hf_config = _choose_class(stored_config)
+    model_class, hf_config = _choose_model_class(stored_config)
     if is_quantized:
         hf_config.quantization_config = {**stored_config.quantization_config, "dequantize": True}
-    options["attn_implementation"] = options.get("attn_implementation") or padded_attention(model_class)
+    options["attn_implementation"] = options.get("attn_implementation") or choose_padded_attention(model_class)
     try:
-        with loading_errors(path), _without_load_report():
+        with translate_loading_errors(path), _without_load_report():
             model, report = model_class.from_pretrained(
                 weights_path, config=hf_config, output_loading_info=True, ignore_mismatched_sizes=True, **options
             )
@@ -137,20 +141,20 @@ def _load(path: Path | str, weights_path: Path | str | None, **options: Any) -> 
         if "conversion" not in str(error):
             raise
         raise _mismatch_error(path, "has tensors that cannot be joined, such as incomplete experts") from error
-    _check_report(path, model, report)
+    _check_load_report(path, model, report)
     if is_quantized:
         _keep_dequantized(model, options["dtype"])
     _freeze_other_modalities(model)
     return model, report["unexpected_keys"]
 
 
-def _check_report(path: Path | str, model: PreTrainedModel, report: Mapping[str, Any]) -> None:
+def _check_load_report(path: Path | str, model: PreTrainedModel, report: Mapping[str, Any]) -> None:
     if missing := sorted(report["missing_keys"]):
         raise _mismatch_error(path, f"lacks {few(missing, 3)}")
     if mismatched := report["mismatched_keys"]:
         name, stored, needed = min(mismatched)
         raise _mismatch_error(path, f"has {name} with the shape {list(stored)} instead of {list(needed)}")
-    if surplus := sorted(name for name in report["unexpected_keys"] if _changes_network(name, model)):
+    if surplus := sorted(name for name in report["unexpected_keys"] if _is_language_model_tensor(name, model)):
         raise _mismatch_error(path, f"has no place for {few(surplus, 3)}")
 
 
@@ -160,13 +164,13 @@ def _mismatch_error(path: Path | str, problem: str) -> ConfigError:
     )
 
 
-def _changes_network(name: str, model: PreTrainedModel) -> bool:
+def _is_language_model_tensor(name: str, model: PreTrainedModel) -> bool:
     """Whether a left-over tensor was part of the language model, such as a further layer, a bias or an adapter.
 
     Others are harmless, such as a value head next to the model, or a stored attention mask.
     """
     modules = dict(model.named_modules())
-    decoder = language_model(model).base_model
+    decoder = get_language_model(model).base_model
     prefix = next(path for path, module in modules.items() if module is decoder)
     owner, _, kind = name.rpartition(".")
     return hasattr(modules.get(owner), "weight") or (kind == "weight" and name.startswith(f"{prefix}."))
@@ -186,7 +190,7 @@ def _keep_dequantized(model: PreTrainedModel, dtype: torch.dtype) -> None:
 
 def _freeze_other_modalities(model: PreTrainedModel) -> None:
     """Freezes the parts for images and audio. Text gives them no gradient, but DeepSpeed would decay them."""
-    text_parameters = {*language_model(model).parameters(), *model.get_output_embeddings().parameters()}
+    text_parameters = {*get_language_model(model).parameters(), *model.get_output_embeddings().parameters()}
     for parameter in model.parameters():
         if parameter not in text_parameters:
             parameter.requires_grad_(False)

@@ -14,12 +14,17 @@ from transformers import PreTrainedModel
 
 from minrl.core.errors import ConfigError
 
-PLAIN = ("llama", "qwen2", "qwen3", "gpt2")  # model types that are known to use the head's output as it is
+PLAIN_LOGIT_MODEL_TYPES = (
+    "llama",
+    "qwen2",
+    "qwen3",
+    "gpt2",
+)  # model types that are known to use the head's output as it is
 _ATTRIBUTE = "minrl_after_head"
 
 
 @dataclass(frozen=True)
-class AfterHead:
+class LogitTransform:
     """logits = cap * tanh(scale * output / cap), or scale * output without a `cap`."""
 
     scale: float = 1.0
@@ -30,19 +35,19 @@ class AfterHead:
         return scaled if self.cap is None else torch.tanh(scaled / self.cap) * self.cap
 
 
-def after_head(head: nn.Module) -> AfterHead:
-    """What `note_after_head` has found for the model with this head."""
-    transform: AfterHead = getattr(head, _ATTRIBUTE, AfterHead())
+def get_logit_transform(head: nn.Module) -> LogitTransform:
+    """What `detect_logit_transform` has found for the model with this head."""
+    transform: LogitTransform = getattr(head, _ATTRIBUTE, LogitTransform())
     return transform
 
 
 @torch.no_grad()
-def note_after_head(model: PreTrainedModel) -> None:
+def detect_logit_transform(model: PreTrainedModel) -> None:
     """Measures how the model transforms the output of its head, and stores the result on the head.
 
     It takes one pass, in which the head returns known values. Raises `ConfigError` for anything but a scale and a cap.
     """
-    if model.config.model_type in PLAIN:
+    if model.config.model_type in PLAIN_LOGIT_MODEL_TYPES:
         return
     head = model.get_output_embeddings()
     tokens = torch.zeros(1, 2, dtype=torch.long, device=model.device)
@@ -57,7 +62,7 @@ def note_after_head(model: PreTrainedModel) -> None:
         logits = model(input_ids=tokens, use_cache=False).logits[0, -1].float()
     states = model.base_model(input_ids=tokens, use_cache=False).last_hidden_state
     cap = getattr(model.config.get_text_config(), "final_logit_softcapping", None)
-    transform = AfterHead(float(f"{logits[0] / probe_output[0]:.6g}"), cap)
+    transform = LogitTransform(float(f"{logits[0] / probe_output[0]:.6g}"), cap)
     is_same_input = (
         len(head_inputs) == 1 and head_inputs[0].shape == states.shape and torch.allclose(head_inputs[0], states)
     )

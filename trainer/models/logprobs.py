@@ -25,9 +25,9 @@ from torch.utils.checkpoint import checkpoint
 from transformers import PreTrainedModel
 
 from minrl.trainer.models.collate import TokenBatch
-from minrl.trainer.models.gradient_checkpointing import recomputed
-from minrl.trainer.models.logit_transforms import after_head
-from minrl.trainer.models.tree_attention import Rows
+from minrl.trainer.models.gradient_checkpointing import checkpoint_activations
+from minrl.trainer.models.logit_transforms import get_logit_transform
+from minrl.trainer.models.tree_attention import TreeRowLayout
 
 
 def logprobs_and_entropies(
@@ -46,10 +46,12 @@ def logprobs_and_entropies(
     `agree` takes the number of chunks and returns one that is at least as large. It is needed if ranks share the head's
     weights: each call of the head is then a collective, and a rank with fewer calls would leave the others waiting.
     """
-    return of_states(model, response_states(model, batch), batch, chunk_tokens, entropy_grad, agree, temperature)
+    return score_hidden_states(
+        model, response_hidden_states(model, batch), batch, chunk_tokens, entropy_grad, agree, temperature
+    )
 
 
-def of_states(
+def score_hidden_states(
     model: PreTrainedModel,
     hidden: Tensor,
     batch: TokenBatch,
@@ -70,29 +72,35 @@ def of_states(
     )
     recompute = torch.is_grad_enabled() and num_chunks > 1
     parts = [
-        checkpoint(_head_chunk, head, states, targets, entropy_grad, temperature, use_reentrant=False)
+        checkpoint(_score_chunk, head, states, targets, entropy_grad, temperature, use_reentrant=False)
         if recompute
-        else _head_chunk(head, states, targets, entropy_grad, temperature)
+        else _score_chunk(head, states, targets, entropy_grad, temperature)
         for states, targets in zip(hidden.split(split_sizes), batch.targets.split(split_sizes), strict=True)
     ]
-    return to_rows([part[0] for part in parts], batch), to_rows([part[1] for part in parts], batch)
+    return scatter_to_padded_rows([part[0] for part in parts], batch), scatter_to_padded_rows(
+        [part[1] for part in parts], batch
+    )
 
 
 @torch.no_grad()
-def logprobs_alone(model: PreTrainedModel, batch: TokenBatch, chunk_tokens: int, temperature: float = 1.0) -> Tensor:
+def compute_logprobs_no_grad(
+    model: PreTrainedModel, batch: TokenBatch, chunk_tokens: int, temperature: float = 1.0
+) -> Tensor:
     """The log-probabilities of `logprobs_and_entropies`, bit for bit, without gradients.
 
     For references, which need no entropies.
     """
-    chunks = zip(response_states(model, batch).split(chunk_tokens), batch.targets.split(chunk_tokens), strict=True)
+    chunks = zip(
+        response_hidden_states(model, batch).split(chunk_tokens), batch.targets.split(chunk_tokens), strict=True
+    )
     head = model.get_output_embeddings()
-    logprobs = [target_logprobs(_logits(head, hidden, temperature), targets) for hidden, targets in chunks]
-    return to_rows(logprobs, batch)
+    logprobs = [target_logprobs(_compute_logits(head, hidden, temperature), targets) for hidden, targets in chunks]
+    return scatter_to_padded_rows(logprobs, batch)
 
 
-def response_states(model: PreTrainedModel, batch: TokenBatch) -> Tensor:
+def response_hidden_states(model: PreTrainedModel, batch: TokenBatch) -> Tensor:
     """[R, hidden size]: the last layer's state at the position before each of `batch.targets`."""
-    arguments: dict[str, Tensor | Rows | int] = {}
+    arguments: dict[str, Tensor | TreeRowLayout | int] = {}
     if batch.packing is not None:
         packing = batch.packing
         arguments = {
@@ -108,30 +116,30 @@ def response_states(model: PreTrainedModel, batch: TokenBatch) -> Tensor:
             "rows": batch.sharing.rows,
             "attention_mask": batch.mask.new_empty(1, 1, 0, 0),  # a 4D mask is passed on, so that none is created
         }
-    with recomputed(model):
+    with checkpoint_activations(model):
         hidden: Tensor = model.base_model(input_ids=batch.input_ids, use_cache=False, **arguments).last_hidden_state
     # This uses an embedding, not an index: a shared state may be taken several times, and the gradients of an
     # index are summed in a random order of threads.
     return torch.nn.functional.embedding(batch.positions, hidden.flatten(0, 1))
 
 
-def to_rows(parts: Sequence[Tensor], batch: TokenBatch) -> Tensor:
+def scatter_to_padded_rows(parts: Sequence[Tensor], batch: TokenBatch) -> Tensor:
     """One value per target, given in chunks, as float32 [B, T]; zero outside the mask."""
     values = torch.cat(list(parts)).float()
-    if batch.sharing is not None:  # an embedding for the same reason as in `response_states`
+    if batch.sharing is not None:  # an embedding for the same reason as in `response_hidden_states`
         values = torch.nn.functional.embedding(batch.sharing.picks, values[:, None])
     return values.new_zeros(batch.mask.shape).masked_scatter(batch.mask, values.flatten())
 
 
-def _head_chunk(
+def _score_chunk(
     head: torch.nn.Module, hidden: Tensor, targets: Tensor, entropy_grad: bool, temperature: float
 ) -> tuple[Tensor, Tensor]:
-    return score_targets(_logits(head, hidden, temperature), targets, entropy_grad)
+    return target_logprobs_and_entropies(_compute_logits(head, hidden, temperature), targets, entropy_grad)
 
 
-def _logits(head: torch.nn.Module, hidden: Tensor, temperature: float) -> Tensor:
+def _compute_logits(head: torch.nn.Module, hidden: Tensor, temperature: float) -> Tensor:
     """The logits divided by the temperature, in place: a second tensor of this size would be a trial's largest."""
-    logits = after_head(head)(head(hidden).float())
+    logits = get_logit_transform(head)(head(hidden).float())
     return logits if temperature == 1 else logits.div_(temperature)
 
 
@@ -143,11 +151,11 @@ def _logits(head: torch.nn.Module, hidden: Tensor, temperature: float) -> Tensor
 # limits temporary memory, and on a CPU it stays in the cache.
 
 
-AT_ONCE = 2**19  # logits, so each temporary tensor has 2 MiB
-AT_ONCE_ON_GPU = 2**25  # there, starting a kernel costs more than a cache saves
+LOGITS_PER_SLICE_CPU = 2**19  # logits, so each temporary tensor has 2 MiB
+LOGITS_PER_SLICE_GPU = 2**25  # there, starting a kernel costs more than a cache saves
 
 
-def score_targets(logits: Tensor, targets: Tensor, entropy_grad: bool = False) -> tuple[Tensor, Tensor]:
+def target_logprobs_and_entropies(logits: Tensor, targets: Tensor, entropy_grad: bool = False) -> tuple[Tensor, Tensor]:
     """Log-probability of each target and entropy of its distribution, in nats, both [R]. Overwrites `logits`.
 
     logits: float32 [R, V]. Nothing else may use them, so pass the fresh output of a linear layer. targets: [R].
@@ -163,7 +171,9 @@ def target_logprobs(logits: Tensor, targets: Tensor) -> Tensor:
 
     They equal those of `target_logprobs_and_entropies` bit for bit. Entropies would read all logits three more times.
     """
-    logprobs = [torch.log_softmax(logits[rows], -1).gather(-1, targets[rows, None]) for rows in _parts(logits)]
+    logprobs = [
+        torch.log_softmax(logits[rows], -1).gather(-1, targets[rows, None]) for rows in _iter_row_slices(logits)
+    ]
     return torch.cat(logprobs).squeeze(-1)
 
 
@@ -171,7 +181,7 @@ class _TargetLogprobs(torch.autograd.Function):
     @staticmethod
     def forward(ctx: Any, logits: Tensor, targets: Tensor, entropy_grad: bool) -> tuple[Tensor, Tensor]:
         buffer, entropies = logits.detach(), torch.empty_like(logits[:, 0])
-        for rows in _parts(buffer):
+        for rows in _iter_row_slices(buffer):
             log_probs = torch.log_softmax(buffer[rows], -1)
             torch.sum(log_probs.exp().mul_(log_probs), -1, out=entropies[rows])
             buffer[rows] = log_probs
@@ -185,7 +195,7 @@ class _TargetLogprobs(torch.autograd.Function):
     def backward(ctx: Any, grad_logprobs: Tensor, grad_entropies: Tensor) -> tuple[Tensor, None, None]:
         """d log p(t) / d logit i = [i = t] - p(i); d H / d logit i = -p(i) (log p(i) + H)."""
         buffer, targets, entropies = ctx.saved_tensors
-        for rows in _parts(buffer):
+        for rows in _iter_row_slices(buffer):
             log_probs, weight = buffer[rows], grad_logprobs[rows, None]
             if ctx.entropy_grad:
                 weight = weight + grad_entropies[rows, None] * (log_probs + entropies[rows, None])
@@ -194,8 +204,8 @@ class _TargetLogprobs(torch.autograd.Function):
         return buffer, None, None
 
 
-def _parts(logits: Tensor) -> Iterator[slice]:
+def _iter_row_slices(logits: Tensor) -> Iterator[slice]:
     """Slices of a few rows each, at least one."""
-    rows = max(1, (AT_ONCE_ON_GPU if logits.is_cuda else AT_ONCE) // logits.shape[-1])
+    rows = max(1, (LOGITS_PER_SLICE_GPU if logits.is_cuda else LOGITS_PER_SLICE_CPU) // logits.shape[-1])
     for first in range(0, len(logits), rows):
         yield slice(first, first + rows)

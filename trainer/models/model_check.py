@@ -15,10 +15,16 @@ from minrl.core.values import few
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import Attention
 from minrl.trainer.models.attention import check_flash_support
-from minrl.trainer.models.fused_kernels import fuse
-from minrl.trainer.models.gradient_checkpointing import enable_recompute
-from minrl.trainer.models.loading import ModelInventory, build_meta_model, inspect_model, load_shape, read_quantization
-from minrl.trainer.models.lora import add_adapters, list_linear_layers
+from minrl.trainer.models.fused_kernels import enable_fused_kernels
+from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
+from minrl.trainer.models.loading import (
+    ModelInventory,
+    build_meta_model,
+    inspect_model,
+    load_hf_config,
+    read_quantization,
+)
+from minrl.trainer.models.lora import add_lora_adapters, list_linear_layers
 from minrl.trainer.models.weight_files import list_weight_files, read_meta_tensors
 
 
@@ -28,21 +34,21 @@ def check_pretrained_model(folder: Path, config: TrialConfig, is_download: bool 
     is_download: the weights may still be incomplete. Then only the configuration is checked.
     """
     notes = []
-    if method := read_quantization(load_shape(folder)):
+    if method := read_quantization(load_hf_config(folder)):
         notes.append(f"the model's weights are quantized with {method}: they are trained and saved dequantized")
     inventory = inspect_available_files(folder, is_download)
     model = inventory.model
-    notes += _describe_unused(inventory.unused, folder, type(model).__name__)
+    notes += _describe_unused_tensors(inventory.unused, folder, type(model).__name__)
     if config.engine.gradient_checkpointing:
-        enable_recompute(model)
+        enable_gradient_checkpointing(model)
     if config.engine.fused:
-        fuse(model)
+        enable_fused_kernels(model)
     if config.engine.attention is Attention.flash:
         check_flash_support(model, config.engine)
-    notes += _describe_frozen(model, bool(config.model.lora_rank))
+    notes += _describe_frozen_weights(model, bool(config.model.lora_rank))
     if config.model.lora_rank and find_spec("peft"):  # another check reports a missing peft
         with torch.device("meta"):
-            add_adapters(model, config.model, seed=0)
+            add_lora_adapters(model, config.model, seed=0)
     return notes
 
 
@@ -51,10 +57,10 @@ def inspect_available_files(folder: Path, is_download: bool) -> ModelInventory:
     files = list_weight_files(folder)
     if files and (not is_download or all(file.is_file() for file in files)):
         return inspect_model(folder)
-    return ModelInventory(build_meta_model(load_shape(folder)), unused=())
+    return ModelInventory(build_meta_model(load_hf_config(folder)), unused=())
 
 
-def _describe_unused(unused: tuple[str, ...], folder: Path, class_name: str) -> Iterator[str]:
+def _describe_unused_tensors(unused: tuple[str, ...], folder: Path, class_name: str) -> Iterator[str]:
     """Yields notes on the tensors that the model does not use.
 
     Those that transformers has renamed are not saved, because their new names do not lead back to the files.
@@ -62,15 +68,15 @@ def _describe_unused(unused: tuple[str, ...], folder: Path, class_name: str) -> 
     stored = read_meta_tensors(folder).keys() if unused else set()
     for names, outcome in ((stored & set(unused), "saved unchanged"), (set(unused) - stored, "not saved")):
         if names:
-            groups = _group_names(names, stored - names)
+            groups = _summarize_tensor_names(names, stored - names)
             yield f"{class_name} does not use the tensors {groups}: they are not trained, and are {outcome}"
 
 
-def _describe_frozen(model: PreTrainedModel, has_lora: bool) -> Iterator[str]:
+def _describe_frozen_weights(model: PreTrainedModel, has_lora: bool) -> Iterator[str]:
     parameters = dict(model.named_parameters())
     frozen = {name for name, parameter in parameters.items() if not parameter.requires_grad}
     if frozen:
-        yield f"{_describe_share(frozen, parameters)} stay frozen, because text does not train them"
+        yield f"{_describe_weight_share(frozen, parameters)} stay frozen, because text does not train them"
     if not has_lora:
         return
     embeddings = [module for module in model.modules() if isinstance(module, nn.Embedding)]
@@ -80,18 +86,18 @@ def _describe_frozen(model: PreTrainedModel, has_lora: bool) -> Iterator[str]:
     if unadapted := matrices - frozen:
         reason = "adapts no experts" if any("experts" in name for name in unadapted) else "adapts only linear layers"
         yield (
-            f"{_describe_share(unadapted, parameters)} stay frozen, because LoRA {reason}: "
+            f"{_describe_weight_share(unadapted, parameters)} stay frozen, because LoRA {reason}: "
             "set model.lora_rank=0 to train them"
         )
 
 
-def _describe_share(names: set[str], parameters: Mapping[str, nn.Parameter]) -> str:
+def _describe_weight_share(names: set[str], parameters: Mapping[str, nn.Parameter]) -> str:
     share = sum(parameters[name].numel() for name in names) / sum(weight.numel() for weight in parameters.values())
     percentage = f"{share:.0%}" if share >= 0.01 else "less than 1%"
-    return f"the weights {_group_names(names, parameters.keys() - names)} ({percentage} of the model)"
+    return f"the weights {_summarize_tensor_names(names, parameters.keys() - names)} ({percentage} of the model)"
 
 
-def _group_names(names: Iterable[str], other_names: Iterable[str]) -> str:
+def _summarize_tensor_names(names: Iterable[str], other_names: Iterable[str]) -> str:
     """The largest modules that hold only `names`, such as "model.visual, model.layers.*.mlp.experts"."""
     shared = {prefix for name in other_names for prefix in _list_prefixes(name)}
     groups = {next((prefix for prefix in _list_prefixes(name) if prefix not in shared), name) for name in names}

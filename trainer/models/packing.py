@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 
-def pack(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list[list[int]]:
+def pack_by_token_budget(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list[list[int]]:
     """Groups sequences so that the tokens of each group stay within the budget. Returns their positions, longest first.
 
     Padded sequences count as rows * longest row, and sorting by length keeps padding small. Unpadded ones count as
@@ -14,7 +14,7 @@ def pack(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list
     """
     longest_first = sorted(range(len(lengths)), key=lambda i: (-lengths[i], i))
     if not padded:
-        return _first_fit(longest_first, lengths, token_budget)
+        return _pack_first_fit(longest_first, lengths, token_budget)
     batches: list[list[int]] = []
     for position in longest_first:
         if batches and (len(batches[-1]) + 1) * lengths[batches[-1][0]] <= token_budget:
@@ -24,7 +24,7 @@ def pack(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list
     return batches
 
 
-def _first_fit(order: Sequence[int], lengths: Sequence[int], token_budget: int) -> list[list[int]]:
+def _pack_first_fit(order: Sequence[int], lengths: Sequence[int], token_budget: int) -> list[list[int]]:
     batches: list[list[int]] = []
     free_tokens: list[int] = []
     for position in order:
@@ -38,12 +38,13 @@ def _first_fit(order: Sequence[int], lengths: Sequence[int], token_budget: int) 
     return batches
 
 
-def pack_pairs(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list[list[int]]:
-    """`pack` for DPO: positions 2i and 2i + 1 stay together, in this order."""
+def pack_preference_pairs(lengths: Sequence[int], token_budget: int, padded: bool = True) -> list[list[int]]:
+    """`pack_by_token_budget` for DPO: positions 2i and 2i + 1 stay together, in this order."""
     pairs = list(zip(lengths[::2], lengths[1::2], strict=True))
     sizes = [2 * max(pair) if padded else sum(pair) for pair in pairs]
     return [
-        [row for pair in packed for row in (2 * pair, 2 * pair + 1)] for packed in pack(sizes, token_budget, padded)
+        [row for pair in packed for row in (2 * pair, 2 * pair + 1)]
+        for packed in pack_by_token_budget(sizes, token_budget, padded)
     ]
 
 
@@ -58,14 +59,16 @@ class MicroBatch:
     counts: bool = True
 
 
-def deal(lengths: Sequence[int], token_budget: int, ranks: int, padded: bool = True) -> list[list[MicroBatch]]:
+def distribute_micro_batches(
+    lengths: Sequence[int], token_budget: int, ranks: int, padded: bool = True
+) -> list[list[MicroBatch]]:
     """The micro-batches of each rank.
 
     Every sequence counts on exactly one rank, and all ranks take equally many passes. Ranks that shard a model's
     weights gather them layer by layer, all in the same pass, so a rank with fewer passes would leave the others
     waiting. Sequences are dealt from longest to shortest, forwards and backwards in turn, which gives the ranks similar
-    numbers of tokens. With one rank this is `pack`. Example: lengths (3, 2, 1) on two ranks, all within the budget,
-    give rows (0,) and (1, 2).
+    numbers of tokens. With one rank this is `pack_by_token_budget`. Example: lengths (3, 2, 1) on two ranks, all within
+    the budget, give rows (0,) and (1, 2).
     """
     rows_by_rank: list[list[int]] = [[] for _ in range(ranks)]
     for turn, row in enumerate(sorted(range(len(lengths)), key=lambda i: (-lengths[i], i))):
@@ -74,7 +77,7 @@ def deal(lengths: Sequence[int], token_budget: int, ranks: int, padded: bool = T
     packed = [
         [
             MicroBatch(tuple(rank_rows[i] for i in rows))
-            for rows in pack([lengths[row] for row in rank_rows], token_budget, padded)
+            for rows in pack_by_token_budget([lengths[row] for row in rank_rows], token_budget, padded)
         ]
         for rank_rows in rows_by_rank
     ]

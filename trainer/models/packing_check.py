@@ -14,12 +14,12 @@ from torch import Tensor, nn
 from torch.nn.functional import scaled_dot_product_attention
 from transformers import AttentionInterface, PreTrainedModel
 
-from minrl.trainer.models.loading import language_model
+from minrl.trainer.models.loading import get_language_model
 
-FLASH = "flash_attention_2"  # Hugging Face's name
+FLASH_ATTENTION = "flash_attention_2"  # Hugging Face's name
 MAX_FLASH_HEAD_SIZE = 256
-_BY_BOUNDARIES = "minrl_by_boundaries"
-_LENGTH = 3  # of the two sequences of the check
+_PROBE_ATTENTION = "minrl_by_boundaries"
+_PROBE_LENGTH = 3  # of the two sequences of the check
 
 
 def find_packing_obstacle(model: PreTrainedModel) -> str | None:
@@ -27,9 +27,9 @@ def find_packing_obstacle(model: PreTrainedModel) -> str | None:
 
     A model with weights must also pass a measurement. One on the meta device is judged by its modules alone.
     """
-    modules = list(language_model(model).modules())
-    kernels = getattr(model, "_compatible_flash_implementations", None) or [FLASH]
-    if not model._supports_flash_attn or FLASH not in kernels:
+    modules = list(get_language_model(model).modules())
+    kernels = getattr(model, "_compatible_flash_implementations", None) or [FLASH_ATTENTION]
+    if not model._supports_flash_attn or FLASH_ATTENTION not in kernels:
         return "flash-attn lacks its kind of attention"
     if any(isinstance(module, nn.Conv1d) for module in modules):
         return "its convolutions would mix packed sequences"
@@ -48,13 +48,13 @@ def leaks_between_sequences(model: PreTrainedModel) -> bool:
     """Packs two sequences, and sets the embeddings of the first to NaN. Any leak then shows, however small it is."""
 
     def poison_first(_: nn.Module, tokens: object, states: Tensor) -> Tensor:
-        return torch.cat([states[:, :_LENGTH] * torch.nan, states[:, _LENGTH:]], dim=1)
+        return torch.cat([states[:, :_PROBE_LENGTH] * torch.nan, states[:, _PROBE_LENGTH:]], dim=1)
 
-    decoder = language_model(model)
+    decoder = get_language_model(model)
     original = decoder.config._attn_implementation
-    positions = torch.arange(_LENGTH, device=model.device).repeat(1, 2)
-    boundaries = torch.tensor([0, _LENGTH, 2 * _LENGTH], dtype=torch.int32, device=model.device)
-    decoder.set_attn_implementation(_BY_BOUNDARIES)
+    positions = torch.arange(_PROBE_LENGTH, device=model.device).repeat(1, 2)
+    boundaries = torch.tensor([0, _PROBE_LENGTH, 2 * _PROBE_LENGTH], dtype=torch.int32, device=model.device)
+    decoder.set_attn_implementation(_PROBE_ATTENTION)
     try:
         with model.get_input_embeddings().register_forward_hook(poison_first):
             output = model.base_model(
@@ -62,13 +62,13 @@ def leaks_between_sequences(model: PreTrainedModel) -> bool:
                 position_ids=positions,
                 cu_seq_lens_q=boundaries,
                 cu_seq_lens_k=boundaries,
-                max_length_q=_LENGTH,
-                max_length_k=_LENGTH,
+                max_length_q=_PROBE_LENGTH,
+                max_length_k=_PROBE_LENGTH,
                 use_cache=False,
             )
     finally:
         decoder.set_attn_implementation(original)
-    return bool(output.last_hidden_state[:, _LENGTH:].isnan().any())
+    return bool(output.last_hidden_state[:, _PROBE_LENGTH:].isnan().any())
 
 
 def _attend_by_boundaries(
@@ -82,4 +82,4 @@ def _attend_by_boundaries(
     return torch.cat(outputs, dim=2).transpose(1, 2), None
 
 
-AttentionInterface.register(_BY_BOUNDARIES, _attend_by_boundaries)
+AttentionInterface.register(_PROBE_ATTENTION, _attend_by_boundaries)

@@ -12,11 +12,11 @@ from dataclasses import dataclass
 import numpy as np
 from numpy.typing import NDArray
 
-Numbers = NDArray[np.int64]
+IntArray = NDArray[np.int64]
 
 
 @dataclass(frozen=True, slots=True)
-class Tree:
+class PrefixTree:
     """A prefix tree with N nodes.
 
     - tokens: [N], the token of each node
@@ -27,23 +27,23 @@ class Tree:
     The sequences (7, 8, 9), (7, 8) and (7, 5) have tokens [7, 5, 8, 9], and paths [0, 2, 3], [0, 2] and [0, 1].
     """
 
-    tokens: Numbers
-    depths: Numbers
-    paths: list[Numbers]
-    leaves: list[Numbers]
+    tokens: IntArray
+    depths: IntArray
+    paths: list[IntArray]
+    leaves: list[IntArray]
 
 
-def tree_of(sequences: Sequence[tuple[int, ...]]) -> Tree:
+def build_prefix_tree(sequences: Sequence[tuple[int, ...]]) -> PrefixTree:
     """The tree of non-empty sequences. Its nodes do not depend on their order."""
-    tokens = list[Numbers]()
-    depths = list[Numbers]()
-    leaves = list[Numbers]()
-    paths: dict[tuple[int, ...], Numbers] = {}
+    tokens = list[IntArray]()
+    depths = list[IntArray]()
+    leaves = list[IntArray]()
+    paths: dict[tuple[int, ...], IntArray] = {}
     previous = path = np.empty(0, np.int64)
     num_nodes = 0
     for sequence in sorted(set(sequences)):  # no earlier sequence has more in common with it than the previous one
         current = np.array(sequence, np.int64)
-        common = _common(previous, current)
+        common = _common_prefix_length(previous, current)
         num_new = len(current) - common
         if leaves and common == len(previous):
             leaves.pop()
@@ -52,10 +52,12 @@ def tree_of(sequences: Sequence[tuple[int, ...]]) -> Tree:
         tokens.append(current[common:])
         depths.append(np.arange(common, len(current)))
         previous, num_nodes = current, num_nodes + num_new
-    return Tree(np.concatenate(tokens), np.concatenate(depths), [paths[sequence] for sequence in sequences], leaves)
+    return PrefixTree(
+        np.concatenate(tokens), np.concatenate(depths), [paths[sequence] for sequence in sequences], leaves
+    )
 
 
-def _common(first: Numbers, second: Numbers) -> int:
+def _common_prefix_length(first: IntArray, second: IntArray) -> int:
     """The length of the common beginning."""
     shorter = min(len(first), len(second))
     [different] = (first[:shorter] != second[:shorter]).nonzero()

@@ -13,14 +13,14 @@ from minrl.trainer.config.pretrained import COPIES, COPY_RECORD, ON_THE_HUB, hub
 from minrl.trainer.custom_code.file_hashes import files_in, hashes
 
 
-def given_model(model: ModelConfig, runs_dir: Path) -> Path | None:
+def find_pretrained_model(model: ModelConfig, runs_dir: Path) -> Path | None:
     """The model's folder, or its hub name as a path; None if the configuration asks for a toy model.
 
     Raises `MissingError` for a model that is neither here nor on the Hub, and `ConfigError` for a copy that has
     changed.
     """
     if model.fetched is not None:
-        return _installed_copy(model.fetched, runs_dir)
+        return _require_installed_copy(model.fetched, runs_dir)
     folder = model_folder(model.path)
     if folder is not None or model.path is None:
         return folder
@@ -28,7 +28,7 @@ def given_model(model: ModelConfig, runs_dir: Path) -> Path | None:
     return Path(model.path)
 
 
-def fetch(name: str, runs_dir: Path) -> Path:
+def fetch_model(name: str, runs_dir: Path) -> Path:
     """Downloads a model with a short name to the Hub's cache, and returns a link to it in `runs_dir`.
 
     If an earlier release installed a copy there, the copy stays for its trials, and the folder in the cache is
@@ -46,7 +46,7 @@ def fetch(name: str, runs_dir: Path) -> Path:
     return link
 
 
-def _installed_copy(name: str, runs_dir: Path) -> Path:
+def _require_installed_copy(name: str, runs_dir: Path) -> Path:
     """The folder of a copy that an earlier release installed.
 
     Raises `MissingError` if it is missing, and `ConfigError` if it has changed: its trials cannot start from other

@@ -11,21 +11,26 @@ from typing import TYPE_CHECKING
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import RolloutConfig, TrialConfig, every_rank_samples
 from minrl.trainer.config.choices import GeneratorBackend
-from minrl.trainer.models.prompts import TEXTS_AT_ONCE, encode_prompts, one_of_each_kind, prompt_texts
+from minrl.trainer.models.prompts import (
+    TOKENIZER_BATCH_SIZE,
+    encode_prompts,
+    one_problem_per_chat_layout,
+    render_prompts,
+)
 from minrl.trainer.rollout import Continuation, Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedConfig, PreTrainedTokenizerBase
 
 
-SPECIALS = 16  # more than any tokenizer adds to a text by itself
-LEFT_OUT = 0.01  # share of training problems that may be too long for the model
-ALL_UP_TO = 10_000  # problems; a set of this size is tokenized completely
-LONGEST = 256  # texts with the most characters, which are always tokenized: the longest prompt is among them
+MAX_SPECIAL_TOKENS = 16  # more than any tokenizer adds to a text by itself
+MAX_DROPPED_SHARE = 0.01  # share of training problems that may be too long for the model
+MAX_FULLY_TOKENIZED = 10_000  # problems; a set of this size is tokenized completely
+NUM_LONGEST = 256  # texts with the most characters, which are always tokenized: the longest prompt is among them
 
 
 @dataclass(frozen=True, slots=True)
-class PromptRoom:
+class LengthLimits:
     """The limits on the lengths of prompts and responses.
 
     Attributes:
@@ -51,7 +56,7 @@ class PromptRoom:
         return problem.limit if isinstance(problem, Continuation) else self.response_limit(len(prompt))
 
 
-def prompt_room(config: RolloutConfig, positions: int | None, model: str, longest: int = 0) -> PromptRoom:
+def compute_length_limits(config: RolloutConfig, positions: int | None, model: str, longest: int = 0) -> LengthLimits:
     """How long prompts may be, by `rollout.max_prompt_length` and by the positions that the longest response leaves.
 
     longest: the tokens of the longest held-out prompt, which a sampler must take even if it is beyond both limits.
@@ -76,16 +81,16 @@ def prompt_room(config: RolloutConfig, positions: int | None, model: str, longes
             )
         tokens, longest = min(tokens, left), min(longest, positions - 1)
     bound += ", or leave long problems out (`minrl data prepare` with --max-prompt-tokens)"
-    return PromptRoom(max(tokens, longest), bound, response, positions)
+    return LengthLimits(max(tokens, longest), bound, response, positions)
 
 
-def positions_of(config: PreTrainedConfig) -> int | None:
+def get_context_length(config: PreTrainedConfig) -> int | None:
     """The context length, for prompt and response together; None for a model without a limit."""
     positions = getattr(config.get_text_config(decoder=True), "max_position_embeddings", None)
     return int(positions) if positions else None
 
 
-def tokens_at_once(config: TrialConfig, prompt_tokens: int) -> int:
+def peak_tokens_in_flight(config: TrialConfig, prompt_tokens: int) -> int:
     """The most tokens that one rank's sampler ever holds, with prompts of `prompt_tokens` and the longest responses.
 
     `rollout.max_tokens_in_flight` limits them, but a step or an evaluation may not have as many. Example: 8 problems
@@ -106,8 +111,8 @@ def tokens_at_once(config: TrialConfig, prompt_tokens: int) -> int:
     )
 
 
-def encode_within(
-    tokenizer: PreTrainedTokenizerBase, limits: PromptRoom, problems: Sequence[Problem]
+def encode_prompts_within_limit(
+    tokenizer: PreTrainedTokenizerBase, limits: LengthLimits, problems: Sequence[Problem]
 ) -> list[list[int]]:
     """`encode_prompts`, but raises `ConfigError` if a prompt is longer than `limits` allows.
 
@@ -116,12 +121,12 @@ def encode_within(
     if continued := [list(problem.tokens) for problem in problems if isinstance(problem, Continuation)]:
         return continued
     encoded = encode_prompts(tokenizer, problems)
-    _refuse_longer(limits, "problems", [len(prompt) for prompt in encoded], problems)
+    _check_prompt_lengths(limits, "problems", [len(prompt) for prompt in encoded], problems)
     return encoded
 
 
 @dataclass(frozen=True, slots=True)
-class Fitting:
+class FilteredPrompts:
     """The training problems whose prompts fit, and notes on long prompts.
 
     longest: the approximate number of tokens in the longest prompt that is used.
@@ -135,23 +140,23 @@ class Fitting:
     longest_heldout: Sequence[Problem]
 
 
-def fit_prompts(
+def filter_overlong_prompts(
     tokenizer: PreTrainedTokenizerBase | None,
-    limits: PromptRoom,
+    limits: LengthLimits,
     training: Sequence[Problem],
     heldout: Sequence[Problem],
-) -> Fitting:
+) -> FilteredPrompts:
     """Leaves out training problems whose prompts are too long. Held-out problems stay, so a benchmark is complete.
 
     tokenizer: None for the toy model, which has a token for each character.
-    Raises `ConfigError` if more than `LEFT_OUT` of the training problems are too long, and if a held-out prompt leaves
-    no position for a response.
+    Raises `ConfigError` if more than `MAX_DROPPED_SHARE` of the training problems are too long, and if a held-out
+    prompt leaves no position for a response.
     """
-    lengths = _lengths(tokenizer, limits, training)
-    heldout_lengths = _lengths(tokenizer, limits, heldout)
+    lengths = _count_prompt_tokens(tokenizer, limits, training)
+    heldout_lengths = _count_prompt_tokens(tokenizer, limits, heldout)
     too_long = sum(length > limits.tokens for length in lengths)
-    if too_long > LEFT_OUT * len(training):
-        _refuse_longer(limits, "training problems", lengths, training)
+    if too_long > MAX_DROPPED_SHARE * len(training):
+        _check_prompt_lengths(limits, "training problems", lengths, training)
     notes = []
     if too_long:
         limit = limits.bound.partition(":")[0]  # without the advice
@@ -161,10 +166,16 @@ def fit_prompts(
     if max(heldout_lengths, default=0) > limits.tokens:
         notes.append(_describe_long_heldout(limits, heldout_lengths, heldout))
     longest = max(lengths + heldout_lengths, default=0)
-    return Fitting(training, longest, notes, _longest(lengths, training), _longest(heldout_lengths, heldout))
+    return FilteredPrompts(
+        training,
+        longest,
+        notes,
+        _select_longest_problems(lengths, training),
+        _select_longest_problems(heldout_lengths, heldout),
+    )
 
 
-def _describe_long_heldout(limits: PromptRoom, lengths: Sequence[int], heldout: Sequence[Problem]) -> str:
+def _describe_long_heldout(limits: LengthLimits, lengths: Sequence[int], heldout: Sequence[Problem]) -> str:
     longest = max(lengths)
     problem = heldout[lengths.index(longest)]
     limit = limits.response_limit(longest)
@@ -185,14 +196,16 @@ def _describe_long_heldout(limits: PromptRoom, lengths: Sequence[int], heldout: 
 
 
 def _longest_rows(sizes: Sequence[int]) -> list[int]:
-    return heapq.nlargest(LONGEST, range(len(sizes)), key=sizes.__getitem__)
+    return heapq.nlargest(NUM_LONGEST, range(len(sizes)), key=sizes.__getitem__)
 
 
-def _longest(lengths: Sequence[int], problems: Sequence[Problem]) -> list[Problem]:
+def _select_longest_problems(lengths: Sequence[int], problems: Sequence[Problem]) -> list[Problem]:
     return [problems[row] for row in _longest_rows(lengths)]
 
 
-def _lengths(tokenizer: PreTrainedTokenizerBase | None, limits: PromptRoom, problems: Sequence[Problem]) -> list[int]:
+def _count_prompt_tokens(
+    tokenizer: PreTrainedTokenizerBase | None, limits: LengthLimits, problems: Sequence[Problem]
+) -> list[int]:
     """The number of tokens of each prompt; 0 for prompts that certainly fit and are not among the longest texts.
 
     A text has no more tokens than bytes, and a chat template adds the same to all problems of a kind. So only long
@@ -200,29 +213,32 @@ def _lengths(tokenizer: PreTrainedTokenizerBase | None, limits: PromptRoom, prob
     """
     if tokenizer is None:
         return [len(problem.prompt) for problem in problems]
-    sizes = [_bytes(problem) for problem in problems]
+    sizes = [_count_prompt_bytes(problem) for problem in problems]
     rows = set(_longest_rows(sizes))
-    examples = one_of_each_kind(problems) + [problems[row] for row in rows]
-    texts = prompt_texts(tokenizer, examples)
-    added = [len(prompt.text.encode()) - _bytes(problem) for prompt, problem in zip(texts, examples, strict=True)]
-    surely_fits = limits.tokens - max(added, default=0) - SPECIALS
+    examples = one_problem_per_chat_layout(problems) + [problems[row] for row in rows]
+    texts = render_prompts(tokenizer, examples)
+    added = [
+        len(prompt.text.encode()) - _count_prompt_bytes(problem)
+        for prompt, problem in zip(texts, examples, strict=True)
+    ]
+    surely_fits = limits.tokens - max(added, default=0) - MAX_SPECIAL_TOKENS
     rows_to_tokenize = [
-        row for row, size in enumerate(sizes) if size > surely_fits or row in rows or len(sizes) <= ALL_UP_TO
+        row for row, size in enumerate(sizes) if size > surely_fits or row in rows or len(sizes) <= MAX_FULLY_TOKENIZED
     ]
     lengths = [0] * len(problems)
-    for start in range(0, len(rows_to_tokenize), TEXTS_AT_ONCE):
-        batch = rows_to_tokenize[start : start + TEXTS_AT_ONCE]
+    for start in range(0, len(rows_to_tokenize), TOKENIZER_BATCH_SIZE):
+        batch = rows_to_tokenize[start : start + TOKENIZER_BATCH_SIZE]
         for row, tokens in zip(batch, encode_prompts(tokenizer, [problems[row] for row in batch]), strict=True):
             lengths[row] = len(tokens)
     return lengths
 
 
-def _bytes(problem: Problem) -> int:
+def _count_prompt_bytes(problem: Problem) -> int:
     earlier = "".join(content for _, content in problem.turns)
     return len(f"{problem.system or ''}{earlier}{problem.prompt}".encode())
 
 
-def _refuse_longer(limits: PromptRoom, kind: str, lengths: Sequence[int], problems: Sequence[Problem]) -> None:
+def _check_prompt_lengths(limits: LengthLimits, kind: str, lengths: Sequence[int], problems: Sequence[Problem]) -> None:
     """Raises `ConfigError` if prompts with these lengths are too long."""
     count = sum(length > limits.tokens for length in lengths)
     if count:

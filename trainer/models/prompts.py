@@ -12,28 +12,36 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from minrl.core.errors import ConfigError, nearest
-from minrl.trainer.models.config_files import DATE, RefusedError, names_read, rendered, template
-from minrl.trainer.models.templated_prompts import BOS_MARK, is_finished_prompt
-from minrl.trainer.models.thinking import tag_at_end
+from minrl.trainer.models.config_files import (
+    TEMPLATE_DATE,
+    RefusedError,
+    find_template_variables,
+    read_chat_template,
+    render_chat_from_files,
+)
+from minrl.trainer.models.templated_prompts import BOS_MARK, is_templated_prompt
+from minrl.trainer.models.thinking import find_trailing_thinking_tag
 from minrl.trainer.rollout import Problem, Turn
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-_NOW = re.compile(r"""strftime_now\(\s*(['"])(.*?)\1\s*\)""")
+_STRFTIME_NOW = re.compile(r"""strftime_now\(\s*(['"])(.*?)\1\s*\)""")
 _MARKS = re.compile(r"<[^<>\s]{1,40}>|\[/?[A-Z_]+\]")  # <|im_start|>, [INST]
 _ROLE = re.compile(r"(?:^|(?<=\s))(?:system|developer|user|human)\s*(?:\n|$)", re.IGNORECASE)
-TEXTS_AT_ONCE = 4096  # bounds the memory of a batch; a larger one is no faster
-TAIL = 64  # last tokens of a prompt, which are searched for a tag that opens the thinking
+TOKENIZER_BATCH_SIZE = 4096  # bounds the memory of a batch; a larger one is no faster
+TAIL_TOKENS = 64  # last tokens of a prompt, which are searched for a tag that opens the thinking
 SETTING = "model.chat_template_kwargs"
-_KWARGS = "minrl_template_kwargs"  # the attribute of a tokenizer that holds them; it is not saved
-_TOOLS = "minrl_tools"  # the same for the JSON schemas of the task's tools
-TOOLS_IN_WORDS = (  # for chat templates without tools
+_KWARGS_ATTR = "minrl_template_kwargs"  # the attribute of a tokenizer that holds them; it is not saved
+_TOOLS_ATTR = "minrl_tools"  # the same for the JSON schemas of the task's tools
+FALLBACK_TOOL_PROMPT = (  # for chat templates without tools
     "You can call these tools:\n{tools}\n\nTo call one, write:\n"
     '<tool_call>{{"name": "NAME", "arguments": {{"ARGUMENT": VALUE}}}}</tool_call>\n\n'
 )
-_GIVEN = frozenset(("messages", "add_generation_prompt"))  # the template's variables that minrl sets
-_PLAIN = f"{SETTING} is set, but the task's prompts are plain text: leave it out, or set task.params.chat=true"
+_RESERVED_VARIABLES = frozenset(("messages", "add_generation_prompt"))  # the template's variables that minrl sets
+_PLAIN_TEXT_ERROR = (
+    f"{SETTING} is set, but the task's prompts are plain text: leave it out, or set task.params.chat=true"
+)
 
 
 class PromptText(NamedTuple):
@@ -50,20 +58,20 @@ def set_template_kwargs(tokenizer: PreTrainedTokenizerBase, kwargs: Mapping[str,
     """
     text = str(tokenizer.get_chat_template()) if has_chat_template(tokenizer) else None
     check_template_kwargs(text, kwargs, tokenizer.name_or_path or "the model")
-    setattr(tokenizer, _KWARGS, dict(kwargs))
+    setattr(tokenizer, _KWARGS_ATTR, dict(kwargs))
 
 
-def offer_tools(tokenizer: PreTrainedTokenizerBase, schemas: Sequence[Mapping[str, Any]]) -> None:
+def set_tool_schemas(tokenizer: PreTrainedTokenizerBase, schemas: Sequence[Mapping[str, Any]]) -> None:
     """Describes these tools in all chat prompts that this tokenizer encodes here."""
-    if schemas and "tools" in getattr(tokenizer, _KWARGS, {}):
+    if schemas and "tools" in getattr(tokenizer, _KWARGS_ATTR, {}):
         raise ConfigError(f"{SETTING}.tools cannot be set, because the task has tools: leave it out")
-    setattr(tokenizer, _TOOLS, list(schemas))
+    setattr(tokenizer, _TOOLS_ATTR, list(schemas))
 
 
-def template_takes_tools(tokenizer: PreTrainedTokenizerBase) -> bool:
+def template_supports_tools(tokenizer: PreTrainedTokenizerBase) -> bool:
     """Whether the chat template describes the offered tools by itself."""
-    tools = getattr(tokenizer, _TOOLS, None)
-    return bool(tools) and "tools" in (names_read(str(tokenizer.get_chat_template(tools=tools))) or ())
+    tools = getattr(tokenizer, _TOOLS_ATTR, None)
+    return bool(tools) and "tools" in (find_template_variables(str(tokenizer.get_chat_template(tools=tools))) or ())
 
 
 def render_chat(tokenizer: PreTrainedTokenizerBase, messages: Sequence[Mapping[str, Any]]) -> str:
@@ -71,18 +79,18 @@ def render_chat(tokenizer: PreTrainedTokenizerBase, messages: Sequence[Mapping[s
 
     Raises jinja's `TemplateError` if the template rejects them.
     """
-    tools = getattr(tokenizer, _TOOLS, None) or None
+    tools = getattr(tokenizer, _TOOLS_ATTR, None) or None
     template = _with_fixed_date(str(tokenizer.get_chat_template(tools=tools)))
     options: dict[str, Any] = {"chat_template": template, "add_generation_prompt": True, "tokenize": False}
     messages = list(messages)
-    if template_takes_tools(tokenizer):
+    if template_supports_tools(tokenizer):
         options["tools"] = tools
     elif tools:
         first = next(index for index, message in enumerate(messages) if message["role"] == "user")
         described = "\n".join(json.dumps(tool["function"], ensure_ascii=False) for tool in tools)
-        content = TOOLS_IN_WORDS.format(tools=described) + messages[first]["content"]
+        content = FALLBACK_TOOL_PROMPT.format(tools=described) + messages[first]["content"]
         messages[first] = {"role": "user", "content": content}
-    return str(tokenizer.apply_chat_template(messages, **getattr(tokenizer, _KWARGS, {}) | options))
+    return str(tokenizer.apply_chat_template(messages, **getattr(tokenizer, _KWARGS_ATTR, {}) | options))
 
 
 def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: str) -> None:
@@ -90,10 +98,13 @@ def check_template_kwargs(text: str | None, kwargs: Mapping[str, Any], model: st
     for name in kwargs:
         if text is None:
             raise ConfigError(f"{SETTING}.{name} is set, but {model} has no chat template: leave it out")
-        if name in _GIVEN:
+        if name in _RESERVED_VARIABLES:
             raise ConfigError(f"{SETTING}.{name} cannot be set, because minrl sets it: leave it out")
-        if (variables := names_read(text)) is not None and name not in variables:
-            hint = nearest(name, get_close_matches(name, variables - _GIVEN, cutoff=2 / 3)) or ": leave it out"
+        if (variables := find_template_variables(text)) is not None and name not in variables:
+            hint = (
+                nearest(name, get_close_matches(name, variables - _RESERVED_VARIABLES, cutoff=2 / 3))
+                or ": leave it out"
+            )
             raise ConfigError(f"the chat template of {model} never reads {SETTING}.{name}{hint}")
 
 
@@ -101,16 +112,16 @@ def with_thinking_tags(
     tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem], prompts: Sequence[Sequence[int]]
 ) -> list[Problem]:
     """The problems, with a `thinking_tag` where the encoded prompt opens the thinking."""
-    tags = (thinking_tag_of(tokenizer, prompt) for prompt in prompts)
+    tags = (find_open_thinking_tag(tokenizer, prompt) for prompt in prompts)
     return [replace(problem, thinking_tag=tag) if tag else problem for problem, tag in zip(problems, tags, strict=True)]
 
 
-def thinking_tag_of(tokenizer: PreTrainedTokenizerBase, prompt: Sequence[int]) -> str:
+def find_open_thinking_tag(tokenizer: PreTrainedTokenizerBase, prompt: Sequence[int]) -> str:
     """The tag with which these tokens open the thinking; empty if they do not."""
-    return tag_at_end(str(tokenizer.decode(prompt[-TAIL:], skip_special_tokens=False)))
+    return find_trailing_thinking_tag(str(tokenizer.decode(prompt[-TAIL_TOKENS:], skip_special_tokens=False)))
 
 
-def encode_prefix(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> tuple[int, ...]:
+def encode_response_prefix(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> tuple[int, ...]:
     """The tokens of a problem's response prefix. Raises `ConfigError` if it is neither text nor token ids."""
     prefix = problem.prefix
     if isinstance(prefix, str):
@@ -135,51 +146,61 @@ def encode_prompts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Proble
     tokenizer adds. So no prompt has two beginning-of-sequence tokens. Raises `ConfigError` if a problem needs something
     that the model lacks (see `trainer.rollout.Problem`).
     """
-    return encode_texts(tokenizer, prompt_texts(tokenizer, problems))
+    return encode_texts(tokenizer, render_prompts(tokenizer, problems))
 
 
-def prompt_texts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[PromptText]:
+def render_prompts(tokenizer: PreTrainedTokenizerBase, problems: Sequence[Problem]) -> list[PromptText]:
     """The text of each problem for the tokenizer. Raises `ConfigError` like `encode_prompts`."""
     has_template = has_chat_template(tokenizer)
     model = tokenizer.name_or_path or "the model"
-    framed = [is_framed(problem, has_template, model) for problem in problems]
-    if problems and not any(framed) and getattr(tokenizer, _KWARGS, None):
-        raise ConfigError(_PLAIN)
-    for problem in one_of_each_kind(problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat):
-        _check_told(problem, model, lambda changed: _frame(tokenizer, changed, model))
+    framed = [uses_chat_template(problem, has_template, model) for problem in problems]
+    if problems and not any(framed) and getattr(tokenizer, _KWARGS_ATTR, None):
+        raise ConfigError(_PLAIN_TEXT_ERROR)
+    for problem in one_problem_per_chat_layout(
+        problem for problem, is_chat in zip(problems, framed, strict=True) if is_chat
+    ):
+        _check_no_message_dropped(problem, model, lambda changed: _apply_chat_template(tokenizer, changed, model))
     return [
-        PromptText(_frame(tokenizer, problem, model), True) if is_chat else _keep_plain(tokenizer, problem.prompt)
+        PromptText(_apply_chat_template(tokenizer, problem, model), True)
+        if is_chat
+        else _make_plain_prompt(tokenizer, problem.prompt)
         for problem, is_chat in zip(problems, framed, strict=True)
     ]
 
 
-def _keep_plain(tokenizer: PreTrainedTokenizerBase, prompt: str) -> PromptText:
+def _make_plain_prompt(tokenizer: PreTrainedTokenizerBase, prompt: str) -> PromptText:
     """A prompt without the model's template. A finished one with a BOS token gets no second one."""
     has_bos = bool(BOS_MARK.match(prompt)) and prompt.startswith(str(tokenizer.bos_token))
-    return PromptText(prompt, has_bos and is_finished_prompt(prompt))
+    return PromptText(prompt, has_bos and is_templated_prompt(prompt))
 
 
-def frame_of(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> str:
+def render_prompt_frame(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> str:
     """The text around a problem's prompt, with ``{prompt}`` in its place.
 
     It shows what a template adds by itself. Some add a system text if the messages have none, for example.
     """
     mark = "\x00"  # occurs in no template
-    [prompt] = prompt_texts(tokenizer, [replace(problem, prompt=mark)])
+    [prompt] = render_prompts(tokenizer, [replace(problem, prompt=mark)])
     return prompt.text.replace(mark, "{prompt}")
 
 
-def added_text(frame: str) -> str:
-    """The system text that a chat template adds by itself, taken from a result of `frame_of`; may be empty."""
+def extract_default_system_text(frame: str) -> str:
+    """The system text that a chat template adds by itself, taken from a result of `render_prompt_frame`; may be
+    empty.
+    """
     before = _MARKS.sub(" ", frame.partition("{prompt}")[0])
     words = _ROLE.sub(" ", before).split()
     return " ".join(words) if len(words) > 2 else ""  # fewer words are markers, such as ### Instruction:
 
 
-def recorded_frame(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> dict[str, str | None]:
+def build_prompt_frame_record(tokenizer: PreTrainedTokenizerBase, problem: Problem) -> dict[str, str | None]:
     """For a trial's record: the frame, and the system text that the template adds; None if the task sets one itself."""
-    added = added_text(frame_of(tokenizer, replace(problem, turns=()))) if problem.system is None else None
-    return {"prompt_frame": frame_of(tokenizer, problem), "system_text": added}
+    added = (
+        extract_default_system_text(render_prompt_frame(tokenizer, replace(problem, turns=())))
+        if problem.system is None
+        else None
+    )
+    return {"prompt_frame": render_prompt_frame(tokenizer, problem), "system_text": added}
 
 
 def encode_texts(tokenizer: PreTrainedTokenizerBase, prompts: Sequence[PromptText]) -> list[list[int]]:
@@ -187,15 +208,15 @@ def encode_texts(tokenizer: PreTrainedTokenizerBase, prompts: Sequence[PromptTex
     encoded: list[list[int]] = [[] for _ in prompts]
     for framed in (False, True):
         rows = [row for row, prompt in enumerate(prompts) if prompt.framed == framed]
-        for start in range(0, len(rows), TEXTS_AT_ONCE):
-            batch = rows[start : start + TEXTS_AT_ONCE]
+        for start in range(0, len(rows), TOKENIZER_BATCH_SIZE):
+            batch = rows[start : start + TOKENIZER_BATCH_SIZE]
             texts = [prompts[row].text for row in batch]
             for row, ids in zip(batch, tokenizer(texts, add_special_tokens=not framed)["input_ids"], strict=True):
                 encoded[row] = list(ids)
     return encoded
 
 
-def is_framed(problem: Problem, has_template: bool, model: str) -> bool:
+def uses_chat_template(problem: Problem, has_template: bool, model: str) -> bool:
     """Whether the template of `model` is used for the problem, and not plain text.
 
     Raises `ConfigError` for a problem that needs a template if there is none, and for plain text with a system text.
@@ -218,31 +239,37 @@ def is_framed(problem: Problem, has_template: bool, model: str) -> bool:
     return has_template
 
 
-def check_framing(folder: Path, problems: Sequence[Problem], kwargs: Mapping[str, Any] | None = None) -> None:
+def check_chat_template(folder: Path, problems: Sequence[Problem], kwargs: Mapping[str, Any] | None = None) -> None:
     """Raises `ConfigError` if a local model's template cannot take a problem or an argument, judging by its files.
 
     Tries one problem of each kind.
     """
-    text, template_kwargs = template(folder), kwargs or {}
+    text, template_kwargs = read_chat_template(folder), kwargs or {}
     check_template_kwargs(text, template_kwargs, str(folder))
-    framed = [problem for problem in one_of_each_kind(problems) if is_framed(problem, text is not None, str(folder))]
+    framed = [
+        problem
+        for problem in one_problem_per_chat_layout(problems)
+        if uses_chat_template(problem, text is not None, str(folder))
+    ]
     if problems and template_kwargs and not framed:
-        raise ConfigError(_PLAIN)
+        raise ConfigError(_PLAIN_TEXT_ERROR)
     for problem in framed:
-        _check_told(problem, str(folder), lambda changed: prompt_from_files(folder, changed, template_kwargs))
+        _check_no_message_dropped(
+            problem, str(folder), lambda changed: render_prompt_from_files(folder, changed, template_kwargs)
+        )
 
 
-def prompt_from_files(folder: Path, problem: Problem, kwargs: Mapping[str, Any]) -> str | None:
+def render_prompt_from_files(folder: Path, problem: Problem, kwargs: Mapping[str, Any]) -> str | None:
     """The whole prompt, from a model's files alone; None if they are not enough to render the template."""
-    if not is_framed(problem, template(folder) is not None, str(folder)):
+    if not uses_chat_template(problem, read_chat_template(folder) is not None, str(folder)):
         return problem.prompt
     try:
-        return rendered(folder, problem.messages, kwargs)
+        return render_chat_from_files(folder, problem.messages, kwargs)
     except RefusedError as error:
-        raise _refused(problem, str(folder), str(error)) from error
+        raise _make_template_error(problem, str(folder), str(error)) from error
 
 
-def one_of_each_kind(problems: Iterable[Problem]) -> list[Problem]:
+def one_problem_per_chat_layout(problems: Iterable[Problem]) -> list[Problem]:
     """The first problem for each sequence of roles."""
     kinds: dict[object, Problem] = {}
     for problem in problems:
@@ -250,7 +277,7 @@ def one_of_each_kind(problems: Iterable[Problem]) -> list[Problem]:
     return list(kinds.values())
 
 
-def _frame(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> str:
+def _apply_chat_template(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> str:
     """The text that the chat template makes of a problem, up to the start of the model's answer."""
     # Imported here because transformers has loaded it by now, and plain text needs neither.
     from jinja2 import TemplateError
@@ -258,15 +285,15 @@ def _frame(tokenizer: PreTrainedTokenizerBase, problem: Problem, model: str) -> 
     try:
         return render_chat(tokenizer, problem.messages)
     except TemplateError as error:
-        raise _refused(problem, model, str(error)) from error
+        raise _make_template_error(problem, model, str(error)) from error
 
 
 @cache
 def _with_fixed_date(template: str) -> str:
-    return _NOW.sub(lambda match: repr(DATE.strftime(match[2])), template)
+    return _STRFTIME_NOW.sub(lambda match: repr(TEMPLATE_DATE.strftime(match[2])), template)
 
 
-def _check_told(problem: Problem, model: str, render: Callable[[Problem], str | None]) -> None:
+def _check_no_message_dropped(problem: Problem, model: str, render: Callable[[Problem], str | None]) -> None:
     """Raises `ConfigError` for a template that silently drops the prompt, the system text or an earlier turn.
 
     Such a template gives the same result for another text. Searching the result for the text would not work: a prompt
@@ -276,16 +303,16 @@ def _check_told(problem: Problem, model: str, render: Callable[[Problem], str | 
     if text is None:
         return
     if text == render(replace(problem, prompt=f"{problem.prompt}.")):
-        raise _refused(problem, model, "it leaves the prompt itself out")
+        raise _make_template_error(problem, model, "it leaves the prompt itself out")
     if problem.system is not None and text == render(replace(problem, system=f"{problem.system}.")):
-        raise _refused(problem, model, "it leaves the system text out")
+        raise _make_template_error(problem, model, "it leaves the system text out")
     for index, (role, content) in enumerate(problem.turns):
         turns = (*problem.turns[:index], Turn(role, f"{content}."), *problem.turns[index + 1 :])
         if text == render(replace(problem, turns=turns)):
-            raise _refused(problem, model, f"it leaves an earlier message with the role {role} out")
+            raise _make_template_error(problem, model, f"it leaves an earlier message with the role {role} out")
 
 
-def _refused(problem: Problem, model: str, reason: str) -> ConfigError:
+def _make_template_error(problem: Problem, model: str, reason: str) -> ConfigError:
     remedy = "take another model"
     if problem.system is not None:
         remedy = (

@@ -13,11 +13,11 @@ from transformers import AutoTokenizer, GenerationConfig, PreTrainedModel, PreTr
 from transformers.utils import cached_file
 
 from minrl.core.files import disk_errors
-from minrl.trainer.models.adapter_weights import check_all_tensors
-from minrl.trainer.models.base_files import CONFIG, complete_from_base
+from minrl.trainer.models.adapter_weights import check_tensor_names
+from minrl.trainer.models.base_files import CONFIG_FILE, complete_from_base
 
-GENERATION = "generation_config.json"
-TEMPLATES = "additional_chat_templates"  # named templates, in addition to the default
+GENERATION_CONFIG_FILE = "generation_config.json"
+TEMPLATES_DIR = "additional_chat_templates"  # named templates, in addition to the default
 TOKENIZER_FILES = (
     "tokenizer.json",
     "tokenizer_config.json",
@@ -35,9 +35,9 @@ def save_model(model: PreTrainedModel, folder: Path, weights: Mapping[str, Tenso
     rest of a small trial. If DeepSpeed is not loaded yet, it cannot be the wrapper, so the import is prevented.
     """
     if weights is not None:
-        check_all_tensors(model, weights)
+        check_tensor_names(model, weights)
     # Needed until tests/upstream/test_transformers.py::test_deepspeed_import fails.
-    with _as_if_absent("deepspeed"), disk_errors(folder), valid_generation_settings(model):
+    with _block_import("deepspeed"), disk_errors(folder), valid_generation_settings(model):
         model.save_pretrained(folder, state_dict=None if weights is None else dict(weights))
 
 
@@ -46,7 +46,7 @@ def valid_generation_settings(model: PreTrainedModel) -> Iterator[None]:
     """Gives the model generation settings that transformers agrees to save.
 
     It loads settings that it refuses to save, such as a temperature without ``do_sample``. Only the special tokens of
-    these are kept. `copy_settings` then restores the base model's file.
+    these are kept. `copy_base_model_files` then restores the base model's file.
     """
     original = model.generation_config
     try:
@@ -61,36 +61,36 @@ def valid_generation_settings(model: PreTrainedModel) -> Iterator[None]:
         model.generation_config = original
 
 
-def copy_settings(base: Path | str, policy: Path) -> None:
+def copy_base_model_files(base: Path | str, policy: Path) -> None:
     """Copies the configuration, tokenizer, chat templates and licence of `base` to the model in the folder `policy`.
 
     The files are copied unchanged. transformers would write something else for a loaded model: the settings with which
     it last sampled, and a tokenizer with its current padding settings.
     """
-    (policy / GENERATION).unlink(missing_ok=True)
-    base_folder = home_of(base)
-    if (policy / CONFIG).is_file():  # an adapter alone has none
+    (policy / GENERATION_CONFIG_FILE).unlink(missing_ok=True)
+    base_folder = resolve_model_folder(base)
+    if (policy / CONFIG_FILE).is_file():  # an adapter alone has none
         complete_from_base(base_folder, policy)
     others = [file.name for pattern in OTHER_FILES for file in base_folder.glob(pattern)]
     tokenizer: PreTrainedTokenizerBase = AutoTokenizer.from_pretrained(base, trust_remote_code=False)
     vocabulary = [name for name in tokenizer.vocab_files_names.values() if (base_folder / name).is_file()]
-    for name in {GENERATION, *TOKENIZER_FILES, *vocabulary, *others}:
+    for name in {GENERATION_CONFIG_FILE, *TOKENIZER_FILES, *vocabulary, *others}:
         if (base_folder / name).is_file():
             shutil.copyfile(base_folder / name, policy / name)
-    if (base_folder / TEMPLATES).is_dir():
-        shutil.copytree(base_folder / TEMPLATES, policy / TEMPLATES)
+    if (base_folder / TEMPLATES_DIR).is_dir():
+        shutil.copytree(base_folder / TEMPLATES_DIR, policy / TEMPLATES_DIR)
     if not vocabulary:  # some kinds of tokenizer keep it in other files
         with disk_errors(policy):
             tokenizer.save_pretrained(policy)
 
 
-def home_of(base: Path | str) -> Path:
+def resolve_model_folder(base: Path | str) -> Path:
     """The folder of a model. For a hub name, this is its copy in the cache."""
     return Path(base) if Path(base).is_dir() else Path(str(cached_file(base, "config.json"))).parent
 
 
 @contextmanager
-def _as_if_absent(package: str) -> Iterator[None]:
+def _block_import(package: str) -> Iterator[None]:
     """Prevents the import of a package that is not loaded yet. Python does that for modules that are None."""
     if package in sys.modules:
         yield

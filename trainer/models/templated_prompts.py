@@ -15,7 +15,7 @@ _ASSISTANT_STARTS = re.compile(
 _TURN_ENDS = re.compile(r"<\|(?:im_end|eot_id|eot|end|user)\|>|<end_of_turn>|<turn\|>|</s>|<\uff5cend")
 
 
-def is_finished_prompt(text: str) -> bool:
+def is_templated_prompt(text: str) -> bool:
     """Whether the text is a whole chat that ends inside the assistant's turn."""
     if _FIRST_MARK.match(text):
         *before, response = _ASSISTANT_STARTS.split(text)
@@ -26,7 +26,7 @@ def is_finished_prompt(text: str) -> bool:
     return ("User:" in start or "Human:" in start) and (not response.strip() or response.rstrip().endswith("<think>"))
 
 
-def describe_finished(source: object, count: int, is_ignored: Mapping[str, bool]) -> str:
+def describe_templated_prompts(source: object, count: int, is_ignored: Mapping[str, bool]) -> str:
     """The note on a dataset in which `count` prompts already have a chat template.
 
     `is_ignored` maps parameters of the task to whether these prompts ignore them.

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-UNFINISHED = "\N{REPLACEMENT CHARACTER}"  # what a tokenizer returns for a part of a character
+PARTIAL_CHARACTER = "\N{REPLACEMENT CHARACTER}"  # what a tokenizer returns for a part of a character
 
 
-def pieces(tokenizer: PreTrainedTokenizerBase, ids: Sequence[int]) -> tuple[str, ...]:
+def decode_each_token(tokenizer: PreTrainedTokenizerBase, ids: Sequence[int]) -> tuple[str, ...]:
     """The text that each of `ids` adds, including special tokens. Joined, the pieces are the whole text.
 
     If several tokens form one character, the last one gets it, and the others are empty. Each token is decoded after
@@ -25,7 +25,7 @@ def pieces(tokenizer: PreTrainedTokenizerBase, ids: Sequence[int]) -> tuple[str,
             str(tokenizer.decode(ids[start:stop], skip_special_tokens=False, clean_up_tokenization_spaces=False))
             for stop in (end, length)
         )
-        if current.endswith(UNFINISHED) and length < len(ids):
+        if current.endswith(PARTIAL_CHARACTER) and length < len(ids):
             texts.append("")
             continue
         texts.append(current[len(before) :])

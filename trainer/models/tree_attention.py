@@ -27,15 +27,15 @@ from transformers import AttentionInterface, AttentionMaskInterface
 from transformers.integrations.sdpa_attention import sdpa_attention_forward
 from transformers.masking_utils import sdpa_mask
 
-from minrl.trainer.models.prefix_tree import Numbers, Tree
+from minrl.trainer.models.prefix_tree import IntArray, PrefixTree
 
-ROWS = "minrl_rows"  # its name in transformers
-SHORTEST = 0.75  # shortest row of a block, relative to its longest
-MOST_MASKED = 1024  # nodes; each layer keeps a copy of the mask for the backward pass
+TREE_ATTENTION = "minrl_rows"  # its name in transformers
+MIN_LENGTH_RATIO = 0.75  # shortest row of a block, relative to its longest
+MAX_MASKED_NODES = 1024  # nodes; each layer keeps a copy of the mask for the backward pass
 
 
 @dataclass(frozen=True, slots=True)
-class Rows:
+class TreeRowLayout:
     """Which of N nodes are in which row. All blocks together have S places, one block after the other.
 
     - shapes: number of rows and width of each block
@@ -55,9 +55,9 @@ class Rows:
     ancestors: Tensor | None
 
 
-def rows_of(tree: Tree, device: torch.device) -> Rows:
-    blocks = _blocks(tree.leaves)
-    nodes: list[Numbers] = []
+def build_row_layout(tree: PrefixTree, device: torch.device) -> TreeRowLayout:
+    blocks = _group_paths_by_length(tree.leaves)
+    nodes: list[IntArray] = []
     is_token = []
     for block in blocks:
         columns = np.arange(len(block[0]))
@@ -68,43 +68,45 @@ def rows_of(tree: Tree, device: torch.device) -> Rows:
     places = places[tokens[places].argsort(kind="stable")]
     starts = tokens[places].searchsorted(np.arange(len(tree.tokens)))
     shapes = tuple((len(block), len(block[0])) for block in blocks)
-    ancestors = _ancestors(tree) if device.type == "cpu" and _mask_pays(tree) else None
+    ancestors = _build_ancestor_mask(tree) if device.type == "cpu" and _is_mask_faster(tree) else None
 
-    def to_device(numbers: Numbers) -> Tensor:
+    def to_device(numbers: IntArray) -> Tensor:
         return torch.from_numpy(numbers).to(device)
 
-    return Rows(shapes, to_device(tokens), to_device(places), to_device(starts), to_device(places[starts]), ancestors)
+    return TreeRowLayout(
+        shapes, to_device(tokens), to_device(places), to_device(starts), to_device(places[starts]), ancestors
+    )
 
 
-def _mask_pays(tree: Tree) -> bool:
+def _is_mask_faster(tree: PrefixTree) -> bool:
     """A mask compares all pairs of nodes. Rows compare fewer pairs, but each takes about twice as long."""
     nodes = len(tree.tokens)
     lengths = np.array([len(path) for path in tree.leaves])
-    return bool(nodes <= min(MOST_MASKED, lengths.sum() / 2) and nodes**2 <= 2 * (lengths**2).sum())
+    return bool(nodes <= min(MAX_MASKED_NODES, lengths.sum() / 2) and nodes**2 <= 2 * (lengths**2).sum())
 
 
-def _ancestors(tree: Tree) -> Tensor:
+def _build_ancestor_mask(tree: PrefixTree) -> Tensor:
     on_same_path = np.zeros((len(tree.tokens),) * 2, bool)
     for path in tree.leaves:
         on_same_path[np.ix_(path, path)] = True
     return torch.from_numpy(on_same_path).tril()  # ancestors have lower numbers
 
 
-def _blocks(paths: Sequence[Numbers]) -> list[list[Numbers]]:
-    blocks: list[list[Numbers]] = []
+def _group_paths_by_length(paths: Sequence[IntArray]) -> list[list[IntArray]]:
+    blocks: list[list[IntArray]] = []
     for path in sorted(paths, key=len, reverse=True):
-        if blocks and len(path) >= SHORTEST * len(blocks[-1][0]):
+        if blocks and len(path) >= MIN_LENGTH_RATIO * len(blocks[-1][0]):
             blocks[-1].append(path)
         else:
             blocks.append([path])
     return blocks
 
 
-class _Spread(torch.autograd.Function):
+class _NodesToRows(torch.autograd.Function):
     """Copies [N, ...] to [S, ...]. It has its own backward pass, because an index sums gradients in a random order."""
 
     @staticmethod
-    def forward(ctx: Any, values: Tensor, rows: Rows) -> Tensor:
+    def forward(ctx: Any, values: Tensor, rows: TreeRowLayout) -> Tensor:
         ctx.rows = rows
         return values.index_select(0, rows.tokens)
 
@@ -114,11 +116,11 @@ class _Spread(torch.autograd.Function):
         return embedding_bag(ctx.rows.places, gradient.contiguous(), ctx.rows.starts, mode="sum"), None
 
 
-class _Collect(torch.autograd.Function):
+class _RowsToNodes(torch.autograd.Function):
     """Copies [S, ...] to [N, ...]: each token's own state."""
 
     @staticmethod
-    def forward(ctx: Any, values: Tensor, rows: Rows) -> Tensor:
+    def forward(ctx: Any, values: Tensor, rows: TreeRowLayout) -> Tensor:
         ctx.rows = rows
         return values.index_select(0, rows.home)
 
@@ -129,14 +131,14 @@ class _Collect(torch.autograd.Function):
         return row_gradient.index_copy_(0, ctx.rows.home, gradient), None
 
 
-def attend_in_rows(
+def tree_attention_forward(
     module: torch.nn.Module,
     query: Tensor,
     key: Tensor,
     value: Tensor,
     attention_mask: Tensor | None,
     *,
-    rows: Rows | None = None,
+    rows: TreeRowLayout | None = None,
     scaling: float | None = None,
     dropout: float = 0.0,
     **kwargs: Any,
@@ -155,7 +157,7 @@ def attend_in_rows(
 
 
 def attend_to_ancestors(
-    query: Tensor, key: Tensor, value: Tensor, rows: Rows, scale: float | None, dropout: float = 0.0
+    query: Tensor, key: Tensor, value: Tensor, rows: TreeRowLayout, scale: float | None, dropout: float = 0.0
 ) -> Tensor:
     """[N, Hq, d]: each node attends to itself and its ancestors. query: [N, Hq, d], key and value: [N, Hkv, d]."""
     attend = partial(scaled_dot_product_attention, dropout_p=dropout, scale=scale, enable_gqa=query.shape != key.shape)
@@ -164,7 +166,7 @@ def attend_to_ancestors(
         return attend(query, key, value, rows.ancestors)[0].transpose(0, 1)
     head_dim = query.shape[-1]
     in_rows = [
-        _Spread.apply(tensor.flatten(1), rows).unflatten(1, (-1, head_dim))  # type: ignore[no-untyped-call]
+        _NodesToRows.apply(tensor.flatten(1), rows).unflatten(1, (-1, head_dim))  # type: ignore[no-untyped-call]
         for tensor in (query, key, value)
     ]
     sizes = [count * length for count, length in rows.shapes]
@@ -172,9 +174,9 @@ def attend_to_ancestors(
     for shape, *block in zip(rows.shapes, *(tensor.split(sizes) for tensor in in_rows), strict=True):
         states = attend(*(tensor.unflatten(0, shape).transpose(1, 2) for tensor in block), is_causal=True)
         outputs.append(states.transpose(1, 2).flatten(2).flatten(0, 1))
-    by_node: Tensor = _Collect.apply(outputs[0] if len(outputs) == 1 else torch.cat(outputs), rows)  # type: ignore[no-untyped-call]
+    by_node: Tensor = _RowsToNodes.apply(outputs[0] if len(outputs) == 1 else torch.cat(outputs), rows)  # type: ignore[no-untyped-call]
     return by_node.view(query.shape)
 
 
-AttentionInterface.register(ROWS, attend_in_rows)
-AttentionMaskInterface.register(ROWS, sdpa_mask)
+AttentionInterface.register(TREE_ATTENTION, tree_attention_forward)
+AttentionMaskInterface.register(TREE_ATTENTION, sdpa_mask)

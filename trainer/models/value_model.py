@@ -11,7 +11,7 @@ from torch import Tensor, nn
 from transformers import PreTrainedModel
 
 from minrl.trainer.models.collate import TokenBatch
-from minrl.trainer.models.logprobs import response_states, to_rows
+from minrl.trainer.models.logprobs import response_hidden_states, scatter_to_padded_rows
 
 
 class Critic(nn.Module):
@@ -26,7 +26,7 @@ class Critic(nn.Module):
 
     def forward(self, batch: TokenBatch) -> Tensor:
         """The value before each response token: float32 [B, T], zero outside `batch.mask`."""
-        states = response_states(self.backbone, batch)
+        states = response_hidden_states(self.backbone, batch)
         with torch.autocast(states.device.type, enabled=False):  # values differ by less than bfloat16 can represent
             values = self.head(states.float()).squeeze(-1)
-        return to_rows([values], batch)
+        return scatter_to_padded_rows([values], batch)

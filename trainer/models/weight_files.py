@@ -14,19 +14,19 @@ from transformers.modeling_utils import load_state_dict
 
 from minrl.core.errors import ConfigError
 from minrl.core.files import disk_errors, read_json
-from minrl.trainer.models.config_files import settings
+from minrl.trainer.models.config_files import read_model_json
 
-WEIGHTS = "model.safetensors"
-INDEX = "model.safetensors.index.json"
-UNTRAINED = "model-untrained.safetensors"  # next to the shards of a large model
+WEIGHTS_FILE = "model.safetensors"
+INDEX_FILE = "model.safetensors.index.json"
+UNTRAINED_FILE = "model-untrained.safetensors"  # next to the shards of a large model
 
 
 def list_weight_files(folder: Path) -> list[Path]:
     """The files that transformers would load. Shards are listed even if they are not there."""
-    for name in (WEIGHTS, "pytorch_model.bin"):
+    for name in (WEIGHTS_FILE, "pytorch_model.bin"):
         if (folder / name).is_file():
             return [folder / name]
-        if shards := settings(folder, f"{name}.index.json").get("weight_map"):
+        if shards := read_model_json(folder, f"{name}.index.json").get("weight_map"):
             return [folder / shard for shard in sorted(set(shards.values()))]
     return []
 
@@ -55,11 +55,11 @@ def read_tensors(folder: Path, names: Collection[str]) -> dict[str, Tensor]:
 def add_tensors(folder: Path, tensors: Mapping[str, Tensor]) -> None:
     """Adds tensors to a model that is saved in safetensors."""
     with disk_errors(folder):
-        if (folder / INDEX).is_file():
-            index = read_json(folder / INDEX)
-            save_file(dict(tensors), folder / UNTRAINED, {"format": "pt"})
-            index["weight_map"] |= dict.fromkeys(tensors, UNTRAINED)
-            (folder / INDEX).write_text(json.dumps(index, indent=2) + "\n")
+        if (folder / INDEX_FILE).is_file():
+            index = read_json(folder / INDEX_FILE)
+            save_file(dict(tensors), folder / UNTRAINED_FILE, {"format": "pt"})
+            index["weight_map"] |= dict.fromkeys(tensors, UNTRAINED_FILE)
+            (folder / INDEX_FILE).write_text(json.dumps(index, indent=2) + "\n")
         else:
-            save_file({**load_file(folder / WEIGHTS), **tensors}, folder / UNTRAINED, {"format": "pt"})
-            (folder / UNTRAINED).replace(folder / WEIGHTS)
+            save_file({**load_file(folder / WEIGHTS_FILE), **tensors}, folder / UNTRAINED_FILE, {"format": "pt"})
+            (folder / UNTRAINED_FILE).replace(folder / WEIGHTS_FILE)

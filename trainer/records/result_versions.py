@@ -18,8 +18,13 @@ from minrl.core import keys
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.hub import cached_folder
 from minrl.trainer.config.machine import model_folder
-from minrl.trainer.models.config_files import changes_logits, has_recurrent_layers, has_tags, has_unlisted_turn_end
-from minrl.trainer.models.config_files import settings as read_model_file
+from minrl.trainer.models.config_files import (
+    has_logit_transform,
+    has_recurrent_layers,
+    has_thinking_or_special_tags,
+    has_unlisted_turn_end,
+    read_model_json,
+)
 from minrl.trainer.models.templated_prompts import BOS_MARK
 from minrl.trainer.models.thinking import has_thinking_tag
 
@@ -61,12 +66,12 @@ def _uses_tags(settings: Settings) -> bool:
 
 @cache
 def _has_tags(folder: Path) -> bool:
-    return has_tags(folder)
+    return has_thinking_or_special_tags(folder)
 
 
 def _changes_logits(settings: Settings) -> bool:
     try:
-        return (folder := _files(settings)) is not None and changes_logits(folder)
+        return (folder := _files(settings)) is not None and has_logit_transform(folder)
     except (ConfigError, OSError):
         return False
 
@@ -119,7 +124,7 @@ def _read_model_config(settings: Settings) -> Mapping[str, Any]:
     """The config.json of a pretrained model; empty if it is not here."""
     try:
         folder = _files(settings)
-        return {} if folder is None else read_model_file(folder, "config.json")
+        return {} if folder is None else read_model_json(folder, "config.json")
     except (ConfigError, OSError):
         return {}
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from math import comb
 
 from minrl.core import keys
-from minrl.trainer.models.thinking import after_thinking, has_thinking_tag
+from minrl.trainer.models.thinking import has_thinking_tag, text_after_thinking
 from minrl.trainer.rollout import Group
 
 
@@ -39,7 +39,7 @@ def unclosed_thinking(groups: Sequence[Group]) -> float | None:
     texts = [group.problem.thinking_tag + rollout.response for group in groups for rollout in group.rollouts]
     if not any(map(has_thinking_tag, texts)):
         return None
-    return sum(after_thinking(text) is None for text in texts) / len(texts)
+    return sum(text_after_thinking(text) is None for text in texts) / len(texts)
 
 
 def pass_curve(groups: Sequence[Group], k: int) -> dict[str, float]:

@@ -28,7 +28,7 @@ class Sampler(Protocol):
         """
 
 
-class Generator(Sampler, Protocol):
+class TrainingSampler(Sampler, Protocol):
     """What the training loop needs from a sampler."""
 
     def sample(
@@ -44,26 +44,26 @@ class Generator(Sampler, Protocol):
 
 
 @runtime_checkable
-class SleepingGenerator(Protocol):
+class SleepingSampler(Protocol):
     """A sampler that discards its prefix cache, and perhaps its weights, between two calls of `sample`."""
 
     def keep_awake(self, is_kept: bool) -> None:
         """Keeps the prefix cache and the weights until it is called with False."""
 
 
-def set_awake(sampler: Generator, is_kept: bool) -> None:
-    if isinstance(sampler, SleepingGenerator):
+def set_keep_awake(sampler: TrainingSampler, is_kept: bool) -> None:
+    if isinstance(sampler, SleepingSampler):
         sampler.keep_awake(is_kept)
 
 
 @contextmanager
-def stay_awake(sampler: Generator) -> Iterator[None]:
+def keep_sampler_awake(sampler: TrainingSampler) -> Iterator[None]:
     """Keeps a sampler's weights and prefix cache during the block, in which the policy must not change."""
-    set_awake(sampler, True)
+    set_keep_awake(sampler, True)
     try:
         yield
     except BaseException:
         with suppress(Exception):  # the sampler itself may have failed, and that is the error to report
-            set_awake(sampler, False)
+            set_keep_awake(sampler, False)
         raise
-    set_awake(sampler, False)
+    set_keep_awake(sampler, False)

@@ -14,74 +14,76 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.machine import check_installed
 from minrl.trainer.config.schema import sleeps
-from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.build import load_tokenizer
-from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
+from minrl.trainer.models.cpu_bfloat16 import speed_up_cpu_bfloat16
 from minrl.trainer.models.lora import load_policy_copy
-from minrl.trainer.models.lora_files import saved_adapter_rank, unmerge_saved
-from minrl.trainer.models.prompt_lengths import tokens_at_once
-from minrl.trainer.sampling import Generator
-from minrl.trainer.sampling.decoding.network import refusal
-from minrl.trainer.sampling.native_sampler import NativeGenerator
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.models.lora_files import load_unmerged_weights, read_saved_adapter_rank
+from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
+from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling.decoding.network import find_unsupported_reason
+from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 log = logging.getLogger(__name__)
 
 
-def build_generator(
+def build_sampler(
     config: TrialConfig, base: Path | str, policy: PreTrainedModel | None, device: torch.device, prompt_tokens: int
-) -> Generator:
+) -> TrainingSampler:
     """The sampler for `rollout.backend` on `device`. It uses `policy` itself, or a copy loaded from `base`.
 
     vLLM always has its own copy. The others load one if there is no `policy`, because an engine may have sharded its
     weights. `prompt_tokens` is the approximate length of the longest prompts, from which vLLM calculates the size of
-    its cache (`tokens_at_once`).
+    its cache (`peak_tokens_in_flight`).
     """
     tokenizer = load_tokenizer(base, config.model.chat_template_kwargs)
-    dtype = compute_dtype(config.engine, device)
-    speed_up_bfloat16(dtype, device)
+    dtype = get_compute_dtype(config.engine, device)
+    speed_up_cpu_bfloat16(dtype, device)
     adapter_rank = 0 if dtype is torch.float32 else config.model.lora_rank  # of adapters that are not merged
     match config.rollout.backend:
         case GeneratorBackend.transformers | GeneratorBackend.native:
             shared = policy is not None
             model = (policy or load_policy_copy(base, dtype, adapter_rank)).to(device=device)
-            if _native(config, model):
-                return NativeGenerator(model, tokenizer, config.rollout, dtype, shared, prompt_tokens)
-            return TransformersGenerator(model, tokenizer, config.rollout, shared, prompt_tokens)
+            if _should_use_native_sampler(config, model):
+                return NativeSampler(model, tokenizer, config.rollout, dtype, shared, prompt_tokens)
+            return TransformersSampler(model, tokenizer, config.rollout, shared, prompt_tokens)
         case GeneratorBackend.vllm:
             check_installed(config)
             # Imported here because most runs do not need it, and many machines have no vLLM.
-            from minrl.trainer.sampling.vllm_sampler import VllmGenerator
+            from minrl.trainer.sampling.vllm_sampler import VllmSampler
 
-            tokens = tokens_at_once(config, prompt_tokens)
+            tokens = peak_tokens_in_flight(config, prompt_tokens)
             deterministic = config.trainer.deterministic
             shared = 0 < config.resources.gpus < 1
             rollout = replace(config.rollout, sleep=sleeps(config))
-            return VllmGenerator(
+            return VllmSampler(
                 base, tokenizer, rollout, dtype, device, tokens, prompt_tokens, deterministic, shared, adapter_rank
             )
 
 
-def build_saved_generator(config: TrialConfig, model_path: str, device: torch.device, prompt_tokens: int) -> Generator:
+def build_saved_model_sampler(
+    config: TrialConfig, model_path: str, device: torch.device, prompt_tokens: int
+) -> TrainingSampler:
     """The sampler for the saved model at `model_path`. It samples a policy with LoRA as its trial did."""
-    dtype = compute_dtype(config.engine, device)
-    adapter_rank = saved_adapter_rank(model_path, dtype)
+    dtype = get_compute_dtype(config.engine, device)
+    adapter_rank = read_saved_adapter_rank(model_path, dtype)
     with_rank = replace(config, model=replace(config.model, lora_rank=adapter_rank))
-    sampler = build_generator(with_rank, model_path, None, device, prompt_tokens)
+    sampler = build_sampler(with_rank, model_path, None, device, prompt_tokens)
     try:
         if adapter_rank:
-            sampler.load_weights(unmerge_saved(model_path, dtype))
+            sampler.load_weights(load_unmerged_weights(model_path, dtype))
     except BaseException:
         sampler.close()
         raise
     return sampler
 
 
-def _native(config: TrialConfig, policy: PreTrainedModel) -> bool:
+def _should_use_native_sampler(config: TrialConfig, policy: PreTrainedModel) -> bool:
     """Whether the built-in sampler supports `policy`. If it was requested but cannot be used, this logs a warning."""
     if config.rollout.backend is not GeneratorBackend.native:
         return False
-    reason = refusal(policy)
+    reason = find_unsupported_reason(policy)
     if reason is not None and config.algorithm.tis_clip is not None:
         raise ConfigError(
             f"rollout.backend=native does not support this model, {reason}, and transformers does not return the "

@@ -10,7 +10,7 @@ from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
 from minrl.trainer.rollout import Continuation, Problem, Rollout
-from minrl.trainer.sampling import Generator, set_awake
+from minrl.trainer.sampling import TrainingSampler, set_keep_awake
 
 
 def assign_ranks(problems: Sequence[Problem], ranks: int) -> list[int]:
@@ -28,7 +28,7 @@ class RankSampler:
     """
 
     def __init__(
-        self, sampler: Generator, weights: Callable[[], Iterator[tuple[str, Tensor]]], world: TrialProcessGroup
+        self, sampler: TrainingSampler, weights: Callable[[], Iterator[tuple[str, Tensor]]], world: TrialProcessGroup
     ) -> None:
         self._sampler = sampler
         self._weights = weights
@@ -41,7 +41,7 @@ class RankSampler:
         return self._sampler.sample(share, n, seed, sampling)
 
     def keep_awake(self, is_kept: bool) -> None:
-        set_awake(self._sampler, is_kept)
+        set_keep_awake(self._sampler, is_kept)
 
     def load_weights(self) -> None:
         self._sampler.load_weights(self._weights())
@@ -50,7 +50,7 @@ class RankSampler:
         self._sampler.close()
 
 
-class RankedGenerator:
+class DistributedSampler:
     """Samples on all ranks, at rank 0's command. `local` is rank 0's part, which is closed after the others."""
 
     def __init__(self, controller: RankController, local: RankSampler) -> None:

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 
 from minrl.core.seeds import derive
 from minrl.trainer.config.sampling import Sampling
-from minrl.trainer.models.prompt_lengths import encode_within
+from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
 from minrl.trainer.rollout import Continuation, Problem, Rollout
-from minrl.trainer.sampling import Generator, stay_awake
-from minrl.trainer.sampling.multi_turn.context import EpisodeContext, answer_turns, open_contexts
-from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling import TrainingSampler, keep_sampler_awake
+from minrl.trainer.sampling.multi_turn.context import EpisodeContext, reply_to_last_turns, start_episodes
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 
 if TYPE_CHECKING:
     from torch import Tensor
@@ -25,16 +25,16 @@ SharedContext = tuple[int, Sequence[EpisodeContext]]  # the index of a problem, 
 
 
 @dataclass(frozen=True)
-class Episodes:
-    """A `Generator` whose responses are whole episodes. Plain single-turn problems go to `generator` unchanged.
+class EpisodeSampler:
+    """A `TrainingSampler` whose responses are whole episodes. Plain single-turn problems go to `generator` unchanged.
 
     Attributes:
         limit: A lower limit than `rollout.max_response_length`, for evaluations.
         max_turns: Replaces `task.max_turns`, for evaluations.
     """
 
-    generator: Generator
-    rules: Rules
+    generator: TrainingSampler
+    rules: EpisodeRules
     limit: int | None = None
     max_turns: int | None = None
 
@@ -48,10 +48,10 @@ class Episodes:
         """Like `TrainingSampler.sample`. The episodes stay open until `trainer.rewards.grading` has graded them."""
         if not problems or not self.needs_episodes(problems):
             return self.generator.sample(problems, n, seed, sampling)
-        prompts = encode_within(self.rules.tokenizer, self.rules.length_limits, problems)
+        prompts = encode_prompts_within_limit(self.rules.tokenizer, self.rules.length_limits, problems)
         groups = [self._make_group(problem, prompt, n, seed) for problem, prompt in zip(problems, prompts, strict=True)]
         contexts = [context for group in groups for context in group]
-        with open_contexts(self.rules, contexts), stay_awake(self.generator):
+        with start_episodes(self.rules, contexts), keep_sampler_awake(self.generator):
             if not any(context.episode.turns for context in contexts):
                 self._sample_turn(list(enumerate(groups)), seed, sampling)
             turn_number = 1
@@ -79,7 +79,7 @@ class Episodes:
         turns = [turn for group in sampled for turn in group]
         for context, turn in zip(contexts, turns, strict=True):
             context.append_turn(turn)
-        answer_turns(self.rules, [context for context in contexts if context.finish_reason is None])
+        reply_to_last_turns(self.rules, [context for context in contexts if context.finish_reason is None])
 
     def _make_request(self, problem_index: int, context: EpisodeContext) -> Continuation:
         problem = context.episode.problem

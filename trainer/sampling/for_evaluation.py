@@ -12,15 +12,15 @@ from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.sampling import Sampling, evaluation_sampling, training_sampling
 from minrl.trainer.models.eos_tokens import decode_response
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling import Generator, Sampler
-from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling import Sampler, TrainingSampler
+from minrl.trainer.sampling.episodes import EpisodeSampler
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
 
-class _Evaluating:
-    def __init__(self, sampler: Generator, sampling: Sampling) -> None:
+class _NoLogprobsSampler:
+    def __init__(self, sampler: TrainingSampler, sampling: Sampling) -> None:
         self._inner, self._sampling = sampler, sampling
 
     def sample(self, problems: Sequence[Problem], n: int, seed: int) -> list[list[Rollout]]:
@@ -29,8 +29,8 @@ class _Evaluating:
         return [[replace(rollout, logprobs=None, entropies=None) for rollout in group] for group in sampled]
 
 
-class _WithFewLogprobs:
-    def __init__(self, sampler: Generator, sampling: Sampling) -> None:
+class _FewLogprobsSampler:
+    def __init__(self, sampler: TrainingSampler, sampling: Sampling) -> None:
         self._inner = sampler
         self._sampling = sampling
 
@@ -38,7 +38,7 @@ class _WithFewLogprobs:
         return self._inner.sample(problems, n, seed, self._sampling)
 
 
-class _Shortened:
+class _TruncatingSampler:
     """Cuts responses off. A token does not depend on later ones, so this equals sampling with the lower limit."""
 
     def __init__(self, sampler: Sampler, limit: int, tokenizer: PreTrainedTokenizerBase) -> None:
@@ -63,8 +63,8 @@ class _Shortened:
         )
 
 
-def evaluating(
-    training_sampler: Generator,
+def make_evaluation_sampler(
+    training_sampler: TrainingSampler,
     config: TrialConfig,
     tokenizer: PreTrainedTokenizerBase | None = None,
     scored: Iterable[Problem] = (),
@@ -77,17 +77,17 @@ def evaluating(
     sampling = evaluation_sampling(config)
     limit = config.evaluation.max_response_length
     if isinstance(
-        training_sampler, Episodes
+        training_sampler, EpisodeSampler
     ):  # an episode cannot be shortened afterwards, because its state has moved on
         training_sampler = replace(training_sampler, limit=limit, max_turns=config.evaluation.max_turns)
     sampler: Sampler = training_sampler
     if sampling != training_sampling(config):
-        sampler = _Evaluating(training_sampler, replace(sampling, logprobs_of=frozenset()))
+        sampler = _NoLogprobsSampler(training_sampler, replace(sampling, logprobs_of=frozenset()))
     elif config.rollout.backend is GeneratorBackend.vllm:
         ids = frozenset(problem.id for problem in scored)
-        sampler = _WithFewLogprobs(training_sampler, replace(sampling, logprobs_of=ids))
+        sampler = _FewLogprobsSampler(training_sampler, replace(sampling, logprobs_of=ids))
     if limit is None or limit >= config.rollout.max_response_length:
         return sampler
     if tokenizer is None:
         raise ConfigError("this trainer does not support evaluation.max_response_length: set it to null")
-    return _Shortened(sampler, limit, tokenizer)
+    return _TruncatingSampler(sampler, limit, tokenizer)

@@ -17,17 +17,17 @@ from transformers import PreTrainedModel, PreTrainedTokenizerBase
 from minrl.core.seeds import derive
 from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.sampling import Sampling
-from minrl.trainer.models.eos_tokens import decode_response, ends_of
+from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
 from minrl.trainer.models.lora import copy_weights
-from minrl.trainer.models.prompt_lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
 from minrl.trainer.models.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling.decoding.network import Network
-from minrl.trainer.sampling.decoding.scheduler import Decoding, Response
+from minrl.trainer.sampling.decoding.network import NativeDecoder
+from minrl.trainer.sampling.decoding.scheduler import DecodeScheduler, DecodingResponse
 from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
 
 
-class NativeGenerator:
+class NativeSampler:
     """Samples from `policy`. If that is the engine's own model (`shared`), no weights need to be copied.
 
     It computes in `dtype`, whatever the type of the policy's weights. A response stops at any of the model's EOS
@@ -49,9 +49,9 @@ class NativeGenerator:
         self._matches_engine = shared and dtype is policy.dtype is torch.float32
         self._tokenizer = tokenizer
         self._config = config
-        self._eos_ids = ends_of(policy.generation_config, policy.config, tokenizer)
-        self._length_limits = prompt_room(
-            config, positions_of(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
+        self._eos_ids = get_eos_token_ids(policy.generation_config, policy.config, tokenizer)
+        self._length_limits = compute_length_limits(
+            config, get_context_length(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
         )
 
     @torch.no_grad()
@@ -60,14 +60,14 @@ class NativeGenerator:
     ) -> list[list[Rollout]]:
         if not problems:
             return []
-        prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._length_limits, problems)]
+        prompts = [tuple(ids) for ids in encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         limits = list(map(self._length_limits.max_new_tokens, problems, prompts))
         max_length = max(len(prompt) + limit for prompt, limit in zip(prompts, limits, strict=True))
         eos_ids = self._eos_ids if sampling is None or sampling.stops else ()
-        network = Network(self._policy, self._dtype, max_length)
+        network = NativeDecoder(self._policy, self._dtype, max_length)
         max_responses = max(1, min(n * len(prompts), self._config.max_tokens_in_flight // max_length))
-        scheduler = Decoding(
+        scheduler = DecodeScheduler(
             network,
             eos_ids,
             max_responses,
@@ -81,7 +81,7 @@ class NativeGenerator:
         for problem, prompt, limit in zip(problems, prompts, limits, strict=True):
             check = make_stop_check(self._tokenizer, problem, sampling)
             seeds = [derive(seed, problem.id + problem.draw, i) for i in range(n)]
-            groups.append([Response(i, prompt, seeds[i], limit, stop_check=check) for i in range(n)])
+            groups.append([DecodingResponse(i, prompt, seeds[i], limit, stop_check=check) for i in range(n)])
         scheduler.run(groups)
         return [
             [self._build_rollout(problem, response) for response in group]
@@ -96,7 +96,7 @@ class NativeGenerator:
     def close(self) -> None:
         """There is nothing to release."""
 
-    def _build_rollout(self, problem: Problem, response: Response) -> Rollout:
+    def _build_rollout(self, problem: Problem, response: DecodingResponse) -> Rollout:
         ended = response.is_stopped or response.tokens[-1] in self._eos_ids
         return Rollout(
             problem=problem,

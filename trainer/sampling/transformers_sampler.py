@@ -19,17 +19,17 @@ from minrl.core.errors import DivergedError
 from minrl.core.seeds import derive
 from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.sampling import PLAIN, Sampling
-from minrl.trainer.models.attention import attending_to_padding
-from minrl.trainer.models.eos_tokens import decode_response, ends_of
+from minrl.trainer.models.attention import use_padded_attention
+from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids
 from minrl.trainer.models.lora import adapter_autocast, copy_weights
-from minrl.trainer.models.packing import pack
-from minrl.trainer.models.prompt_lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.models.packing import pack_by_token_budget
+from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
 from minrl.trainer.models.prompts import with_thinking_tags
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling.multi_turn.stopping import StopCheck, make_stop_check
 
 
-class TransformersGenerator:
+class TransformersSampler:
     """Samples from `policy`. If that is the engine's own model (`shared`), no weights need to be copied.
 
     A response stops at any of the model's EOS tokens. Raises `ConfigError` for a model without any.
@@ -47,18 +47,18 @@ class TransformersGenerator:
         self._shared = shared
         self._tokenizer = tokenizer
         self._config = config
-        self._eos_ids = ends_of(policy.generation_config, policy.config, tokenizer)
+        self._eos_ids = get_eos_token_ids(policy.generation_config, policy.config, tokenizer)
         self._pad_id = self._eos_ids[0] if tokenizer.pad_token_id is None else tokenizer.pad_token_id
-        self._length_limits = prompt_room(
-            config, positions_of(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
+        self._length_limits = compute_length_limits(
+            config, get_context_length(policy.config), tokenizer.name_or_path or "the model", prompt_tokens
         )
 
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
         options = sampling or Sampling(self._config.temperature)
-        settings = sampling_settings(self._config, self._eos_ids, self._pad_id, options)
-        prompts = [tuple(ids) for ids in encode_within(self._tokenizer, self._length_limits, problems)]
+        settings = build_generation_config(self._config, self._eos_ids, self._pad_id, options)
+        prompts = [tuple(ids) for ids in encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)]
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         sampled: dict[int, list[Rollout]] = {}
         limits = list(map(self._length_limits.max_new_tokens, problems, prompts))
@@ -86,7 +86,7 @@ class TransformersGenerator:
     ) -> Iterator[list[int]]:
         """The rows that are sampled together. They have the same limit on the length of responses."""
         token_counts = [n * (len(prompt) + self._config.max_response_length) for prompt in prompts]
-        for rows in pack(token_counts, self._config.max_tokens_in_flight):
+        for rows in pack_by_token_budget(token_counts, self._config.max_tokens_in_flight):
             by_limit: dict[int, list[int]] = {}
             for row in sorted(rows):
                 by_limit.setdefault(limits[row], []).append(row)
@@ -113,13 +113,13 @@ class TransformersGenerator:
         self._policy.eval()
         rng = torch.random.fork_rng(devices=[device] if device.type == "cuda" else [])
         autocast = adapter_autocast(self._policy, device)
-        with rng, autocast, attending_to_padding(self._policy), _generating_by(self._policy, settings):
+        with rng, autocast, use_padded_attention(self._policy), _use_generation_config(self._policy, settings):
             torch.manual_seed(seed)
             tokens = self._policy.generate(
                 input_ids=input_ids,
                 attention_mask=mask,
                 num_return_sequences=n,
-                logits_processor=LogitsProcessorList([_finite]),
+                logits_processor=LogitsProcessorList([_require_finite_logits]),
                 stopping_criteria=StoppingCriteriaList([criterion] if any(checks) else []),
             )
         self._policy.train(was_training)
@@ -161,7 +161,7 @@ class _StopCriterion:
         return torch.tensor([length is not None for length in self.lengths], device=input_ids.device)
 
 
-def _finite(input_ids: Tensor, logits: Tensor) -> Tensor:
+def _require_finite_logits(input_ids: Tensor, logits: Tensor) -> Tensor:
     """Returns the logits unchanged, or raises `DivergedError` if they give no probabilities.
 
     Otherwise torch would fail to sample from them, and on a GPU the process could then compute nothing more.
@@ -171,7 +171,7 @@ def _finite(input_ids: Tensor, logits: Tensor) -> Tensor:
     return logits
 
 
-def sampling_settings(
+def build_generation_config(
     config: RolloutConfig, eos_ids: Sequence[int], pad: int, sampling: Sampling = PLAIN
 ) -> GenerationConfig:
     """Settings for sampling until one of `eos_ids` or the maximum length."""
@@ -185,7 +185,7 @@ def sampling_settings(
 
 
 @contextmanager
-def _generating_by(policy: PreTrainedModel, settings: GenerationConfig) -> Iterator[None]:
+def _use_generation_config(policy: PreTrainedModel, settings: GenerationConfig) -> Iterator[None]:
     """Replaces the model's generation settings during the block.
 
     Passing `settings` to generate() is not enough. It takes missing values from the model, and a repetition penalty or

@@ -1,4 +1,4 @@
-"""Makes vLLM's linear layers compute with the trainer's `adapted_linear`. Import it only inside `VllmIsolation`.
+"""Makes vLLM's linear layers compute with the trainer's `linear_with_adapter`. Import it only inside `VllmIsolation`.
 
 verl and prime-rl use vLLM's own LoRA. That adds the adapter's output to a rounded product, and so loses small updates.
 Here, a model loader gives each linear layer an adapter before vLLM compiles the model. The adapters are updated in
@@ -19,25 +19,25 @@ from vllm.model_executor.model_loader import register_model_loader
 from vllm.model_executor.model_loader.default_loader import DefaultModelLoader
 from vllm.model_executor.models.interfaces import supports_lora
 
-from minrl.trainer.models.adapter_weights import Adapter, adapted_linear, stack_adapters
-from minrl.trainer.sampling.vllm_weights import source_names
+from minrl.trainer.models.adapter_weights import LoraAdapter, linear_with_adapter, stack_adapters
+from minrl.trainer.sampling.vllm_weights import to_hf_weight_names
 
 LOAD_FORMAT = "minrl_adapters"
 RANK_KEY = "minrl_adapter_rank"
 
 
-def adapter_options(rank: int) -> dict[str, Any]:
+def build_adapter_options(rank: int) -> dict[str, Any]:
     """The options of `vllm.LLM` for adapters of this rank. `additional_config` also keys its cache of compiled code."""
     return {"load_format": LOAD_FORMAT, "additional_config": {RANK_KEY: rank}}
 
 
-def adaptable_weights(model: Any) -> set[str]:
+def list_adaptable_weights(model: Any) -> set[str]:
     """The weights whose adapters vLLM's `model` can apply, by their names in transformers."""
     return {name for layer in _adapted_layers(model) for name in layer.adapter_sources}
 
 
 @torch.inference_mode()
-def set_adapters(model: Any, adapters: Mapping[str, Adapter]) -> None:
+def set_adapters(model: Any, adapters: Mapping[str, LoraAdapter]) -> None:
     """Overwrites all adapters of vLLM's `model`, which sleep mode discards. A layer without one gets zeros."""
     for layer in _adapted_layers(model):
         if adapters.keys().isdisjoint(layer.adapter_sources):
@@ -56,7 +56,7 @@ def _adapted_layers(model: Any) -> list[Any]:
 # As an operator, it is opaque to torch.compile, which might split its addmm into a rounded product and a sum.
 @torch.library.custom_op("minrl::adapted_linear", mutates_args=())
 def _adapted_linear(x: Tensor, weight: Tensor, bias: Tensor | None, down: Tensor, up: Tensor) -> Tensor:
-    return adapted_linear(x, weight, bias, Adapter(down, up))
+    return linear_with_adapter(x, weight, bias, LoraAdapter(down, up))
 
 
 @_adapted_linear.register_fake
@@ -88,7 +88,7 @@ class AdapterModelLoader(DefaultModelLoader):  # type: ignore[misc]
         rank = get_current_vllm_config().additional_config[RANK_KEY]
         for name, layer in model.named_modules():
             if isinstance(layer, LinearBase) and isinstance(layer.quant_method, UnquantizedLinearMethod):
-                _add_adapter(layer, source_names(f"{name}.weight", model.packed_modules_mapping), rank)
+                _add_adapter(layer, to_hf_weight_names(f"{name}.weight", model.packed_modules_mapping), rank)
 
 
 def _add_adapter(layer: Any, sources: list[str], rank: int) -> None:

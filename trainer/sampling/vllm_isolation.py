@@ -23,7 +23,7 @@ from typing import Any, TypeVar
 import torch
 import torch.distributed.distributed_c10d as c10d
 
-ENVIRONMENT = {
+VLLM_ENVIRONMENT = {
     "VLLM_ENABLE_V1_MULTIPROCESSING": "0",  # in this process: weights by reference, and the same schedule every time
     "VLLM_CPU_OMP_THREADS_BIND": "nobind",  # several trials share a machine: pinned, all would use the same cores
     # FlashInfer's sampler compiles with nvcc when vLLM starts, and requests with seeds never use it.
@@ -32,15 +32,17 @@ ENVIRONMENT = {
     "VLLM_HOST_IP": "127.0.0.1",  # otherwise vLLM may open a socket to a public DNS server to find its own address
     "VLLM_LOGGING_LEVEL": "ERROR",
 }
-RESTORED = ("LD_PRELOAD", "LOCAL_WORLD_SIZE", "VLLM_BATCH_INVARIANT")
+RESTORED_VARIABLES = ("LD_PRELOAD", "LOCAL_WORLD_SIZE", "VLLM_BATCH_INVARIANT")
 # The default group is an attribute of _world. The others are torch's registry of groups.
-GROUPS = ("_pg_map", "_pg_names", "_pg_group_ranks", "_pg_backend_config", "_tags_to_pg", "_pg_to_tag")
-NAMES = itertools.count(1_000_000, 1_000)  # torch names groups by a counter, and a process can use each name only once
+GROUP_TABLES = ("_pg_map", "_pg_names", "_pg_group_ranks", "_pg_backend_config", "_tags_to_pg", "_pg_to_tag")
+GROUP_COUNTER_STARTS = itertools.count(
+    1_000_000, 1_000
+)  # torch names groups by a counter, and a process can use each name only once
 
 T = TypeVar("T")
 
 
-class OwnProcess:
+class VllmIsolation:
     """Confines vLLM's changes to the process. Every use of vLLM must be inside ``with isolation():``.
 
     That includes its start and its end.
@@ -52,9 +54,11 @@ class OwnProcess:
         GPUs only.
         """
         self._on_cpu = on_cpu
-        self._variables = {**ENVIRONMENT, "VLLM_BATCH_INVARIANT": "1"} if same_bits and not on_cpu else ENVIRONMENT
-        self._groups: dict[str, Any] = {name: {} for name in GROUPS}
-        self._groups |= {"_world": c10d._World(), "_group_count": next(NAMES)}
+        self._variables = (
+            {**VLLM_ENVIRONMENT, "VLLM_BATCH_INVARIANT": "1"} if same_bits and not on_cpu else VLLM_ENVIRONMENT
+        )
+        self._groups: dict[str, Any] = {name: {} for name in GROUP_TABLES}
+        self._groups |= {"_world": c10d._World(), "_group_count": next(GROUP_COUNTER_STARTS)}
         self._threads: int | None = None  # as vLLM has left them
 
     @contextmanager
@@ -62,7 +66,7 @@ class OwnProcess:
         with ExitStack() as undo:
             undo.enter_context(self._swapped_process_groups())
             undo.enter_context(self._use_vllm_thread_count())
-            undo.enter_context(_restored())
+            undo.enter_context(_restore_process_state())
             for name, value in self._variables.items():
                 os.environ.setdefault(name, value)
             if self._on_cpu:  # compiling takes a minute and a C++ compiler, but these models answer in seconds
@@ -108,15 +112,15 @@ class OwnProcess:
 
 
 @cache
-def load_vllm() -> Any:
-    """The class `vllm.LLM`. Call it inside the `OwnProcess` block. The first call takes seconds.
+def import_vllm_class() -> Any:
+    """The class `vllm.LLM`. Call it inside the `VllmIsolation` block. The first call takes seconds.
 
     A vLLM engine collects garbage eight times between its start and end. The modules are frozen here, which saves three
     seconds per trial.
     """
     gc.disable()
     try:
-        from vllm import LLM  # here, because it may only be imported inside the `OwnProcess` block
+        from vllm import LLM  # here, because it may only be imported inside the `VllmIsolation` block
     finally:
         freeze()
         gc.enable()
@@ -124,7 +128,7 @@ def load_vllm() -> Any:
 
 
 @contextmanager
-def _restored() -> Iterator[None]:
+def _restore_process_state() -> Iterator[None]:
     variables = dict(os.environ)
     set_num_threads = torch.set_num_threads
     freezing = (gc.freeze, gc.unfreeze)
@@ -134,7 +138,7 @@ def _restored() -> Iterator[None]:
     finally:
         gc.freeze, gc.unfreeze = freezing
         torch.set_num_threads = set_num_threads
-        for name in RESTORED:
+        for name in RESTORED_VARIABLES:
             if name in variables:
                 os.environ[name] = variables[name]
             else:

@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 CPU_HEAD_SIZES = (32, 64, 80, 96, 112, 128, 160, 192, 224, 256, 512)  # CPUAttentionBackend.get_supported_head_sizes
 
 # What vLLM needs on a GPU in addition to weights and cache: activations, and the logits of 256 responses.
-WORK_BYTES = 3 * 2**29
+WORKSPACE_BYTES = 3 * 2**29
 
 
-def left_for_cache(memory: int, hf_config: PretrainedConfig, dtype: torch.dtype) -> int:
+def compute_kv_cache_budget(memory: int, hf_config: PretrainedConfig, dtype: torch.dtype) -> int:
     """Bytes for the cache in vLLM's share of a GPU's `memory`. Raises `ConfigError` if nothing is left for it."""
     # Imported here because it takes seconds, and the checks of a configuration do not need it.
     import torch
@@ -30,21 +30,21 @@ def left_for_cache(memory: int, hf_config: PretrainedConfig, dtype: torch.dtype)
     with torch.device("meta"):
         model = AutoModelForCausalLM.from_config(hf_config)
     weights = int(sum(parameter.numel() for parameter in model.parameters())) * dtype.itemsize
-    if (cache_bytes := memory - weights - WORK_BYTES) <= 0:
+    if (cache_bytes := memory - weights - WORKSPACE_BYTES) <= 0:
         raise ConfigError(
             f"rollout.gpu_memory_utilization gives vLLM {memory / 2**30:.1f} GiB, and it needs "
-            f"{(weights + WORK_BYTES) / 2**30:.1f} GiB and a cache: set it higher, with fewer trials on a GPU"
+            f"{(weights + WORKSPACE_BYTES) / 2**30:.1f} GiB and a cache: set it higher, with fewer trials on a GPU"
         )
     return cache_bytes
 
 
-def check_sleep(sleep: bool, on_cpu: bool) -> None:
+def check_sleep_mode(sleep: bool, on_cpu: bool) -> None:
     """Raises `ConfigError` for vLLM's sleep mode without a GPU."""
     if on_cpu and sleep:
         raise ConfigError("rollout.sleep=true frees GPU memory, and there is no GPU: set rollout.sleep=false")
 
 
-def check_same_bits(same_bits: bool, on_cpu: bool) -> None:
+def check_deterministic_support(same_bits: bool, on_cpu: bool) -> None:
     """Raises `ConfigError` if vLLM's kernels for `same_bits` would break the training engine in the same process.
 
     On GPUs of compute capability 8 (A100, A10, L4, RTX 30 and 40) vLLM replaces PyTorch's matrix products by ones
@@ -61,7 +61,7 @@ def check_same_bits(same_bits: bool, on_cpu: bool) -> None:
         )
 
 
-def check_heads(size: int, on_cpu: bool, of_toy: bool) -> None:
+def check_cpu_head_size(size: int, on_cpu: bool, of_toy: bool) -> None:
     """Raises `ConfigError` for a head `size` that vLLM's CPU build does not support."""
     if not on_cpu or size in CPU_HEAD_SIZES:
         return
@@ -72,7 +72,7 @@ def check_heads(size: int, on_cpu: bool, of_toy: bool) -> None:
     )
 
 
-def check_layout(configuration: Mapping[str, Any], on_cpu: bool) -> None:
+def check_vllm_model_config(configuration: Mapping[str, Any], on_cpu: bool) -> None:
     """Raises `ConfigError` for a model whose weights or cache minrl cannot hand to vLLM. Takes its config.json."""
     remedy = "set rollout=transformers and rollout.sleep=false"
     if isinstance(configuration.get("text_config"), dict):
@@ -83,23 +83,23 @@ def check_layout(configuration: Mapping[str, Any], on_cpu: bool) -> None:
         raise ConfigError(f"rollout=vllm does not support linear attention or convolutions on a CPU: {remedy}")
 
 
-def check_architecture(names: Sequence[str]) -> None:
+def check_vllm_architecture(names: Sequence[str]) -> None:
     """Raises `ConfigError` if vLLM supports none of the `architectures` of a model, and cannot use transformers' class.
 
     `names` are from config.json. Without names or without vLLM, nothing can be checked.
     """
-    registry = _registry()
+    registry = _read_vllm_registry_source()
     if not names or registry is None or any(f'"{name}"' in registry for name in names):
         return
     # Imported here because it takes seconds, and nearly every model is in vLLM's own list.
     import transformers
 
     classes = [getattr(transformers, name, None) for name in names]
-    if not any(model_class is not None and _runs_as_it_is(model_class) for model_class in classes):
+    if not any(model_class is not None and _is_vllm_compatible_class(model_class) for model_class in classes):
         raise ConfigError(f"vLLM has no model {' or '.join(names)}: set rollout=transformers, or take another model")
 
 
-def _runs_as_it_is(model: type) -> bool:
+def _is_vllm_compatible_class(model: type) -> bool:
     """Whether vLLM can run transformers' own class. It decides this in ``_try_resolve_transformers``."""
     return any(
         getattr(model, name, lambda: False)() for name in ("is_backend_compatible", "_can_set_attn_implementation")
@@ -107,7 +107,7 @@ def _runs_as_it_is(model: type) -> bool:
 
 
 @cache
-def _registry() -> str | None:
+def _read_vllm_registry_source() -> str | None:
     """The source file in which vLLM lists its models, because importing it takes ten seconds."""
     spec = find_spec("vllm")
     file = (

@@ -29,24 +29,24 @@ from minrl.core.values import few
 from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.device import note_gpu_memory
 from minrl.trainer.config.sampling import Sampling
-from minrl.trainer.models.adapter_weights import Adapter, Weights, pair_with_adapters
-from minrl.trainer.models.build import load_shape
-from minrl.trainer.models.eos_tokens import decode_response, ends_of, read_generation
-from minrl.trainer.models.prompt_lengths import encode_within, positions_of, prompt_room
+from minrl.trainer.models.adapter_weights import LoraAdapter, NamedWeights, pair_with_adapters
+from minrl.trainer.models.build import load_hf_config
+from minrl.trainer.models.eos_tokens import decode_response, get_eos_token_ids, read_generation_config
+from minrl.trainer.models.prompt_lengths import compute_length_limits, encode_prompts_within_limit, get_context_length
 from minrl.trainer.models.prompts import with_thinking_tags
 from minrl.trainer.rollout import Continuation, Problem, Rollout
 from minrl.trainer.sampling.multi_turn.stopping import make_stop_check
-from minrl.trainer.sampling.vllm_isolation import OwnProcess, load_vllm
+from minrl.trainer.sampling.vllm_isolation import VllmIsolation, import_vllm_class
 from minrl.trainer.sampling.vllm_limits import (
-    check_architecture,
-    check_heads,
-    check_layout,
-    check_same_bits,
-    check_sleep,
-    left_for_cache,
+    check_cpu_head_size,
+    check_deterministic_support,
+    check_sleep_mode,
+    check_vllm_architecture,
+    check_vllm_model_config,
+    compute_kv_cache_budget,
 )
 from minrl.trainer.sampling.vllm_stopping import generate_until_stop
-from minrl.trainer.sampling.vllm_weights import CHECKED_TYPES, WeightSample
+from minrl.trainer.sampling.vllm_weights import CHECKED_MODEL_TYPES, WeightFingerprint
 from minrl.trainer.sampling.vllm_workarounds import protect_transformers_classes, reset_expert_kernels
 
 if TYPE_CHECKING:
@@ -54,15 +54,17 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-SLEEPING = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
+SLEEP_TAGS = ("weights", "kv_cache")  # what sleep mode removes from the GPU, by the names for wake_up
 # Defaults of the CPU build, written out because the size of the cache depends on them: responses that are sampled at
 # once, and prompt tokens that are processed at once.
-SEQUENCES = 256
-BATCHED_TOKENS = 4096
-BLOCK = 32  # tokens in a block of the CPU's cache. Responses share only whole blocks of a prompt, so 128 is too many.
+MAX_NUM_SEQS = 256
+MAX_BATCHED_TOKENS = 4096
+BLOCK_SIZE = (
+    32  # tokens in a block of the CPU's cache. Responses share only whole blocks of a prompt, so 128 is too many.
+)
 
 
-class VllmGenerator:
+class VllmSampler:
     """Holds its own copy of the policy in `dtype`, loaded from `base` and replaced by `load_weights`.
 
     Every response has its own seed, derived from the call's seed, its problem's id and its sample index. So a response
@@ -97,24 +99,24 @@ class VllmGenerator:
         self._tokenizer = tokenizer
         self._config = config
         self._on_cpu = on_cpu = device.type == "cpu"
-        check_same_bits(same_bits, on_cpu)
-        self._guest = OwnProcess(on_cpu, same_bits)
+        check_deterministic_support(same_bits, on_cpu)
+        self._guest = VllmIsolation(on_cpu, same_bits)
         self._asleep: set[str] = set()
         self._adaptable: set[str] = set()  # names of weights
         self._has_warned = False
         self._is_kept_awake = False
         self._keeps_cache = False
-        hf_config = load_shape(base)
+        hf_config = load_hf_config(base)
         self._dtype = dtype
         self._vocab_size = hf_config.get_text_config(decoder=True).vocab_size
-        self._checks_weights = hf_config.model_type in CHECKED_TYPES
-        self._eos_ids = ends_of(read_generation(base, hf_config), hf_config, tokenizer)
-        self._length_limits = prompt_room(config, positions_of(hf_config), str(base), prompt_tokens)
+        self._checks_weights = hf_config.model_type in CHECKED_MODEL_TYPES
+        self._eos_ids = get_eos_token_ids(read_generation_config(base, hf_config), hf_config, tokenizer)
+        self._length_limits = compute_length_limits(config, get_context_length(hf_config), str(base), prompt_tokens)
         length = self._length_limits.tokens + self._length_limits.response_limit(self._length_limits.tokens)
-        check_sleep(config.sleep, on_cpu)
-        check_layout(hf_config.to_dict(), on_cpu)
-        check_heads(_head_dim(hf_config), on_cpu, of_toy=False)
-        check_architecture(hf_config.architectures or ())
+        check_sleep_mode(config.sleep, on_cpu)
+        check_vllm_model_config(hf_config.to_dict(), on_cpu)
+        check_cpu_head_size(_head_dim(hf_config), on_cpu, of_toy=False)
+        check_vllm_architecture(hf_config.architectures or ())
         options: dict[str, Any] = {
             "model": str(base),
             "runner": "generate",  # rejects a model with another head now, not at the first prompt
@@ -129,36 +131,36 @@ class VllmGenerator:
         if config.temperature != 1:  # log-probabilities after temperature, not before
             options["logprobs_mode"] = "processed_logprobs"
         if on_cpu:
-            blocks = blocks_for(tokens, prompt_tokens + config.max_response_length, length)
+            blocks = count_kv_cache_blocks(tokens, prompt_tokens + config.max_response_length, length)
             options |= {
                 "enforce_eager": True,
-                "kv_cache_memory_bytes": blocks * BLOCK * _cache_bytes(hf_config, dtype),
-                "block_size": BLOCK,
-                "max_num_seqs": SEQUENCES,
+                "kv_cache_memory_bytes": blocks * BLOCK_SIZE * _kv_bytes_per_token(hf_config, dtype),
+                "block_size": BLOCK_SIZE,
+                "max_num_seqs": MAX_NUM_SEQS,
                 # With a prompt in parts, a sampled token must sometimes be discarded, and only CUDA can then reset the
                 # random generator. So prompts are processed whole, and one step can take the longest.
                 "enable_chunked_prefill": False,
-                "max_num_batched_tokens": max(BATCHED_TOKENS, length),
+                "max_num_batched_tokens": max(MAX_BATCHED_TOKENS, length),
             }
         else:
             options["gpu_memory_utilization"] = config.gpu_memory_utilization
             if shared:
                 memory = int(torch.cuda.mem_get_info(device)[1] * config.gpu_memory_utilization)
                 options |= {
-                    "kv_cache_memory_bytes": left_for_cache(memory, hf_config, dtype),
-                    "max_num_seqs": SEQUENCES,
+                    "kv_cache_memory_bytes": compute_kv_cache_budget(memory, hf_config, dtype),
+                    "max_num_seqs": MAX_NUM_SEQS,
                 }
         with self._guest():
-            load_vllm()
-            if hf_config.model_type not in CHECKED_TYPES:  # for which vLLM has its own classes
+            import_vllm_class()
+            if hf_config.model_type not in CHECKED_MODEL_TYPES:  # for which vLLM has its own classes
                 protect_transformers_classes()
             if adapter_rank:
-                from minrl.trainer.sampling.vllm_adapters import adaptable_weights, adapter_options
+                from minrl.trainer.sampling.vllm_adapters import build_adapter_options, list_adaptable_weights
 
-                self._llm = _start(options | adapter_options(adapter_rank), on_cpu)
-                [self._adaptable] = self._llm.apply_model(adaptable_weights)
+                self._llm = _start_vllm_engine(options | build_adapter_options(adapter_rank), on_cpu)
+                [self._adaptable] = self._llm.apply_model(list_adaptable_weights)
             else:
-                self._llm = _start(options, on_cpu)
+                self._llm = _start_vllm_engine(options, on_cpu)
             self._sleep()  # the engine is built next and needs the memory
 
     def sample(
@@ -170,7 +172,7 @@ class VllmGenerator:
             return []
         if "weights" in self._asleep:
             raise SyncError("vLLM has discarded its weights in its sleep, and was not given them again")
-        prompts = encode_within(self._tokenizer, self._length_limits, problems)
+        prompts = encode_prompts_within_limit(self._tokenizer, self._length_limits, problems)
         problems = with_thinking_tags(self._tokenizer, problems, prompts)
         requests = [{"prompt_token_ids": prompt} for prompt in prompts for _ in range(n)]
         options = sampling or Sampling(self._config.temperature)
@@ -181,7 +183,7 @@ class VllmGenerator:
         ]
         checks = [make_stop_check(self._tokenizer, problem, options) for problem in problems for _ in range(n)]
         with self._guest():
-            self._wake(*SLEEPING)
+            self._wake(*SLEEP_TAGS)
             if not self._keeps_cache:
                 # Also without new weights: leftovers of an earlier call would change the last bits of a resumed trial.
                 self._llm.reset_prefix_cache()
@@ -203,14 +205,14 @@ class VllmGenerator:
         with self._guest():
             self._sleep()
 
-    def load_weights(self, weights: Weights) -> None:
+    def load_weights(self, weights: NamedWeights) -> None:
         """Copies `weights`, in layer order and with tied ones under each of their names.
 
         vLLM treats a tied head as separate while it reloads. If it were missing, vLLM would silently keep the old one.
         Raises `SyncError` if vLLM has other weights afterwards.
         """
-        fingerprint = WeightSample(self._dtype)
-        adapters: dict[str, Adapter] = {}
+        fingerprint = WeightFingerprint(self._dtype)
+        adapters: dict[str, LoraAdapter] = {}
         with self._guest():
             self._wake("weights")
             if self._on_cpu:
@@ -229,7 +231,9 @@ class VllmGenerator:
         if differing:
             raise SyncError(f"after a copy, vLLM has other weights than the trained policy: {few(differing, 3)}")
 
-    def _split_off_adapters(self, weights: Weights, adapters: dict[str, Adapter]) -> Iterator[tuple[str, Tensor]]:
+    def _split_off_adapters(
+        self, weights: NamedWeights, adapters: dict[str, LoraAdapter]
+    ) -> Iterator[tuple[str, Tensor]]:
         """Yields the weights, and puts their adapters into `adapters`. Those that vLLM cannot apply are merged."""
         for name, weight, adapter in pair_with_adapters(weights):
             if adapter is None:
@@ -258,7 +262,7 @@ class VllmGenerator:
 
         with self._guest():
             with suppress(RuntimeError):  # after lack of memory, which is the error to report
-                self._wake(*SLEEPING)  # CUDA's allocator would release sleeping memory a second time
+                self._wake(*SLEEP_TAGS)  # CUDA's allocator would release sleeping memory a second time
             self._llm.llm_engine.engine_core.shutdown()
             del self._llm
             cleanup_dist_env_and_memory()  # older versions do not do this at shutdown
@@ -303,9 +307,9 @@ class VllmGenerator:
         if not self._config.sleep or self._is_kept_awake:
             return
         note_gpu_memory()
-        self._wake(*SLEEPING)  # vLLM cannot fall asleep while a part of it sleeps
+        self._wake(*SLEEP_TAGS)  # vLLM cannot fall asleep while a part of it sleeps
         self._llm.sleep(level=2)  # discards the weights, too
-        self._asleep = set(SLEEPING)
+        self._asleep = set(SLEEP_TAGS)
 
     def _wake(self, *parts: str) -> None:
         if self._asleep.intersection(parts):  # older versions do not free torch's cache, which counts as used
@@ -318,10 +322,10 @@ class VllmGenerator:
                 self._asleep.discard(part)
 
 
-def _start(options: dict[str, Any], on_cpu: bool) -> Any:
+def _start_vllm_engine(options: dict[str, Any], on_cpu: bool) -> Any:
     """Starts the engine. Errors of vLLM become a one-line `ConfigError`."""
     try:
-        return load_vllm()(**options)
+        return import_vllm_class()(**options)
     except ValueError as error:
         reason = " ".join(str(error).split())
         setting = "rollout.max_tokens_in_flight" if on_cpu else "rollout.gpu_memory_utilization"
@@ -332,17 +336,17 @@ def _head_dim(hf_config: PretrainedConfig) -> int:
     return int(getattr(hf_config, "head_dim", None) or hf_config.hidden_size // hf_config.num_attention_heads)
 
 
-def blocks_for(tokens: int, typical_length: int, longest: int) -> int:
+def count_kv_cache_blocks(tokens: int, typical_length: int, longest: int) -> int:
     """The blocks that the cache needs for `tokens` tokens, or for one response of the `longest` length.
 
     `typical_length` is that of a prompt with its response. Each response uses whole blocks. vLLM keeps one more block
     for positions where nothing is written.
     """
-    rows = min(SEQUENCES, math.ceil(tokens / typical_length))
-    return max(rows * math.ceil(typical_length / BLOCK), math.ceil(longest / BLOCK)) + 1
+    rows = min(MAX_NUM_SEQS, math.ceil(tokens / typical_length))
+    return max(rows * math.ceil(typical_length / BLOCK_SIZE), math.ceil(longest / BLOCK_SIZE)) + 1
 
 
-def _cache_bytes(hf_config: PretrainedConfig, dtype: torch.dtype) -> int:
+def _kv_bytes_per_token(hf_config: PretrainedConfig, dtype: torch.dtype) -> int:
     """Bytes for the keys and values of one token in all layers."""
     num_heads = int(hf_config.num_hidden_layers * hf_config.num_key_value_heads)
     return 2 * num_heads * _head_dim(hf_config) * dtype.itemsize

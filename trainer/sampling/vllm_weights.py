@@ -12,11 +12,11 @@ from typing import Any
 import torch
 from torch import Tensor
 
-CHECKED_TYPES = ("llama", "qwen2", "qwen3")  # vLLM keeps their names and values, and only joins some matrices
-COLUMNS = 4
+CHECKED_MODEL_TYPES = ("llama", "qwen2", "qwen3")  # vLLM keeps their names and values, and only joins some matrices
+NUM_COLUMNS = 4
 
 
-class WeightSample:
+class WeightFingerprint:
     """Some values of each weight that passes through `record_weights`, in the sampler's `dtype`."""
 
     def __init__(self, dtype: torch.dtype) -> None:
@@ -25,7 +25,7 @@ class WeightSample:
 
     def record_weights(self, weights: Iterable[tuple[str, Tensor]]) -> Iterator[tuple[str, Tensor]]:
         for name, weight in weights:
-            self._values[name] = _some_of(weight.detach()).to(self._dtype, copy=True)
+            self._values[name] = _first_columns(weight.detach()).to(self._dtype, copy=True)
             yield name, weight
 
     @torch.no_grad()
@@ -36,35 +36,35 @@ class WeightSample:
         for name, parameter in model.named_parameters(remove_duplicate=False):
             if not name.endswith((".weight", ".bias")):  # vLLM's own, such as the scales of its cache
                 continue
-            sources = source_names(name, packed_modules)
+            sources = to_hf_weight_names(name, packed_modules)
             if any(source not in self._values for source in sources):
                 names.append(name)
                 continue
             expected = torch.cat([self._values[source] for source in sources])
-            actual = _read(model.get_submodule(name.rpartition(".")[0]), parameter, expected)
+            actual = _read_vllm_columns(model.get_submodule(name.rpartition(".")[0]), parameter, expected)
             if not torch.equal(actual[: len(expected)].cpu(), expected.cpu()):  # vLLM pads the vocabulary
                 names.append(name)
         return names
 
 
-def _some_of(weight: Tensor) -> Tensor:
-    return weight[:, :COLUMNS] if weight.dim() == 2 else weight
+def _first_columns(weight: Tensor) -> Tensor:
+    return weight[:, :NUM_COLUMNS] if weight.dim() == 2 else weight
 
 
-def source_names(name: str, packed_modules: Mapping[str, list[str]]) -> list[str]:
+def to_hf_weight_names(name: str, packed_modules: Mapping[str, list[str]]) -> list[str]:
     """The names in transformers, such as q_proj, k_proj and v_proj for vLLM's qkv_proj."""
     *path, module, kind = name.split(".")
     return [".".join([*path, part, kind]) for part in packed_modules.get(module, [module])]
 
 
-def _read(layer: Any, parameter: Tensor, expected: Tensor) -> Tensor:
+def _read_vllm_columns(layer: Any, parameter: Tensor, expected: Tensor) -> Tensor:
     """The first columns of a weight, as vLLM computes with them.
 
     The CPU build multiplies with a rearranged copy of a matrix. Unit vectors then give its columns.
     """
     if expected.dim() == 1 or not hasattr(layer, "cpu_linear"):
-        return _some_of(parameter)
+        return _first_columns(parameter)
     width = getattr(layer, "input_size", None) or layer.embedding_dim
-    unit_vectors = torch.eye(COLUMNS, width, dtype=expected.dtype)
+    unit_vectors = torch.eye(NUM_COLUMNS, width, dtype=expected.dtype)
     columns: Tensor = layer.cpu_linear(unit_vectors, parameter, None).T
     return columns

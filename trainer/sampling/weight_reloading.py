@@ -12,15 +12,15 @@ from torch import Tensor
 
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling import Generator, set_awake
+from minrl.trainer.sampling import TrainingSampler, set_keep_awake
 
-Weights = Iterable[tuple[str, Tensor]]
+NamedWeights = Iterable[tuple[str, Tensor]]
 
 
-class Reloading:
+class WeightReloadingSampler:
     """Copies the policy's current `weights` just before each call of `sample`, or once for all turns of episodes."""
 
-    def __init__(self, sampler: Generator, weights: Callable[[], Weights]) -> None:
+    def __init__(self, sampler: TrainingSampler, weights: Callable[[], NamedWeights]) -> None:
         self._sampler = sampler
         self._get_weights = weights
         self._is_kept_awake = False
@@ -36,9 +36,9 @@ class Reloading:
         if is_kept:
             self._sampler.load_weights(self._get_weights())
         self._is_kept_awake = is_kept
-        set_awake(self._sampler, is_kept)
+        set_keep_awake(self._sampler, is_kept)
 
-    def load_weights(self, weights: Weights) -> None:
+    def load_weights(self, weights: NamedWeights) -> None:
         """Does nothing, so that the sampler takes no memory until it samples again."""
 
     def close(self) -> None:

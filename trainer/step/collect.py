@@ -20,7 +20,7 @@ from minrl.trainer.config.sampling import GREEDY, Sampling, training_sampling
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores
-from minrl.trainer.sampling.multi_turn.branches import ParentIndex
+from minrl.trainer.sampling.multi_turn.branches import ParentEpisodeIndex
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.partial_scoring import score_metric_problems, select_metric_problems
 from minrl.trainer.step.response import Response, build_responses, responses_to_partial_scores, responses_to_scores
@@ -59,7 +59,7 @@ class RolloutCollector:
         self._progress = progress
         self._reward_seed = derive(components.config.seed, "assign", number)
         self._num_sample_calls = 0
-        self.parents = ParentIndex()
+        self.parents = ParentEpisodeIndex()
         self.scores_partially = spares_passes(components.config)
         self.tokens = self.responses = 0
         self.has_batch = self.is_sampler_stale = self.has_updated = False

@@ -15,8 +15,8 @@ from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.rollout import Group
-from minrl.trainer.sampling import Generator
-from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.step.effect_tracking import EffectTracker
 
 
@@ -27,7 +27,7 @@ class TrialComponents:
     config: TrialConfig
     task: Task
     order: ProblemOrder
-    generator: Generator
+    generator: TrainingSampler
     engine: Engine
     ahead: dict[int, Any] = field(default_factory=dict)  # samples that `trainer.loop` has drawn ahead, by step
     dtype: torch.dtype = torch.float32  # in which the sampler and the engine compute
@@ -36,4 +36,4 @@ class TrialComponents:
     data: CheckedData | None = None
     regrade: Callable[[list[Group]], list[Group]] | None = None  # a rehearsal chooses the verdicts of training with it
     effects: EffectTracker = field(default_factory=EffectTracker)  # of a step function
-    rules: Rules | None = None
+    rules: EpisodeRules | None = None

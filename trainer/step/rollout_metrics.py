@@ -22,7 +22,7 @@ from minrl.trainer.config.choices import KlLossType
 from minrl.trainer.records.samples import SampleRow, earlier_messages
 from minrl.trainer.rewards.accuracy import mean_scores, unclosed_thinking
 from minrl.trainer.rollout import Group, Scores, Verdict, is_scored
-from minrl.trainer.sampling.multi_turn.metrics import episode_metrics, recorded_turns
+from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics, turns_to_json
 from minrl.trainer.step.reward_variance import reward_variation_metrics
 
 TokenDecoder = Callable[[Sequence[int]], tuple[str, ...]]  # returns the text that each token adds
@@ -118,7 +118,7 @@ def _pooled_response_metrics(
         keys.RESPONSE_LENGTH_CLIP_RATIO: _mean([rollout.finish_reason == "length" for rollout in rollouts]),
         **_summarize_lengths(keys.RESPONSE_LENGTH_CORRECT, correct_lengths),
         **_summarize_lengths(keys.RESPONSE_LENGTH_WRONG, wrong_lengths),
-        **episode_metrics(groups),
+        **compute_episode_metrics(groups),
         keys.BATCH_KEPT: _mean([kept for group_advantages in advantages for kept in group_advantages.kept]),
         **(
             {keys.BATCH_ADVANTAGE_MAX: max(kept_advantages), keys.BATCH_ADVANTAGE_MIN: min(kept_advantages)}
@@ -221,7 +221,7 @@ def build_sample_rows(
                     prompt=group.problem.prompt,
                     earlier_messages=earlier_messages(group.problem),
                     response=rollout.response,
-                    turns=recorded_turns(rollout),
+                    turns=turns_to_json(rollout),
                     answer=group.problem.answer,
                     verdict=group.verdicts[i],
                     score=None if group.scores is None else group.scores[i],

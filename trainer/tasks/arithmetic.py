@@ -21,7 +21,7 @@ from functools import cached_property
 from typing import ClassVar
 
 from minrl.core.seeds import derive
-from minrl.trainer.models.thinking import after_thinking
+from minrl.trainer.models.thinking import text_after_thinking
 from minrl.trainer.rollout import Problem, Verdict
 
 HELD_OUT_ONE_IN = 8
@@ -163,7 +163,7 @@ class ArithmeticTask:
 
     def answer(self, response: str) -> str | None:
         """The number after the last ``#``."""
-        _, mark, answer = (after_thinking(response) or "").rpartition("#")
+        _, mark, answer = (text_after_thinking(response) or "").rpartition("#")
         return answer if mark and answer.isascii() and answer.isdigit() else None
 
     def _draw(self, split: str, count: int, held_out: bool) -> Sequence[Problem]:

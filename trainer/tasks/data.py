@@ -27,7 +27,7 @@ from minrl.trainer.data.columns import (
 from minrl.trainer.data.files import TOP
 from minrl.trainer.data.heldout_sample import held_back
 from minrl.trainer.data.prepared import COLUMNS, PROBLEMS, PreparedProblem, read_prepared
-from minrl.trainer.models.templated_prompts import TEMPLATE_MARK, describe_finished, is_finished_prompt
+from minrl.trainer.models.templated_prompts import TEMPLATE_MARK, describe_templated_prompts, is_templated_prompt
 from minrl.trainer.rewards.signatures import NO_REWARD, Row, prompt_of
 from minrl.trainer.rollout import Problem, Verdict
 from minrl.trainer.tasks.math import HELD_BACK, named_sets
@@ -128,7 +128,7 @@ class DataTask:
             warnings += report.warnings
             if self._chat is not False and (finished := sum(problem.chat is False for problem in problems)):
                 unused = {"instruction": bool(self._instruction), "system": self._system is not None}
-                lines.append(describe_finished(reader.source, finished, unused))
+                lines.append(describe_templated_prompts(reader.source, finished, unused))
         return lines, warnings
 
     def _problems(self, name: str | None) -> list[Problem]:
@@ -202,7 +202,7 @@ class DataTask:
             raise TypeError("an empty cell instead of a question")
         is_text = column_detection.messages_in(cell) is None
         is_alone = chat.system is None and not chat.turns
-        if is_alone and self._chat is not False and is_finished_prompt(chat.question):
+        if is_alone and self._chat is not False and is_templated_prompt(chat.question):
             return Problem("", chat.question, "", "", "", chat=False)
         if self._chat is False and not is_text and not is_alone:
             raise TypeError("messages instead of a text: leave out task.params.chat=false")

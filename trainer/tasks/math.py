@@ -45,7 +45,7 @@ from minrl.trainer.data.prepared import (
     was_excluded,
 )
 from minrl.trainer.data.reference_checks import check_references
-from minrl.trainer.models.templated_prompts import describe_finished, is_finished_prompt
+from minrl.trainer.models.templated_prompts import describe_templated_prompts, is_templated_prompt
 from minrl.trainer.rewards.answers import Checker, Expects, Reference, Take
 from minrl.trainer.rewards.answers.canonical import canonical
 from minrl.trainer.rewards.answers.extraction import given, taken
@@ -179,7 +179,7 @@ class MathTask:
                     "instruction": self._instruction != self._find_instruction(finished[0]),
                     "system": self._system is not None,
                 }
-                lines.append(describe_finished(path, len(finished), unused))
+                lines.append(describe_templated_prompts(path, len(finished), unused))
                 if not is_rewarded and self._take is Take.last_box and "boxed" not in finished[0].prompt:
                     warnings.append(
                         f"the prompts of {path} do not ask for \\boxed{{}}, but only that box is graded: for <answer> "
@@ -387,7 +387,7 @@ class MathTask:
 
 
 def _is_finished(row: PreparedProblem) -> bool:
-    return row.system is None and not row.turns and is_finished_prompt(row.prompt)
+    return row.system is None and not row.turns and is_templated_prompt(row.prompt)
 
 
 def _read_settings(folder: Path) -> dict[str, Any]:

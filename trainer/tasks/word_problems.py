@@ -18,7 +18,7 @@ from fractions import Fraction
 from typing import ClassVar
 
 from minrl.core.seeds import derive
-from minrl.trainer.models.thinking import after_thinking
+from minrl.trainer.models.thinking import text_after_thinking
 from minrl.trainer.rewards.answers.canonical import canonical
 from minrl.trainer.rewards.answers.last_number import last_number
 from minrl.trainer.rollout import Problem, Verdict
@@ -126,7 +126,7 @@ class WordProblemsTask:
 
     def answer(self, response: str) -> str | None:
         """The last number, in one spelling."""
-        number = last_number(after_thinking(response) or "")
+        number = last_number(text_after_thinking(response) or "")
         return canonical(number) if number else None
 
     def _mixed(self, split: str, count: int, share: float) -> Sequence[Problem]:

@@ -25,18 +25,18 @@ from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.launch import RankConfig, RankLauncher
 from minrl.trainer.engines.frozen_models import FrozenModels
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.models.build import load_policy
-from minrl.trainer.models.gradient_checkpointing import enable_recompute
-from minrl.trainer.models.lora import add_adapters, load_models
-from minrl.trainer.models.lora_files import saved_adapter_rank
+from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
+from minrl.trainer.models.lora import add_lora_adapters, load_training_models
+from minrl.trainer.models.lora_files import read_saved_adapter_rank
 from minrl.trainer.models.model_check import check_pretrained_model
-from minrl.trainer.models.saving import home_of
+from minrl.trainer.models.saving import resolve_model_folder
 from minrl.trainer.models.value_model import Critic
-from minrl.trainer.sampling.build import build_generator
-from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.sampling.multi_turn.rules import Rules
-from minrl.trainer.sampling.weight_reloading import Reloading
+from minrl.trainer.sampling.build import build_sampler
+from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
+from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.unread_settings import unread_settings
 
@@ -58,7 +58,7 @@ def build_parts(
         if isinstance(parts.engine, TorchEngine):
             for line in parts.engine.warnings:
                 parts.effects.warn(line)
-        if saved_adapter_rank(base, parts.dtype):
+        if read_saved_adapter_rank(base, parts.dtype):
             parts.effects.warn(
                 "model.path is a policy with a merged LoRA adapter, and bfloat16 loses its small updates: "
                 "continue its own trial, or set engine.dtype=float32"
@@ -66,10 +66,10 @@ def build_parts(
         frozen = _frozen_models(parts, base, others)
         assert parts.data is not None
         assert parts.data.prompts is not None
-        rules = Rules(config, parts.task, base, parts.data.prompts.longest, parts.effects.warn)
+        rules = EpisodeRules(config, parts.task, base, parts.data.prompts.longest, parts.effects.warn)
         if rules.has_turns:
             frozen.tokenizer = rules.tokenizer  # so that its prompts describe the tools, too
-        return replace(parts, generator=Episodes(parts.generator, rules), frozen=frozen, rules=rules)
+        return replace(parts, generator=EpisodeSampler(parts.generator, rules), frozen=frozen, rules=rules)
     except BaseException:
         close_parts(parts)
         raise
@@ -102,13 +102,13 @@ def _of_policy(config: TrialConfig, base: Path, launcher: RankLauncher) -> Trial
     for note in data.notes:
         log.info("%s", note)
     if is_given(config.model):
-        for note in check_pretrained_model(home_of(base), config, is_download=not base.is_dir()):
+        for note in check_pretrained_model(resolve_model_folder(base), config, is_download=not base.is_dir()):
             log.info("%s", note)
     order = ProblemOrder(data.training, config.rollout.prompts_per_step, config.seed)
     assert data.prompts is not None  # the base model has a tokenizer
     parts = _with_models(config, base, launcher, task, order, device, data.prompts.longest)
     if config.rollout.backend is GeneratorBackend.vllm and sleeps(config):
-        parts = replace(parts, generator=Reloading(parts.generator, parts.engine.weights))
+        parts = replace(parts, generator=WeightReloadingSampler(parts.generator, parts.engine.weights))
     return replace(parts, data=data)
 
 
@@ -122,32 +122,32 @@ def _with_models(
     max_prompt_tokens: int,
 ) -> TrialComponents:
     """Loads the models, and returns the trial's components with their engine and sampler."""
-    dtype = compute_dtype(config.engine, device)
+    dtype = get_compute_dtype(config.engine, device)
     if config.engine.backend is EngineBackend.deepspeed:
         return _with_deepspeed(config, base, launcher, task, order, device, max_prompt_tokens)
     if config.rollout.backend is GeneratorBackend.vllm:  # first, because it measures the free memory of the GPU
-        sampler = build_generator(config, base, None, device, max_prompt_tokens)
+        sampler = build_sampler(config, base, None, device, max_prompt_tokens)
         try:
             return TrialComponents(config, task, order, sampler, _torch_engine(config, base, device), dtype=dtype)
         except BaseException:
             sampler.close()
             raise
     engine = _torch_engine(config, base, device)
-    sampler = build_generator(config, base, engine.policy, device, max_prompt_tokens)
+    sampler = build_sampler(config, base, engine.policy, device, max_prompt_tokens)
     return TrialComponents(config, task, order, sampler, engine, dtype=dtype)
 
 
 def _torch_engine(config: TrialConfig, base: Path, device: torch.device) -> TorchEngine:
     # Frozen weights need no higher precision than the computation.
-    dtype = compute_dtype(config.engine, device) if config.model.lora_rank else torch.float32
-    policy, reference = load_models(base, dtype, config, device)
+    dtype = get_compute_dtype(config.engine, device) if config.model.lora_rank else torch.float32
+    policy, reference = load_training_models(base, dtype, config, device)
     critic = None
     if config.algorithm.baseline is Baseline.critic:
         value_model = load_policy(base, dtype)
         if config.engine.gradient_checkpointing:
-            enable_recompute(value_model)
+            enable_gradient_checkpointing(value_model)
         if config.model.lora_rank:
-            add_adapters(value_model, config.model, derive(config.seed, "lora of the critic"))
+            add_lora_adapters(value_model, config.model, derive(config.seed, "lora of the critic"))
         critic = Critic(value_model)
     limit = config.rollout.max_response_length
     temperature = config.rollout.temperature
@@ -166,12 +166,12 @@ def _with_deepspeed(
     check_installed(config)
     # Imported here because most runs do not need it and it takes seconds.
     from minrl.trainer.engines.deepspeed_engine import DeepSpeedEngine
-    from minrl.trainer.sampling.distributed import RankedGenerator
+    from minrl.trainer.sampling.distributed import DistributedSampler
     from minrl.trainer.trial.rank_worker import build_member
 
-    local_sampler = None if every_rank_samples(config) else build_generator(config, base, None, device, prompt_tokens)
+    local_sampler = None if every_rank_samples(config) else build_sampler(config, base, None, device, prompt_tokens)
     rank_config = RankConfig(config, base, 0, config.engine.ranks, prompt_tokens)
     controller = RankController(rank_config, launcher, lambda world: build_member(rank_config, world))
-    sampler = local_sampler or RankedGenerator(controller, controller.served.sampler)
-    dtype = compute_dtype(config.engine, device)
+    sampler = local_sampler or DistributedSampler(controller, controller.served.sampler)
+    dtype = get_compute_dtype(config.engine, device)
     return TrialComponents(config, task, order, sampler, DeepSpeedEngine(config, controller), dtype=dtype)

@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from minrl.core.files import as_made_here, atomic_folder
-from minrl.trainer.models.saving import copy_settings
+from minrl.trainer.models.saving import copy_base_model_files
 from minrl.trainer.records.checkpoint import TrialProgress, has_checkpoint, save_checkpoint
 from minrl.trainer.records.directory import POLICIES, TrialRecord
 from minrl.trainer.step.collect import get_refresh_interval
@@ -73,7 +73,7 @@ class Saver:
             shutil.rmtree(leftover)
         with atomic_folder(folder) as temporary:
             self._parts.engine.save_policy(temporary, self._config.model.lora_merge)
-            copy_settings(self._base, temporary)
+            copy_base_model_files(self._base, temporary)
             as_made_here(temporary)
             shutil.rmtree(folder, ignore_errors=True)
 

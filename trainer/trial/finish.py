@@ -27,13 +27,13 @@ from minrl.trainer.evaluation.base_model import SEED, BaseEvaluation
 from minrl.trainer.evaluation.final import Averaged, final_seed, keep_final
 from minrl.trainer.evaluation.size import Size, final_size
 from minrl.trainer.models.build import load_policy
-from minrl.trainer.models.lora import add_adapters, trained
+from minrl.trainer.models.lora import add_lora_adapters, trainable_parameters
 from minrl.trainer.records.directory import AVERAGED_POLICY, TrialRecord
 from minrl.trainer.records.reevaluation import asked, final_metrics
 from minrl.trainer.records.tracking.background import BackgroundMirror
 from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Group, Problem
-from minrl.trainer.sampling.for_evaluation import evaluating
+from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.checkpoints import Saver
@@ -101,10 +101,10 @@ def _load_untrained_weights(base: Path, config: TrialConfig) -> dict[str, torch.
     """The base model's weights in the host's memory. With LoRA, these are new adapters, which change no output."""
     if config.model.lora_rank:
         model = load_policy(base, torch.bfloat16)  # only its shapes are needed
-        add_adapters(model, config.model, SEED)
+        add_lora_adapters(model, config.model, SEED)
     else:
         model = load_policy(base, torch.float32)
-    return {name: parameter.detach() for name, parameter in trained(model).items()}
+    return {name: parameter.detach() for name, parameter in trainable_parameters(model).items()}
 
 
 def _select_problems(parts: TrialComponents, size: Size) -> Sequence[Problem]:
@@ -121,7 +121,7 @@ def _evaluate(
     started_at = time.perf_counter()
     problems = _select_problems(parts, size)
     seed = derive(seed, "evaluate", 0)
-    sampler = evaluating(parts.generator, parts.config, tokenizer)
+    sampler = make_evaluation_sampler(parts.generator, parts.config, tokenizer)
     groups: list[Group] = []
     batch_size = problems_in_a_call(parts.config, size.k)
     for start in range(0, len(problems), batch_size):

@@ -34,12 +34,24 @@ from minrl.trainer.custom_code.task_loading import close, data_parameters, load_
 from minrl.trainer.custom_code.task_protocols import GradingTask, Task
 from minrl.trainer.data.check import TOY, check_data, model_files
 from minrl.trainer.data.heldout_sample import evaluated_in_training
-from minrl.trainer.models.config_files import architectures, check_ends, check_head, head_size, positions, settings
-from minrl.trainer.models.prompt_lengths import PromptRoom, prompt_room
-from minrl.trainer.models.prompts import check_framing, check_template_kwargs, prompt_from_files
+from minrl.trainer.models.config_files import (
+    read_architectures,
+    read_attention_head_size,
+    read_context_length,
+    read_model_json,
+    require_eos_token,
+    require_lm_head,
+)
+from minrl.trainer.models.prompt_lengths import LengthLimits, compute_length_limits
+from minrl.trainer.models.prompts import check_chat_template, check_template_kwargs, render_prompt_from_files
 from minrl.trainer.rewards.reward_functions import check_reward
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.vllm_limits import check_architecture, check_heads, check_layout, check_sleep
+from minrl.trainer.sampling.vllm_limits import (
+    check_cpu_head_size,
+    check_sleep_mode,
+    check_vllm_architecture,
+    check_vllm_model_config,
+)
 from minrl.trainer.trial.forecast.shapes import config_file, fetch_config, has_known_shape
 from minrl.trainer.trial.machine_needs import check_trial_machine
 
@@ -50,8 +62,8 @@ def check_response(config: TrialConfig) -> None:
     """Raises `ConfigError` for a model that cannot generate text, never ends it, or has no positions for a prompt."""
     folder = _files(config.model)
     if folder is not None:
-        check_head(folder)
-        check_ends(folder)
+        require_lm_head(folder)
+        require_eos_token(folder)
     if folder is not None or not is_given(config.model):
         _room(config, folder)
 
@@ -90,16 +102,16 @@ def check_generator(config: TrialConfig) -> None:
     if config.rollout.backend is not GeneratorBackend.vllm:
         return
     on_cpu = config.resources.gpus <= 0
-    check_sleep(config.rollout.sleep, on_cpu)
+    check_sleep_mode(config.rollout.sleep, on_cpu)
     folder = _find_config_folder(config.model.path)
     if folder is not None:
-        check_layout(settings(folder, "config.json"), on_cpu)
-        size = head_size(folder)
+        check_vllm_model_config(read_model_json(folder, "config.json"), on_cpu)
+        size = read_attention_head_size(folder)
         if size is not None:
-            check_heads(size, on_cpu, of_toy=False)
-        check_architecture(architectures(folder))
+            check_cpu_head_size(size, on_cpu, of_toy=False)
+        check_vllm_architecture(read_architectures(folder))
     elif not is_given(config.model):
-        check_heads(config.model.hidden_size // config.model.num_heads, on_cpu, of_toy=True)
+        check_cpu_head_size(config.model.hidden_size // config.model.num_heads, on_cpu, of_toy=True)
 
 
 def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
@@ -130,7 +142,7 @@ def check_task(config: TrialConfig, passed: set[str] | None = None) -> None:
         )
     folder = _files(config.model)
     if folder is not None:
-        check_framing(folder, task.heldout(), config.model.chat_template_kwargs)
+        check_chat_template(folder, task.heldout(), config.model.chat_template_kwargs)
     elif not is_given(config.model):
         check_template_kwargs(None, config.model.chat_template_kwargs, "the toy model")
     if passed is not None:
@@ -226,7 +238,7 @@ def first_prompt(config: TrialConfig) -> tuple[Problem, str | None] | None:
         return None
     problem, folder = summary.first_problem, model_files(config.model)
     if folder is not None:
-        return problem, prompt_from_files(folder, problem, config.model.chat_template_kwargs)
+        return problem, render_prompt_from_files(folder, problem, config.model.chat_template_kwargs)
     if is_given(config.model) and problem.chat is not False:
         return problem, None
     return problem, problem.prompt
@@ -247,11 +259,13 @@ def heldout_problems(config: TrialConfig) -> int | None:
         return None
 
 
-def _room(config: TrialConfig, folder: Path | None) -> PromptRoom:
+def _room(config: TrialConfig, folder: Path | None) -> LengthLimits:
     """How long prompts may be for the model in `folder`, or for the toy model."""
     if folder is None:
-        return prompt_room(config.rollout, config.model.max_positions, TOY)
-    return prompt_room(config.rollout, positions(folder), config.model.fetched or str(config.model.path))
+        return compute_length_limits(config.rollout, config.model.max_positions, TOY)
+    return compute_length_limits(
+        config.rollout, read_context_length(folder), config.model.fetched or str(config.model.path)
+    )
 
 
 def _files(model: ModelConfig) -> Path | None:

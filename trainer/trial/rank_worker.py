@@ -17,9 +17,9 @@ from minrl.trainer.engines.deepspeed_shard import DeepSpeedShard
 from minrl.trainer.engines.distributed.controller import run_command_loop
 from minrl.trainer.engines.distributed.launch import RankConfig, read_rank_config
 from minrl.trainer.engines.distributed.process_group import TrialProcessGroup
-from minrl.trainer.models.attention import compute_dtype
-from minrl.trainer.models.lora import load_models
-from minrl.trainer.sampling.build import build_generator
+from minrl.trainer.models.attention import get_compute_dtype
+from minrl.trainer.models.lora import load_training_models
+from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.distributed import RankSampler
 
 
@@ -40,11 +40,11 @@ def build_member(rank_config: RankConfig, world: TrialProcessGroup) -> Member:
     # The generator comes first: vLLM takes a share of the GPU's memory, and measures how much is free.
     has_sampler = every_rank_samples(config)
     generator = (
-        build_generator(config, rank_config.base, None, device, rank_config.prompt_tokens) if has_sampler else None
+        build_sampler(config, rank_config.base, None, device, rank_config.prompt_tokens) if has_sampler else None
     )
     try:
-        dtype = compute_dtype(config.engine, device)
-        policy, reference = load_models(rank_config.base, dtype, config, device)
+        dtype = get_compute_dtype(config.engine, device)
+        policy, reference = load_training_models(rank_config.base, dtype, config, device)
         shard = DeepSpeedShard(policy, reference, config, device, world)
     except BaseException:
         if generator is not None:

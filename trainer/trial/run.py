@@ -37,7 +37,7 @@ from minrl.trainer.engines.distributed.launch import LocalLauncher, RankLauncher
 from minrl.trainer.evaluation.base_model import BaseEvaluation
 from minrl.trainer.evaluation.during_training import evaluate, recorded_samples, to_score
 from minrl.trainer.loop import train_step
-from minrl.trainer.models.prompts import recorded_frame
+from minrl.trainer.models.prompts import build_prompt_frame_record
 from minrl.trainer.records.base_model import describe_base
 from minrl.trainer.records.checkpoint import TrialProgress, drop_checkpoints, load_checkpoint
 from minrl.trainer.records.checksums import write_sums
@@ -62,8 +62,8 @@ from minrl.trainer.records.tracking.background import background_mirror
 from minrl.trainer.records.tracking.store import Tracking
 from minrl.trainer.records.trial_ids import base_hash, given_hash
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.sampling.for_evaluation import evaluating
+from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.state import restore_step_state
 from minrl.trainer.step.sync_check import check_sampler_sync
@@ -329,7 +329,7 @@ class _Trial:
         # The record includes what the model's template adds by itself, because no sample shows it.
         assert parts.frozen is not None
         self._tokenizer = parts.frozen.tokenizer
-        frame = recorded_frame(self._tokenizer, parts.order.batch(1)[0])
+        frame = build_prompt_frame_record(self._tokenizer, parts.order.batch(1)[0])
         metadata = with_commit(self._record.environment(), self._config) | describe_base(self._record, self._base)
         if metadata.get("code_hash") == code_hash() and not self._record.metric_lines():
             metadata["code_hash"] = code_hash(to_dict(self._config))  # a model of the hub may not have been here before
@@ -437,8 +437,10 @@ class _Trial:
         with timer("evaluate"):
             seed = derive(self._config.seed, "evaluate", step)
             seed_generators(self._config, "evaluate", step)
-            sampler = evaluating(parts.generator, self._config, self._tokenizer, to_score(heldout, parts.config))
-            are_episodes = isinstance(parts.generator, Episodes) and parts.generator.needs_episodes(heldout)
+            sampler = make_evaluation_sampler(
+                parts.generator, self._config, self._tokenizer, to_score(heldout, parts.config)
+            )
+            are_episodes = isinstance(parts.generator, EpisodeSampler) and parts.generator.needs_episodes(heldout)
             if step == 0 and not are_episodes:  # an episode has state, which no cache can hold
                 sampler = BaseAnswers(sampler, self._config, self._record, self._bases_dir, self._base_id)
             result = evaluate(sampler, parts.engine, parts.task, heldout, seed, parts.config, step)

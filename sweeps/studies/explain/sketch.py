@@ -11,7 +11,7 @@ from torch import Tensor
 from transformers import PreTrainedModel
 
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
-from minrl.trainer.models.lora import trained
+from minrl.trainer.models.lora import trainable_parameters
 from minrl.trainer.rollout import Rollout
 
 FOLD = 16_381  # a prime, so that the pieces of a matrix do not line up with its rows
@@ -28,7 +28,7 @@ class Sketch:
     def __init__(self, policy: PreTrainedModel, passes: MicroBatchRunner, size: int, seed: int) -> None:
         self._policy = policy
         self._passes = passes
-        self._weights = list(trained(policy).values())
+        self._weights = list(trainable_parameters(policy).values())
         counts = [weight.numel() for weight in self._weights]
         rng = np.random.default_rng(seed)
         total = sum(counts)

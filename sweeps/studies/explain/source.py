@@ -24,7 +24,7 @@ from minrl.trainer.engines.legacy_checkpoints import drop_frozen_parameters
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.evaluation.evaluated_model import find_subject
 from minrl.trainer.models.build import load_policy
-from minrl.trainer.models.lora import load_own_state
+from minrl.trainer.models.lora import load_checkpoint_state_dict
 from minrl.trainer.records.base_model import kept_base
 from minrl.trainer.records.checkpoint import read_checkpoint
 from minrl.trainer.records.directory import State, TrialRecord
@@ -148,7 +148,7 @@ def load(source: Source, runs_dir: Path) -> tuple[TrialComponents, Path]:
     parts = build_parts(config, base, LocalLauncher())
     assert isinstance(parts.engine, TorchEngine)
     if not source.is_own_reference:
-        load_own_state(parts.engine.policy, _weights(source.place, parts.engine.policy))
+        load_checkpoint_state_dict(parts.engine.policy, _weights(source.place, parts.engine.policy))
     parts.generator.load_weights(parts.engine.weights())
     return parts, base
 

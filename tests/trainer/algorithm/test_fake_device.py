@@ -37,7 +37,9 @@ SMALL = ("trainer.updates_per_step=1", "rollout.prompts_per_step=4", "rollout.ma
 def second(monkeypatch: pytest.MonkeyPatch, tiny_config: Configure) -> FakeDeviceMode:
     pretended = FakeDeviceMode("cpu:1")
     monkeypatch.setattr(build, "pick_device", lambda config: pretended.device)
-    monkeypatch.setattr(tree_attention, "_mask_pays", lambda tree: False)  # as on a GPU, which never uses this mask
+    monkeypatch.setattr(
+        tree_attention, "_is_mask_faster", lambda tree: False
+    )  # as on a GPU, which never uses this mask
     # Backward passes see the true device, which a checkpoint would compare with the pretended one.
     monkeypatch.setattr(logprobs, "checkpoint", partial(checkpoint, determinism_check="none"))
     # Groups of each kind, whatever the toy model writes, so that every algorithm has an update.

@@ -21,8 +21,8 @@ from minrl.trainer.algorithm.mini_batches import MiniBatch, split_into_mini_batc
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.collate import collate
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.value_model import Critic
 from minrl.trainer.rollout import Group, Scores
 from minrl.trainer.step.rollout_metrics import compute_advantage_metrics
@@ -194,7 +194,7 @@ def test_the_gradient_of_the_value_loss_is_that_of_finite_differences(clip: floa
 
 def critic(head: float = 0.0) -> Critic:
     """A critic whose head is not zero where values are wanted before any update."""
-    made = Critic(build_model(SHAPE, character_tokenizer(), seed=3))
+    made = Critic(build_model(SHAPE, build_character_tokenizer(), seed=3))
     noise = torch.Generator().manual_seed(0)
     with torch.no_grad():
         made.head.weight += head * torch.randn(made.head.weight.shape, generator=noise)
@@ -202,7 +202,7 @@ def critic(head: float = 0.0) -> Critic:
 
 
 def engine(with_critic: Critic | None, micro_batch_tokens: int = 100_000) -> TorchEngine:
-    policy, reference = (build_model(SHAPE, character_tokenizer(), seed) for seed in (1, 2))
+    policy, reference = (build_model(SHAPE, build_character_tokenizer(), seed) for seed in (1, 2))
     config, optim = EngineConfig(micro_batch_tokens=micro_batch_tokens), OptimConfig(grad_clip=1e9)
     return TorchEngine(policy, reference, config, optim, MAX_LENGTH, torch.device("cpu"), with_critic)
 
@@ -236,14 +236,14 @@ def parameters(trained: TorchEngine) -> dict[str, Tensor]:
 
 def test_a_new_critic_predicts_zero_and_values_are_causal(make_group: MakeGroup) -> None:
     rollouts = make_group(2, lengths=(6, 3, 1, 4)).rollouts
-    batch = collate(rollouts, torch.device("cpu"))
+    batch = collate_rollouts(rollouts, torch.device("cpu"))
     assert not critic()(batch).any()
     values = critic(head=1.0)(batch)
     assert values.shape == (4, 6)
     assert values[0].std() > 0.01
     assert not values[~batch.mask].any()
     changed = replace(rollouts[0], response_ids=(*rollouts[0].response_ids[:3], 50, 51, 52))
-    again = critic(head=1.0)(collate([changed], torch.device("cpu")))[0]
+    again = critic(head=1.0)(collate_rollouts([changed], torch.device("cpu")))[0]
     torch.testing.assert_close(again[:4], values[0, :4], rtol=0, atol=1e-6)
     assert (again[4:] - values[0, 4:]).abs().min() > 1e-4
 

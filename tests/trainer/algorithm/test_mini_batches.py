@@ -14,7 +14,7 @@ from minrl.trainer.algorithm.mini_batches import (
     split_into_mini_batches,
 )
 from minrl.trainer.config import AlgorithmConfig
-from minrl.trainer.models.packing import MicroBatch, deal, pack
+from minrl.trainer.models.packing import MicroBatch, distribute_micro_batches, pack_by_token_budget
 from minrl.trainer.rollout import Group
 
 MakeGroup = Callable[..., Group]
@@ -106,17 +106,17 @@ def test_packing_places_every_sequence_once_within_the_budget(seed: int) -> None
     rng = random.Random(seed)
     lengths = [rng.randint(1, 60) for _ in range(rng.randint(1, 40))]
     budget = rng.randint(60, 400)
-    batches = pack(lengths, budget)
+    batches = pack_by_token_budget(lengths, budget)
     assert sorted(position for batch in batches for position in batch) == list(range(len(lengths)))
     assert all(len(batch) * max(lengths[position] for position in batch) <= budget for batch in batches)
 
 
 def test_a_sequence_longer_than_the_budget_is_packed_alone() -> None:
-    assert pack([4, 100, 4, 4], token_budget=8) == [[1], [0, 2], [3]]
+    assert pack_by_token_budget([4, 100, 4, 4], token_budget=8) == [[1], [0, 2], [3]]
 
 
 def test_packing_nothing_gives_nothing() -> None:
-    assert pack([], token_budget=8) == []
+    assert pack_by_token_budget([], token_budget=8) == []
 
 
 @pytest.mark.parametrize("ranks", [1, 2, 3, 4])
@@ -124,7 +124,7 @@ def test_packing_nothing_gives_nothing() -> None:
 def test_every_sequence_counts_on_one_rank_and_all_ranks_take_equally_many_passes(
     lengths: tuple[int, ...], ranks: int
 ) -> None:
-    hands = deal(lengths, 12, ranks)
+    hands = distribute_micro_batches(lengths, 12, ranks)
     assert len({len(hand) for hand in hands}) == 1
     counted = [row for hand in hands for micro in hand if micro.counts for row in micro.rows]
     assert sorted(counted) == list(range(len(lengths)))
@@ -137,11 +137,13 @@ def test_every_sequence_counts_on_one_rank_and_all_ranks_take_equally_many_passe
 
 def test_distributing_to_one_rank_equals_packing() -> None:
     lengths = (4, 4, 9, 1, 2, 30)
-    assert [list(micro.rows) for micro in deal(lengths, 12, 1)[0]] == pack(lengths, 12)
+    assert [list(micro.rows) for micro in distribute_micro_batches(lengths, 12, 1)[0]] == pack_by_token_budget(
+        lengths, 12
+    )
 
 
 def test_a_rank_without_a_share_repeats_the_shortest_sequence() -> None:
-    assert deal((7, 3), 100, 3) == [
+    assert distribute_micro_batches((7, 3), 100, 3) == [
         [MicroBatch((0,))],
         [MicroBatch((1,))],
         [MicroBatch((1,), counts=False)],

@@ -21,8 +21,8 @@ from minrl.trainer.algorithm.preference_pairs import choose_preference_pairs
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.packing import pack_pairs
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.packing import pack_preference_pairs
 from minrl.trainer.rollout import Group, Scores, Verdict
 
 MakeGroup = Callable[..., Group]
@@ -86,7 +86,7 @@ def test_only_the_chosen_and_rejected_responses_are_kept(correct: int, make_grou
 @pytest.mark.parametrize("budget", [1, 7, 20, 1000])
 def test_pairs_are_packed_together_and_in_order(budget: int) -> None:
     lengths = [3, 9, 2, 2, 5, 1, 9, 9]
-    batches = pack_pairs(lengths, budget)
+    batches = pack_preference_pairs(lengths, budget)
     assert sorted(position for batch in batches for position in batch) == list(range(8))
     for batch in batches:
         assert [(a % 2, b - a) for a, b in zip(batch[::2], batch[1::2], strict=True)] == [(0, 1)] * (len(batch) // 2)
@@ -138,7 +138,7 @@ def test_rows_that_are_no_pairs_are_rejected() -> None:
 
 
 def engine(micro_batch_tokens: int = 100_000) -> TorchEngine:
-    policy, reference = (build_model(SHAPE, character_tokenizer(), seed) for seed in (1, 1))
+    policy, reference = (build_model(SHAPE, build_character_tokenizer(), seed) for seed in (1, 1))
     config = EngineConfig(micro_batch_tokens=micro_batch_tokens)
     return TorchEngine(policy, reference, config, OptimConfig(grad_clip=1e9), MAX_LENGTH, torch.device("cpu"))
 

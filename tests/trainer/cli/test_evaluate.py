@@ -22,7 +22,7 @@ from minrl.trainer.evaluation.display import measure_tables, standing_line
 from minrl.trainer.evaluation.metrics import Lengths, Measures
 from minrl.trainer.evaluation.run import By
 from minrl.trainer.evaluation.sampling import SamplingProgress
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Group
 
 ROOT = Path(__file__).parents[3]
@@ -35,7 +35,7 @@ def models(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
     folders = [tmp_path_factory.mktemp("models") / name for name in ("one", "two")]
     for seed, folder in enumerate(folders):
         shape = ModelConfig(None, Architecture.qwen2, 32, 48, 1, 2, max_positions=4000)
-        tokenizer = character_tokenizer()
+        tokenizer = build_character_tokenizer()
         build_model(shape, tokenizer, seed).save_pretrained(folder)
         tokenizer.save_pretrained(folder)
     return [str(folder) for folder in folders]

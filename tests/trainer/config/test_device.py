@@ -19,7 +19,7 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.config.device import ask_for_same_bits, hide_broken_flash_attn, pick_device, same_bits_backward
 from minrl.trainer.config.machine import check_bfloat16
 from minrl.trainer.models import attention
-from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.attention import get_compute_dtype
 
 ON_GPU = ["resources.gpus=1"]
 Gpus = Callable[[int, bool], None]
@@ -106,7 +106,7 @@ def test_a_gpu_without_bfloat16_is_rejected_before_the_model_is_looked_for(minrl
 def test_the_advice_for_a_gpu_without_bfloat16_works():
     config = trial("scale=smollm2_135m", "rollout=vllm", "engine.dtype=float32", "model.lora_rank=16")
     check_bfloat16(config)
-    assert compute_dtype(config.engine, torch.device("cuda")) is torch.float32
+    assert get_compute_dtype(config.engine, torch.device("cuda")) is torch.float32
 
 
 def test_a_gpu_with_bfloat16_is_accepted(gpus, monkeypatch):
@@ -134,7 +134,7 @@ def flash_attn_file(gpus, tmp_path, monkeypatch):
 
 def test_a_flash_attn_that_imports_is_used(flash_attn_file):
     flash_attn_file.write_text("")
-    assert attention.implementation(trial().engine, torch.device("cuda")) == attention.FLASH
+    assert attention.choose_attention_backend(trial().engine, torch.device("cuda")) == attention.FLASH_ATTENTION
 
 
 def test_a_broken_flash_attn_is_reported_once_and_not_used(flash_attn_file, caplog):
@@ -142,7 +142,7 @@ def test_a_broken_flash_attn_is_reported_once_and_not_used(flash_attn_file, capl
     cuda = pick_device(trial())
     with pytest.raises(ModuleNotFoundError):  # the only error that vLLM tolerates
         importlib.import_module("flash_attn.ops.triton.rotary")
-    assert attention.implementation(trial().engine, cuda) == attention.SDPA
+    assert attention.choose_attention_backend(trial().engine, cuda) == attention.SDPA
     assert caplog.text.count("undefined symbol") == 1
     with pytest.raises(ConfigError, match="undefined symbol"):
-        attention.implementation(trial("engine.attention=flash").engine, cuda)
+        attention.choose_attention_backend(trial("engine.attention=flash").engine, cuda)

@@ -15,8 +15,8 @@ from minrl.trainer.config.choices import GeneratorBackend
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.machine import check_installed
 from minrl.trainer.evaluation import sampling
-from minrl.trainer.sampling.vllm_isolation import OwnProcess
-from minrl.trainer.sampling.vllm_limits import check_same_bits
+from minrl.trainer.sampling.vllm_isolation import VllmIsolation
+from minrl.trainer.sampling.vllm_limits import check_deterministic_support
 
 
 def test_one_word_chooses_vllm() -> None:
@@ -50,11 +50,11 @@ def test_a_deterministic_trial_cannot_use_vllm_on_gpus_where_it_replaces_matrix_
     monkeypatch.setattr(torch.cuda, "get_device_name", lambda: "NVIDIA A100")
     monkeypatch.setattr(torch.cuda, "get_device_capability", lambda: (8, 0))
     with pytest.raises(ConfigError, match="does not work with rollout=vllm on NVIDIA A100: set rollout=native"):
-        check_same_bits(same_bits=True, on_cpu=False)
-    check_same_bits(same_bits=False, on_cpu=False)
-    check_same_bits(same_bits=True, on_cpu=True)
+        check_deterministic_support(same_bits=True, on_cpu=False)
+    check_deterministic_support(same_bits=False, on_cpu=False)
+    check_deterministic_support(same_bits=True, on_cpu=True)
     monkeypatch.setattr(torch.cuda, "get_device_capability", lambda: (9, 0))
-    check_same_bits(same_bits=True, on_cpu=False)
+    check_deterministic_support(same_bits=True, on_cpu=False)
 
 
 def test_vllm_does_not_sleep_in_an_evaluation() -> None:
@@ -87,13 +87,13 @@ def test_vllm_starts_without_the_sampler_that_needs_nvcc(
     given: dict[str, str], seen: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "environ", dict(given))
-    with OwnProcess(on_cpu=False)():
+    with VllmIsolation(on_cpu=False)():
         assert os.environ["VLLM_USE_FLASHINFER_SAMPLER"] == seen
 
 
 def test_vllm_and_the_engine_each_keep_their_number_of_threads(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(os, "environ", {})
-    guest, threads = OwnProcess(on_cpu=False), torch.get_num_threads()
+    guest, threads = VllmIsolation(on_cpu=False), torch.get_num_threads()
     try:
         torch.set_num_threads(3)
         with guest():

@@ -14,7 +14,7 @@ from minrl.core import keys
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem, Rollout
 
 MODULE = '''
@@ -51,7 +51,7 @@ def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def updated(algorithm: AlgorithmConfig, micro_batch_tokens: int = 4096) -> Update:
     """Metrics and weights after two updates on six responses: in the second one ratios differ from 1."""
-    policy, reference = (build_model(ModelConfig(num_layers=1), character_tokenizer(), seed) for seed in (1, 2))
+    policy, reference = (build_model(ModelConfig(num_layers=1), build_character_tokenizer(), seed) for seed in (1, 2))
     config = EngineConfig(micro_batch_tokens=micro_batch_tokens)
     engine = TorchEngine(policy, reference, config, OptimConfig(), 8, torch.device("cpu"))
     problem = Problem("p", "", "", "set", "level")

@@ -32,7 +32,7 @@ from minrl.trainer.engines.deepspeed_state import slice_padded_shard, strip_shar
 from minrl.trainer.engines.distributed.controller import RankController
 from minrl.trainer.engines.distributed.launch import LocalLauncher, RankConfig, RankLauncher
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.records.checkpoint import TrialProgress, load_checkpoint, save_checkpoint
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 from minrl.trainer.trial.averaging import WeightAverage
@@ -58,7 +58,7 @@ Trained = tuple[list[dict[str, float]], dict[str, Tensor], Scores]
 @pytest.fixture(scope="module")
 def base(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("base")
-    build_model(SHAPE, character_tokenizer(), seed=1).save_pretrained(folder)
+    build_model(SHAPE, build_character_tokenizer(), seed=1).save_pretrained(folder)
     return folder
 
 
@@ -352,8 +352,8 @@ def wide(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, list[dict[str,
     """A base whose head ZeRO-3 shards, and what the torch engine makes of it."""
     base = tmp_path_factory.mktemp("wide")
     shape = replace(SHAPE, hidden_size=128)
-    assert shape.hidden_size * len(character_tokenizer()) > MAX_PERSISTENT_NUMEL, "smaller ones stay whole"
-    build_model(shape, character_tokenizer(), seed=1).save_pretrained(base)
+    assert shape.hidden_size * len(build_character_tokenizer()) > MAX_PERSISTENT_NUMEL, "smaller ones stay whole"
+    build_model(shape, build_character_tokenizer(), seed=1).save_pretrained(base)
     expected = plain(base)
     return base, train(expected, CHUNKED_UPDATES), weights(expected)
 

@@ -7,8 +7,8 @@ import pytest
 import torch
 
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.lora import load_models
-from minrl.trainer.models.saving import copy_settings
+from minrl.trainer.models.lora import load_training_models
+from minrl.trainer.models.saving import copy_base_model_files
 from tests.model_families import FAMILIES, load_as_user, logprob_gap, update_once, write_family
 from tests.trainer.engines.test_deepspeed import MAX_LENGTH, config, deepspeed
 
@@ -25,7 +25,7 @@ NAMES = [pytest.param(name, marks=() if name == "gemma4_moe" else pytest.mark.th
 def test_the_saved_model_is_that_of_the_torch_engine(name, stage, ranks, lora_rank, tmp_path):
     family, lora = FAMILIES[name], f"model.lora_rank={lora_rank}"
     base, policy, settings = write_family(family, tmp_path / "base"), tmp_path / "policy", config(stage, ranks, lora)
-    models = load_models(base, torch.float32, settings, CPU)
+    models = load_training_models(base, torch.float32, settings, CPU)
     plain = TorchEngine(*models, settings.engine, settings.optim, MAX_LENGTH, CPU)
     update_once(plain, lr=1e-3)
     with closing(deepspeed(base, stage, ranks, lora)) as engine:
@@ -33,7 +33,7 @@ def test_the_saved_model_is_that_of_the_torch_engine(name, stage, ranks, lora_ra
         update_once(engine, lr=1e-3)
         engine.save_policy(policy)
         state = engine.state()
-    copy_settings(base, policy)
+    copy_base_model_files(base, policy)
     saved, original = load_as_user(family, policy), load_as_user(family, base)
     one_update = logprob_gap(plain.policy, saved)
     update_once(plain, lr=1e-3)

@@ -19,8 +19,8 @@ from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig
 from minrl.trainer.config.choices import Dtype, Objective, Ratio
 from minrl.trainer.engines.forward_backward import MicroBatchRunner, make_autocast
 from minrl.trainer.engines.update_metrics import compute_actor_metrics, merge_loss_totals
-from minrl.trainer.models.attention import attend_by
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.attention import configure_attention
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem, Rollout, Scores
 
 CPU = torch.device("cpu")
@@ -44,10 +44,10 @@ def rollouts() -> list[Rollout]:
 
 @pytest.fixture(params=["padded", "behind shared prompts"])
 def models(request: pytest.FixtureRequest) -> tuple[PreTrainedModel, PreTrainedModel]:
-    policy, reference = (build_model(SHAPE, character_tokenizer(), seed) for seed in (1, 2))
+    policy, reference = (build_model(SHAPE, build_character_tokenizer(), seed) for seed in (1, 2))
     if request.param != "padded":  # as trials load them
         for model in (policy, reference):
-            attend_by(model, EngineConfig(), CPU)
+            configure_attention(model, EngineConfig(), CPU)
     return policy, reference
 
 

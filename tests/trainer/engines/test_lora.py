@@ -17,10 +17,10 @@ from minrl.core import keys
 from minrl.trainer.engines.frozen_models import FrozenModels, load_frozen_model
 from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models.adapter_weights import merge_adapters
-from minrl.trainer.models.attention import compute_dtype
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
-from minrl.trainer.models.lora import has_adapters, load_models
-from minrl.trainer.models.lora_files import merge_saved
+from minrl.trainer.models.attention import get_compute_dtype
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
+from minrl.trainer.models.lora import has_adapters, load_training_models
+from minrl.trainer.models.lora_files import merge_saved_adapter
 from tests.trainer.engines.test_deepspeed import (
     MAX_LENGTH,
     ROLLOUTS,
@@ -44,13 +44,13 @@ UPDATES = range(6)
 @pytest.fixture(scope="module")
 def base(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("base")
-    build_model(SHAPE, character_tokenizer(), seed=1).save_pretrained(folder)
+    build_model(SHAPE, build_character_tokenizer(), seed=1).save_pretrained(folder)
     return folder
 
 
 def adapted(base: Path, *overrides: str) -> TorchEngine:
     chosen = config(1, 1, *LORA, *overrides)
-    policy, reference = load_models(base, compute_dtype(chosen.engine, CPU), chosen, CPU)
+    policy, reference = load_training_models(base, get_compute_dtype(chosen.engine, CPU), chosen, CPU)
     return TorchEngine(policy, reference, chosen.engine, chosen.optim, MAX_LENGTH, CPU)
 
 
@@ -149,7 +149,7 @@ def assert_saved_as_sampled(engine: Engine, folder: Path) -> None:
     """Samplers get the same weights as are saved, at once in `folder` / "now" and by a later merge."""
     engine.save_policy(folder / "now")
     engine.save_policy(folder / "later", merged=False)
-    merge_saved(folder / "later")
+    merge_saved_adapter(folder / "later")
     merged = {name: weight.float() for name, weight in merge_adapters(engine.weights())}
     for when in ("now", "later"):
         saved = AutoModelForCausalLM.from_pretrained(folder / when, dtype="auto")

@@ -19,16 +19,16 @@ from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, Opt
 from minrl.trainer.config.choices import Dtype
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Group, Problem, Rollout, Verdict
 
 MAX_LENGTH = 12
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)
-VOCABULARY = len(character_tokenizer())
+VOCABULARY = len(build_character_tokenizer())
 
 
 def engine(config: EngineConfig) -> TorchEngine:
-    policy, reference = (build_model(SHAPE, character_tokenizer(), seed) for seed in (1, 2))
+    policy, reference = (build_model(SHAPE, build_character_tokenizer(), seed) for seed in (1, 2))
     return TorchEngine(policy, reference, config, OptimConfig(), MAX_LENGTH, torch.device("cpu"))
 
 

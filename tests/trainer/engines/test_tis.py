@@ -14,7 +14,7 @@ from minrl.trainer.algorithm.loss import truncated_importance_weights
 from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem, Rollout
 
 PROBLEM = Problem("p", "", "", "set", "level")
@@ -34,7 +34,7 @@ def updated(
     advantages: tuple[float, ...] = (-0.5, 1.0, -0.5, 1.0),
 ) -> tuple[dict[str, float], TorchEngine]:
     """One update on four responses whose sampler says `moved(t)` less than the trainer of token t."""
-    policy, reference = (build_model(ModelConfig(num_layers=1), character_tokenizer(), seed) for seed in (1, 2))
+    policy, reference = (build_model(ModelConfig(num_layers=1), build_character_tokenizer(), seed) for seed in (1, 2))
     engine = TorchEngine(policy, reference, EngineConfig(), OptimConfig(grad_clip=1e9), 8, torch.device("cpu"))
     rollouts = [Rollout(PROBLEM, i, (5, 6), tuple(range(10 + i, 16 + i)), "", "length") for i in range(4)]
     scores = engine.score(rollouts)

@@ -24,7 +24,7 @@ from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, Opt
 from minrl.trainer.config.choices import LossAggMode
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.models.collate import TokenBatch
 from minrl.trainer.rollout import Group, Problem, Rollout, Scores, Verdict
 
@@ -40,7 +40,7 @@ def engine(
     micro_batch_tokens: int = 100_000, logit_chunk_tokens: int = 100_000, optim: OptimConfig = UNCLIPPED
 ) -> TorchEngine:
     """Always the same policy, and another model as reference so that KL terms are not zero."""
-    policy, reference = (build_model(SHAPE, character_tokenizer(), seed) for seed in (1, 2))
+    policy, reference = (build_model(SHAPE, build_character_tokenizer(), seed) for seed in (1, 2))
     config = EngineConfig(micro_batch_tokens=micro_batch_tokens, logit_chunk_tokens=logit_chunk_tokens)
     return TorchEngine(policy, reference, config, optim, MAX_LENGTH, torch.device("cpu"))
 

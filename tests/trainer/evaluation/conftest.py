@@ -10,7 +10,7 @@ import pytest
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 
 TEMPLATE = "{% for m in messages %}<{{ m.role }}>{{ m.content }}{% endfor %}<assistant>"
 
@@ -24,7 +24,7 @@ def policies(tmp_path_factory: pytest.TempPathFactory) -> Callable[[int, int], P
         path = folder / f"{positions}-{seed}"
         if not path.exists():
             shape = ModelConfig(None, Architecture.qwen2, 32, 48, 1, 2, max_positions=positions)
-            tokenizer = character_tokenizer()
+            tokenizer = build_character_tokenizer()
             build_model(shape, tokenizer, seed).save_pretrained(path)
             tokenizer.chat_template = TEMPLATE
             tokenizer.save_pretrained(path)

@@ -15,7 +15,7 @@ from minrl.trainer.evaluation.during_training import Evaluation, _accuracies, ev
 from minrl.trainer.models.build import load_policy, load_tokenizer
 from minrl.trainer.rewards.accuracy import accuracy, pass_at, pass_curve
 from minrl.trainer.rollout import Group
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base
 
 
@@ -58,7 +58,7 @@ def measured(tiny_config: Callable[..., TrialConfig], bases_dir: Path) -> Callab
     base = ensure_base(config, bases_dir)
     policy, reference = load_policy(base, torch.float32), load_policy(base, torch.float32)
     engine = TorchEngine(policy, reference, config.engine, config.optim, 8, torch.device("cpu"))
-    generator = TransformersGenerator(policy, load_tokenizer(base), config.rollout)
+    generator = TransformersSampler(policy, load_tokenizer(base), config.rollout)
     task = load_task(config.task)
 
     def measure(scored: int | None) -> Evaluation:

@@ -16,7 +16,7 @@ from minrl.trainer.evaluation.base_model import BaseEvaluation
 from minrl.trainer.evaluation.display import describe, warnings
 from minrl.trainer.evaluation.results import summary
 from minrl.trainer.evaluation.run import EvaluationRequest, plan, run_evaluation
-from minrl.trainer.models.build import character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Rollout
 
@@ -25,7 +25,7 @@ CALL = "[add(3)]"
 
 class Caller:
     def sample(self, problems, n, seed, sampling=None):
-        tokenizer = character_tokenizer()
+        tokenizer = build_character_tokenizer()
         tokens = (*tokenizer(CALL, add_special_tokens=False)["input_ids"], tokenizer.eos_token_id)
         return [[Rollout(problem, i, (1,), tokens, CALL, "stop") for i in range(n)] for problem in problems]
 
@@ -35,7 +35,7 @@ class Caller:
 @pytest.fixture
 def make_trial(policies, tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(Path(__file__).parent)
-    monkeypatch.setattr(sampling, "build_saved_generator", lambda *arguments: Caller())
+    monkeypatch.setattr(sampling, "build_saved_model_sampler", lambda *arguments: Caller())
     monkeypatch.setattr(sampling.gc, "collect", lambda: None)
     seeds = count(1)
 

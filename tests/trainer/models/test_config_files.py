@@ -13,9 +13,15 @@ from transformers import AutoConfig, LlamaConfig
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.models.build import build_model, character_tokenizer, load_tokenizer
-from minrl.trainer.models.config_files import RefusedError, check_ends, positions, rendered, template
-from minrl.trainer.models.prompt_lengths import positions_of
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_tokenizer
+from minrl.trainer.models.config_files import (
+    RefusedError,
+    read_chat_template,
+    read_context_length,
+    render_chat_from_files,
+    require_eos_token,
+)
+from minrl.trainer.models.prompt_lengths import get_context_length
 
 MESSAGES = [{"role": "system", "content": "Be brief."}, {"role": "user", "content": "1+1?"}]
 SHAPE = ModelConfig(hidden_size=16, intermediate_size=16, num_layers=1, num_heads=1, max_positions=77)
@@ -28,7 +34,7 @@ def write(folder: Path, name: str, **content: Any) -> None:
 @pytest.fixture
 def model(tmp_path: Path) -> Path:
     """A model whose end of sequence is named by its configuration, its generation settings and its tokenizer."""
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     build_model(SHAPE, tokenizer, seed=0).save_pretrained(tmp_path)
     tokenizer.save_pretrained(tmp_path)
     return tmp_path
@@ -50,10 +56,10 @@ def without_ends(folder: Path) -> None:
 
 
 def test_a_model_without_any_end_of_sequence_is_rejected(model: Path) -> None:
-    check_ends(model)
+    require_eos_token(model)
     without_ends(model)
     with pytest.raises(ConfigError, match=r"names no EOS token.*add eos_token_id") as error:
-        check_ends(model)
+        require_eos_token(model)
     assert "\n" not in str(error.value)
 
 
@@ -70,14 +76,14 @@ def test_a_model_without_any_end_of_sequence_is_rejected(model: Path) -> None:
 def test_an_eos_token_in_one_file_is_enough(model: Path, name: str, values: dict[str, Any]) -> None:
     without_ends(model)
     change(model, name, **values)
-    check_ends(model)
+    require_eos_token(model)
 
 
 def test_a_negative_eos_token_id_is_ignored(model: Path) -> None:
     without_ends(model)
     change(model, "generation_config.json", eos_token_id=-1)
     with pytest.raises(ConfigError, match="names no EOS token"):
-        check_ends(model)
+        require_eos_token(model)
 
 
 def test_the_default_eos_token_of_a_model_type_counts(model: Path) -> None:
@@ -86,18 +92,18 @@ def test_the_default_eos_token_of_a_model_type_counts(model: Path) -> None:
     shape = json.loads(LlamaConfig(hidden_size=16, num_attention_heads=1).to_json_string())
     del shape["eos_token_id"]
     write(model, "config.json", **shape)
-    check_ends(model)
+    require_eos_token(model)
 
 
 # --- positions --------------------------------------------------------------------------------------------------------
 
 
 def test_positions_are_those_that_transformers_reads(model: Path) -> None:
-    assert positions(model) == positions_of(AutoConfig.from_pretrained(model)) == 77
+    assert read_context_length(model) == get_context_length(AutoConfig.from_pretrained(model)) == 77
     write(model, "config.json", model_type="gpt2", n_positions=33)
-    assert positions(model) == positions_of(AutoConfig.from_pretrained(model)) == 33
+    assert read_context_length(model) == get_context_length(AutoConfig.from_pretrained(model)) == 33
     write(model, "config.json", model_type="bloom")
-    assert positions(model) is positions_of(AutoConfig.from_pretrained(model)) is None
+    assert read_context_length(model) is get_context_length(AutoConfig.from_pretrained(model)) is None
 
 
 # --- templates --------------------------------------------------------------------------------------------------------
@@ -105,13 +111,13 @@ def test_positions_are_those_that_transformers_reads(model: Path) -> None:
 
 @pytest.mark.parametrize("place", ["file", "text", "named", "both"])
 def test_the_template_is_the_one_that_transformers_takes(model: Path, place: str) -> None:
-    assert template(model) is None
+    assert read_chat_template(model) is None
     if place in ("file", "both"):
         (model / "chat_template.jinja").write_text("from the file")
     if place != "file":
         named = [{"name": "tool_use", "template": "tools"}, {"name": "default", "template": "from the settings"}]
         change(model, "tokenizer_config.json", chat_template=named if place == "named" else "from the settings")
-    assert template(model) == load_tokenizer(model).get_chat_template()
+    assert read_chat_template(model) == load_tokenizer(model).get_chat_template()
 
 
 @pytest.mark.parametrize(
@@ -125,7 +131,7 @@ def test_the_template_is_the_one_that_transformers_takes(model: Path, place: str
 def test_a_template_error_keeps_its_message(model: Path, text: str, said: str) -> None:
     (model / "chat_template.jinja").write_text(text)
     with pytest.raises(RefusedError, match=said):
-        rendered(model, MESSAGES)
+        render_chat_from_files(model, MESSAGES)
 
 
 @pytest.mark.parametrize(
@@ -139,7 +145,7 @@ def test_a_template_error_keeps_its_message(model: Path, text: str, said: str) -
 )
 def test_what_this_reader_cannot_render_is_left_to_transformers(model: Path, text: str) -> None:
     (model / "chat_template.jinja").write_text(text)
-    assert rendered(model, MESSAGES) is None
+    assert render_chat_from_files(model, MESSAGES) is None
 
 
 def test_a_template_renders_as_in_transformers(model: Path) -> None:
@@ -150,17 +156,17 @@ def test_a_template_renders_as_in_transformers(model: Path) -> None:
     )
     (model / "chat_template.jinja").write_text(text)
     loaded = load_tokenizer(model).apply_chat_template(MESSAGES, tokenize=False, add_generation_prompt=True)
-    assert rendered(model, MESSAGES) == loaded
+    assert render_chat_from_files(model, MESSAGES) == loaded
     assert "<eos>" in str(loaded)
 
 
 def test_a_damaged_file_is_named(model: Path) -> None:
     (model / "tokenizer_config.json").write_text('{"eos_token": "<e')
     with pytest.raises(ConfigError, match=r"tokenizer_config\.json holds no JSON"):
-        template(model)
+        read_chat_template(model)
     (model / "config.json").write_text("[]")
     with pytest.raises(ConfigError, match=r"config\.json does not hold a JSON object"):
-        positions(model)
+        read_context_length(model)
 
 
 @pytest.mark.long
@@ -168,9 +174,9 @@ def test_a_dry_run_needs_neither_torch_nor_transformers(model: Path) -> None:
     (model / "chat_template.jinja").write_text("yes")
     code = (
         "import sys; from pathlib import Path\n"
-        "from minrl.trainer.models.config_files import check_ends, positions, rendered\n"
-        "folder = Path(sys.argv[1]); check_ends(folder)\n"
-        "assert positions(folder) and rendered(folder, [{'role': 'user', 'content': '1'}]) == 'yes'\n"
+        "from minrl.trainer.models.config_files import require_eos_token, read_context_length, render_chat_from_files\n"
+        "folder = Path(sys.argv[1]); require_eos_token(folder)\n"
+        "assert read_context_length(folder) and render_chat_from_files(folder, [{'role': 'user', 'content': '1'}]) == 'yes'\n"
         "print(*{'torch', 'transformers'} & set(sys.modules))"
     )
     root = str(Path(__file__).parents[3])

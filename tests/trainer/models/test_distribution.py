@@ -9,12 +9,12 @@ import torch
 from torch import Tensor
 
 from minrl.trainer.models import logprobs
-from minrl.trainer.models.logprobs import score_targets, target_logprobs
+from minrl.trainer.models.logprobs import target_logprobs, target_logprobs_and_entropies
 
 
 @pytest.fixture(params=[1, 40, 2**19], ids=["row by row", "some rows", "at once"])
 def _at_once(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(logprobs, "AT_ONCE", request.param)
+    monkeypatch.setattr(logprobs, "LOGITS_PER_SLICE_CPU", request.param)
 
 
 def given() -> tuple[Tensor, Tensor]:
@@ -40,7 +40,7 @@ def test_values_and_gradients_are_autograd_s(entropy_grad: bool) -> None:
         assert leaf.grad is not None
         return chosen.detach(), entropies.detach(), leaf.grad
 
-    ours = found(lambda each: score_targets(each, targets, entropy_grad))
+    ours = found(lambda each: target_logprobs_and_entropies(each, targets, entropy_grad))
     for value, expected in zip(ours, found(lambda each: plainly(each, targets)), strict=True):
         torch.testing.assert_close(value, expected, rtol=1e-5, atol=1e-5)
 
@@ -51,7 +51,7 @@ def test_target_logprobs_have_the_same_bits_and_keep_the_logits() -> None:
     before = logits.clone()
     alone = target_logprobs(logits, targets)
     assert torch.equal(logits, before)
-    assert torch.equal(alone, score_targets(logits, targets)[0])
+    assert torch.equal(alone, target_logprobs_and_entropies(logits, targets)[0])
 
 
 def test_log_probabilities_take_the_logits_place_and_the_gradient_takes_theirs() -> None:
@@ -60,7 +60,7 @@ def test_log_probabilities_take_the_logits_place_and_the_gradient_takes_theirs()
     place = logits.data_ptr()
     came = list[int]()
     logits.register_hook(lambda gradient: came.append(gradient.data_ptr()))
-    chosen, _ = score_targets(logits, given()[1])
+    chosen, _ = target_logprobs_and_entropies(logits, given()[1])
     torch.testing.assert_close(logits.detach(), torch.log_softmax(given()[0], -1))
     chosen.sum().backward()
     assert came == [place]
@@ -71,8 +71,8 @@ def test_a_slice_has_a_bounded_number_of_logits_and_at_least_one_row(monkeypatch
     seen, softmax = list[int](), torch.log_softmax
     monkeypatch.setattr(torch, "log_softmax", lambda some, axis: seen.append(len(some)) or softmax(some, axis))
     for at_once, cut in ((40, [2] * 6 + [1]), (3, [1] * 13)):
-        monkeypatch.setattr(logprobs, "AT_ONCE", at_once)
-        for say in (score_targets, target_logprobs):
+        monkeypatch.setattr(logprobs, "LOGITS_PER_SLICE_CPU", at_once)
+        for say in (target_logprobs_and_entropies, target_logprobs):
             seen.clear()
             say(*given())
             assert seen == cut
@@ -81,7 +81,7 @@ def test_a_slice_has_a_bounded_number_of_logits_and_at_least_one_row(monkeypatch
 def test_two_equally_likely_tokens_by_hand() -> None:
     """log(1/2), an entropy of log 2, and gradients of half for the side that came up, minus half for the other."""
     leaf = torch.zeros(1, 2, requires_grad=True)
-    chosen, entropies = score_targets(leaf * 1.0, torch.tensor([1]))
+    chosen, entropies = target_logprobs_and_entropies(leaf * 1.0, torch.tensor([1]))
     chosen.sum().backward()
     assert chosen.item() == pytest.approx(-math.log(2))
     assert entropies.item() == pytest.approx(math.log(2))

@@ -11,10 +11,10 @@ from safetensors.torch import load_file
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config.compose import compose
-from minrl.trainer.models.build import character_tokenizer, load_policy
-from minrl.trainer.models.collate import collate_for
+from minrl.trainer.models.build import build_character_tokenizer, load_policy
+from minrl.trainer.models.collate import collate_for_model
 from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.records.result_versions import code_hash
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.preflight import check_generator
@@ -45,7 +45,7 @@ def base(tmp_path, family):
     kind, folder = getattr(transformers, name), tmp_path / "base"
     torch.manual_seed(0)
     kind(kind.config_class(**settings)).bfloat16().save_pretrained(folder)
-    character_tokenizer().save_pretrained(folder)
+    build_character_tokenizer().save_pretrained(folder)
     return folder
 
 
@@ -54,7 +54,7 @@ def saved_from(base, **options):
     with torch.no_grad():
         model.get_input_embeddings().weight.add_(1e-4)  # too little for bfloat16
     model.save_pretrained(policy, **options) if options else save_model(model, policy)
-    copy_settings(base, policy)
+    copy_base_model_files(base, policy)
     return model, policy
 
 
@@ -62,7 +62,7 @@ def saved_from(base, **options):
 def test_log_probabilities_and_their_gradient_are_those_of_the_model(base):
     model, ids = load_policy(base, torch.float32), torch.tensor([[5, 6, 7, 8, 9]])
     rollout = Rollout(Problem("p", "", "", "set", "level"), 0, (5, 6), (7, 8, 9), "", "length")
-    found, _ = logprobs_and_entropies(model, collate_for(model, [rollout], model.device), chunk_tokens=2)
+    found, _ = logprobs_and_entropies(model, collate_for_model(model, [rollout], model.device), chunk_tokens=2)
     expected = model(ids).logits[:, 1:-1].log_softmax(-1).gather(-1, ids[:, 2:, None])[..., 0]
     torch.testing.assert_close(found, expected, rtol=1e-4, atol=1e-4)
     gradients = [torch.autograd.grad(it.sum(), model.get_output_embeddings().weight) for it in (found, expected)]

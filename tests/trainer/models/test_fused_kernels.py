@@ -49,7 +49,7 @@ def test_the_rehearsal_measures_them_and_finds_a_wrong_kernel(tiny_config, base,
     layer = compare_fused(tiny_config(FUSED), base)
     assert layer.gradient_difference < 1e-5
     assert layer.speed > 0
-    monkeypatch.setattr(fused_kernels, "_gated", lambda gate, up: gate.relu() * up)
+    monkeypatch.setattr(fused_kernels, "_swiglu", lambda gate, up: gate.relu() * up)
     with pytest.raises(RehearsalError, match=r"engine\.fused=false"):
         compare_fused(tiny_config(FUSED), base)
 
@@ -57,4 +57,4 @@ def test_the_rehearsal_measures_them_and_finds_a_wrong_kernel(tiny_config, base,
 def test_a_model_of_another_family_is_rejected():
     model = AutoModelForCausalLM.from_config(GPT2Config(n_layer=1, n_embd=8, n_head=1, vocab_size=8))
     with pytest.raises(ConfigError, match="gpt2"):
-        fused_kernels.fuse(model)
+        fused_kernels.enable_fused_kernels(model)

@@ -13,9 +13,9 @@ from transformers import LlamaConfig, LlamaForCausalLM, PreTrainedModel
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.collate import TokenBatch, collate
-from minrl.trainer.models.gradient_checkpointing import enable_recompute, recomputed
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.collate import TokenBatch, collate_rollouts
+from minrl.trainer.models.gradient_checkpointing import checkpoint_activations, enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.rollout import Problem, Rollout
 
@@ -26,7 +26,7 @@ LAYERS = 6
 @pytest.fixture(params=list(Architecture))
 def model(request: pytest.FixtureRequest) -> PreTrainedModel:
     shape = ModelConfig(architecture=request.param, hidden_size=64, intermediate_size=256, num_layers=LAYERS)
-    return build_model(shape, character_tokenizer(), seed=3).eval()
+    return build_model(shape, build_character_tokenizer(), seed=3).eval()
 
 
 @pytest.fixture(scope="module")
@@ -34,7 +34,7 @@ def batch() -> TokenBatch:
     rng = random.Random(0)
     problem = Problem("p", "p", "1", "set", "easy")
     tokens: Sequence[tuple[int, ...]] = [tuple(rng.randrange(2, 90) for _ in range(n)) for n in (40, 25, 60)]
-    return collate([Rollout(problem, i, ids[:5], ids[5:], "", "stop") for i, ids in enumerate(tokens)], CPU)
+    return collate_rollouts([Rollout(problem, i, ids[:5], ids[5:], "", "stop") for i, ids in enumerate(tokens)], CPU)
 
 
 def run(model: PreTrainedModel, batch: TokenBatch) -> tuple[int, list[Tensor]]:
@@ -58,7 +58,7 @@ def test_a_model_that_recomputes_has_the_same_numbers_and_keeps_far_less(
     model: PreTrainedModel, batch: TokenBatch
 ) -> None:
     everything, expected = run(model, batch)
-    enable_recompute(model)
+    enable_gradient_checkpointing(model)
     little, found = run(model, batch)
     for value, wanted in zip(found, expected, strict=True):
         assert torch.equal(value, wanted)
@@ -69,7 +69,7 @@ def test_a_model_that_recomputes_has_the_same_numbers_and_keeps_far_less(
 @pytest.mark.parametrize("stored", [0, 2, LAYERS, LAYERS + 1])
 def test_the_last_layers_are_stored_and_run_once(model: PreTrainedModel, batch: TokenBatch, stored: int) -> None:
     _, expected = run(model, batch)
-    enable_recompute(model, stored)
+    enable_gradient_checkpointing(model, stored)
     calls = []
     for index, layer in enumerate(model.base_model.layers):
         layer.mlp.register_forward_pre_hook(lambda *_, index=index: calls.append(index))
@@ -79,12 +79,12 @@ def test_the_last_layers_are_stored_and_run_once(model: PreTrainedModel, batch: 
 
 
 def test_only_the_layers_are_in_training_mode_and_only_during_a_pass_with_gradients(model: PreTrainedModel) -> None:
-    with recomputed(model):  # never enabled
+    with checkpoint_activations(model):  # never enabled
         assert not any(module.training for module in model.modules())
-    enable_recompute(model)
-    with torch.no_grad(), recomputed(model):
+    enable_gradient_checkpointing(model)
+    with torch.no_grad(), checkpoint_activations(model):
         assert not any(module.training for module in model.modules())
-    with recomputed(model):
+    with checkpoint_activations(model):
         assert sum(module.training for module in model.modules()) == LAYERS
     assert not any(module.training for module in model.modules())
 
@@ -97,4 +97,4 @@ def test_a_model_with_dropout_is_rejected() -> None:
     with pytest.raises(
         ConfigError, match=r"this one has attention_dropout=0\.1: set engine.gradient_checkpointing=false"
     ):
-        enable_recompute(LlamaForCausalLM(shape))
+        enable_gradient_checkpointing(LlamaForCausalLM(shape))

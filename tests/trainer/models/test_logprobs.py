@@ -12,9 +12,9 @@ from transformers import PreTrainedModel
 
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.collate import TokenBatch, collate
-from minrl.trainer.models.logprobs import logprobs_alone, logprobs_and_entropies, to_rows
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.collate import TokenBatch, collate_rollouts
+from minrl.trainer.models.logprobs import compute_logprobs_no_grad, logprobs_and_entropies, scatter_to_padded_rows
 from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
@@ -24,7 +24,7 @@ CHUNKS = [1, 7, 100_000]
 @pytest.fixture(params=list(Architecture))
 def model(request: pytest.FixtureRequest) -> PreTrainedModel:
     shape = ModelConfig(architecture=request.param, hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)
-    return build_model(shape, character_tokenizer(), seed=3)
+    return build_model(shape, build_character_tokenizer(), seed=3)
 
 
 @pytest.fixture(scope="module")
@@ -52,7 +52,7 @@ def plain(model: PreTrainedModel, rollout: Rollout) -> tuple[torch.Tensor, torch
 def test_each_token_has_the_value_of_a_plain_softmax(
     chunk: int, model: PreTrainedModel, rollouts: Sequence[Rollout]
 ) -> None:
-    batch = collate(rollouts, CPU)
+    batch = collate_rollouts(rollouts, CPU)
     with torch.no_grad():
         logprobs, entropies = logprobs_and_entropies(model, batch, chunk)
         assert logprobs.shape == entropies.shape == batch.mask.shape == (5, 12)
@@ -79,7 +79,7 @@ def test_gradients_do_not_depend_on_the_chunk_and_are_those_of_a_plain_softmax(
     expected = gradients()
     assert expected
     for chunk in CHUNKS:
-        batch = collate(rollouts, CPU)
+        batch = collate_rollouts(rollouts, CPU)
         logprobs, entropies = logprobs_and_entropies(model, batch, chunk, entropy_grad=entropy_weight > 0)
         (logprobs.sum() + entropy_weight * entropies.sum()).backward()
         for found, wanted in zip(gradients(), expected, strict=True):
@@ -90,8 +90,8 @@ def test_gradients_do_not_depend_on_the_chunk_and_are_those_of_a_plain_softmax(
 def test_log_probabilities_alone_are_the_same_bits(
     chunk: int, model: PreTrainedModel, rollouts: Sequence[Rollout]
 ) -> None:
-    batch = collate(rollouts, CPU)
-    alone = logprobs_alone(model, batch, chunk)
+    batch = collate_rollouts(rollouts, CPU)
+    alone = compute_logprobs_no_grad(model, batch, chunk)
     assert not alone.requires_grad
     assert torch.equal(alone, logprobs_and_entropies(model, batch, chunk)[0])
 
@@ -107,11 +107,11 @@ def heads(model: PreTrainedModel) -> list[int]:
 def test_no_more_than_a_chunk_reaches_the_head_and_only_several_are_computed_again(
     chunk: int, cut: list[int], model: PreTrainedModel, rollouts: Sequence[Rollout]
 ) -> None:
-    batch, seen = collate(rollouts, CPU), heads(model)
+    batch, seen = collate_rollouts(rollouts, CPU), heads(model)
     with torch.no_grad():
         logprobs_and_entropies(model, batch, chunk)
         assert seen == cut
-        logprobs_alone(model, batch, chunk)
+        compute_logprobs_no_grad(model, batch, chunk)
     assert seen == cut * 2
     seen.clear()
     logprobs_and_entropies(model, batch, chunk)[0].sum().backward()
@@ -121,7 +121,7 @@ def test_no_more_than_a_chunk_reaches_the_head_and_only_several_are_computed_aga
 def test_ranks_that_agree_on_more_chunks_cut_as_evenly_as_can_be(
     model: PreTrainedModel, rollouts: Sequence[Rollout]
 ) -> None:
-    batch, seen, asked = collate(rollouts, CPU), heads(model), list[int]()
+    batch, seen, asked = collate_rollouts(rollouts, CPU), heads(model), list[int]()
 
     def more(chunks: int) -> int:
         asked.append(chunks)
@@ -137,9 +137,9 @@ def test_ranks_that_agree_on_more_chunks_cut_as_evenly_as_can_be(
 def test_of_a_model_in_bfloat16_the_softmax_is_one_of_float32(
     model: PreTrainedModel, rollouts: Sequence[Rollout]
 ) -> None:
-    batch = collate(rollouts, CPU)
+    batch = collate_rollouts(rollouts, CPU)
     with torch.no_grad():
-        for found in (*logprobs_and_entropies(model.bfloat16(), batch, 7), logprobs_alone(model, batch, 7)):
+        for found in (*logprobs_and_entropies(model.bfloat16(), batch, 7), compute_logprobs_no_grad(model, batch, 7)):
             assert found.dtype is torch.float32
             assert not torch.equal(found, found.bfloat16().float())
 
@@ -147,13 +147,15 @@ def test_of_a_model_in_bfloat16_the_softmax_is_one_of_float32(
 def test_rows_of_values_are_float32_and_zero_elsewhere() -> None:
     parts = [torch.tensor([1.5, 2.0], dtype=torch.bfloat16), torch.tensor([3.0], dtype=torch.bfloat16)]
     unused = torch.empty(0)
-    found = to_rows(parts, TokenBatch(unused, torch.tensor([[True, False], [True, True]]), unused, unused))
+    found = scatter_to_padded_rows(
+        parts, TokenBatch(unused, torch.tensor([[True, False], [True, True]]), unused, unused)
+    )
     assert found.dtype is torch.float32
     assert found.tolist() == [[1.5, 0.0], [2.0, 3.0]]
 
 
 def test_entropies_carry_no_gradient_unless_asked_for(model: PreTrainedModel, rollouts: Sequence[Rollout]) -> None:
-    batch = collate(rollouts, CPU)
+    batch = collate_rollouts(rollouts, CPU)
     for chunk in CHUNKS:
         assert not logprobs_and_entropies(model, batch, chunk)[1].requires_grad
         assert logprobs_and_entropies(model, batch, chunk, entropy_grad=True)[1].requires_grad
@@ -162,7 +164,7 @@ def test_entropies_carry_no_gradient_unless_asked_for(model: PreTrainedModel, ro
 def test_uniform_logits_have_the_maximum_entropy(model: PreTrainedModel, rollouts: Sequence[Rollout]) -> None:
     with torch.no_grad():
         model.get_output_embeddings().weight.zero_()
-        batch = collate(rollouts, CPU)
+        batch = collate_rollouts(rollouts, CPU)
         logprobs, entropies = logprobs_and_entropies(model, batch, 7)
     sides = model.config.vocab_size
     assert logprobs[batch.mask].tolist() == pytest.approx([-math.log(sides)] * 27, abs=1e-5)
@@ -170,7 +172,7 @@ def test_uniform_logits_have_the_maximum_entropy(model: PreTrainedModel, rollout
 
 
 def test_collate_points_at_the_position_before_each_response_token(rollouts: Sequence[Rollout]) -> None:
-    batch = collate(rollouts, CPU)
+    batch = collate_rollouts(rollouts, CPU)
     flat = batch.input_ids.flatten()
     assert flat[batch.positions + 1].tolist() == batch.targets.tolist()
     assert batch.targets.tolist() == [token for rollout in rollouts for token in rollout.response_ids]

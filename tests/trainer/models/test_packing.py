@@ -17,12 +17,12 @@ from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, Opt
 from minrl.trainer.config.choices import Architecture, Attention, Dtype
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.attention import SDPA, attending_to_padding, implementation, takes_packed
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.collate import collate
-from minrl.trainer.models.gradient_checkpointing import enable_recompute
+from minrl.trainer.models.attention import SDPA, choose_attention_backend, use_padded_attention, uses_packed_sequences
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.collate import collate_rollouts
+from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.models.packing import pack
+from minrl.trainer.models.packing import pack_by_token_budget
 from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
@@ -66,7 +66,7 @@ def model(request: pytest.FixtureRequest) -> PreTrainedModel:
     shape = ModelConfig(
         architecture=request.param, hidden_size=32, intermediate_size=48, num_layers=2, num_heads=4, num_kv_heads=2
     )
-    return build_model(shape, character_tokenizer(), seed=3).eval()
+    return build_model(shape, build_character_tokenizer(), seed=3).eval()
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +84,7 @@ def rollouts() -> Sequence[Rollout]:
 def found(model: PreTrainedModel, rollouts: Sequence[Rollout], packed: bool) -> tuple[Tensor, ...]:
     """Log-probabilities, entropies, and every gradient of a sum over both."""
     model.zero_grad()
-    values = logprobs_and_entropies(model, collate(rollouts, CPU, packed), 7, entropy_grad=True)
+    values = logprobs_and_entropies(model, collate_rollouts(rollouts, CPU, packed), 7, entropy_grad=True)
     (values[0].sum() + 0.3 * values[1].sum()).backward()
     return *(v.detach() for v in values), *(p.grad.clone() for p in model.parameters() if p.grad is not None)
 
@@ -97,7 +97,7 @@ def test_packed_tokens_have_the_values_and_gradients_of_padded_ones(
     expected = found(model, rollouts, packed=False)
     model.set_attn_implementation(attention)  # for packed tokens, sdpa is given a mask of blocks by their positions
     if recompute:
-        enable_recompute(model)
+        enable_gradient_checkpointing(model)
     for value, wanted in zip(found(model, rollouts, packed=True), expected, strict=True):
         torch.testing.assert_close(value, wanted, rtol=1e-4, atol=1e-5)
 
@@ -110,7 +110,7 @@ def test_one_sequence_alone_is_packed_like_any_other(model: PreTrainedModel, rol
 
 
 def test_packed_sequences_hold_no_padding_and_say_where_they_begin(rollouts: Sequence[Rollout]) -> None:
-    batch = collate(rollouts, CPU, packed=True)
+    batch = collate_rollouts(rollouts, CPU, packed=True)
     assert batch.packing is not None
     assert batch.input_ids.shape == batch.packing.position_ids.shape == (1, 8 + 2 + 11 + 16 + 13)
     assert batch.packing.boundaries.tolist() == [0, 8, 10, 21, 37, 50]
@@ -122,25 +122,25 @@ def test_packed_sequences_hold_no_padding_and_say_where_they_begin(rollouts: Seq
 
 def test_sampling_sees_an_attention_for_padded_rows(model: PreTrainedModel) -> None:
     model.set_attn_implementation(BY_BOUNDARIES)
-    assert takes_packed(model)
-    with attending_to_padding(model):
-        assert not takes_packed(model)
-    assert takes_packed(model)
+    assert uses_packed_sequences(model)
+    with use_padded_attention(model):
+        assert not uses_packed_sequences(model)
+    assert uses_packed_sequences(model)
 
 
 def test_flash_is_rejected_where_it_cannot_run_and_auto_does_without() -> None:
-    assert implementation(EngineConfig(), CPU) == SDPA
+    assert choose_attention_backend(EngineConfig(), CPU) == SDPA
     with pytest.raises(ConfigError, match=r"engine.attention=flash needs a CUDA device: set engine.attention=auto"):
-        implementation(EngineConfig(attention=Attention.flash), CPU)
+        choose_attention_backend(EngineConfig(attention=Attention.flash), CPU)
     with pytest.raises(ConfigError, match=r"engine.dtype is float32"):
-        implementation(EngineConfig(attention=Attention.flash, dtype=Dtype.float32), torch.device("cuda"))
+        choose_attention_backend(EngineConfig(attention=Attention.flash, dtype=Dtype.float32), torch.device("cuda"))
 
 
 @pytest.mark.parametrize("budget", [1, 20, 64, 10_000])
 def test_the_budget_of_packed_micro_batches_counts_tokens_and_not_padding(budget: int) -> None:
     rng = random.Random(budget)
     lengths = [rng.randint(1, 30) for _ in range(100)]
-    batches = pack(lengths, budget, padded=False)
+    batches = pack_by_token_budget(lengths, budget, padded=False)
     assert sorted(position for batch in batches for position in batch) == list(range(100))
     for batch in batches:
         assert len(batch) == 1 or sum(lengths[position] for position in batch) <= budget
@@ -154,7 +154,7 @@ def test_an_engine_updates_alike_from_packed_and_from_padded_micro_batches(
 ) -> None:
     def updated(attention: str) -> tuple[list[Tensor], dict[str, float]]:
         shape = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=2)
-        policy, reference = (build_model(shape, character_tokenizer(), seed) for seed in (1, 2))
+        policy, reference = (build_model(shape, build_character_tokenizer(), seed) for seed in (1, 2))
         for one in (policy, reference):
             one.set_attn_implementation(attention)
         engine = TorchEngine(policy, reference, EngineConfig(micro_batch_tokens=budget), OptimConfig(), 12, CPU)
@@ -176,7 +176,7 @@ def test_an_engine_updates_alike_from_packed_and_from_padded_micro_batches(
 @pytest.mark.parametrize(("attention", "passes"), [(SDPA, [[0, 1], [2, 3]]), (BY_BOUNDARIES, [[0, 1, 2, 3]])])
 def test_padded_sequences_count_as_what_they_are_padded_to(attention: str, passes: list[list[int]]) -> None:
     """Of 12, 4, 4 and 4 tokens: 24 end to end; as rows two of 12, and two of 4."""
-    model = build_model(ModelConfig(hidden_size=32, num_layers=1, num_heads=2), character_tokenizer(), 0)
+    model = build_model(ModelConfig(hidden_size=32, num_layers=1, num_heads=2), build_character_tokenizer(), 0)
     model.set_attn_implementation(attention)
     problem = Problem("p", "p", "1", "set", "easy")
     sampled = [Rollout(problem, i, (5, 6), (7,) * n, "", "stop") for i, n in enumerate((10, 2, 2, 2))]

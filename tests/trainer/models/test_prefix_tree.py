@@ -3,13 +3,13 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from minrl.trainer.models.prefix_tree import tree_of
+from minrl.trainer.models.prefix_tree import build_prefix_tree
 
 SEQUENCES = st.lists(st.lists(st.integers(0, 2), min_size=1, max_size=5).map(tuple), min_size=1, max_size=12)
 
 
 def test_a_tree_by_hand():
-    tree = tree_of([(7, 8, 9), (7, 8), (7, 5)])
+    tree = build_prefix_tree([(7, 8, 9), (7, 8), (7, 5)])
     assert (tree.tokens.tolist(), tree.depths.tolist()) == ([7, 5, 8, 9], [0, 1, 1, 2])
     assert [path.tolist() for path in tree.paths] == [[0, 2, 3], [0, 2], [0, 1]]
     assert [path.tolist() for path in tree.leaves] == [[0, 1], [0, 2, 3]]
@@ -17,7 +17,7 @@ def test_a_tree_by_hand():
 
 @given(SEQUENCES)
 def test_there_is_one_node_for_each_different_beginning(sequences):
-    tree = tree_of(sequences)
+    tree = build_prefix_tree(sequences)
     named = {
         (each[: i + 1], node) for each, path in zip(sequences, tree.paths, strict=True) for i, node in enumerate(path)
     }
@@ -28,6 +28,6 @@ def test_there_is_one_node_for_each_different_beginning(sequences):
 
 @given(SEQUENCES)
 def test_leaves_are_the_sequences_that_no_other_continues(sequences):
-    tree = tree_of(sequences)
+    tree = build_prefix_tree(sequences)
     continued = {each[:i] for each in sequences for i in range(len(each))}
     assert [tuple(tree.tokens[path]) for path in tree.leaves] == sorted(set(sequences) - continued)

@@ -5,8 +5,13 @@ import pytest
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import RolloutConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.models.build import character_tokenizer
-from minrl.trainer.models.prompt_lengths import encode_within, fit_prompts, prompt_room, tokens_at_once
+from minrl.trainer.models.build import build_character_tokenizer
+from minrl.trainer.models.prompt_lengths import (
+    compute_length_limits,
+    encode_prompts_within_limit,
+    filter_overlong_prompts,
+    peak_tokens_in_flight,
+)
 from minrl.trainer.rollout import Problem
 
 
@@ -31,82 +36,82 @@ def problems(*lengths: int) -> list[Problem]:
 def test_the_smaller_prompt_limit_is_reported(
     prompt: int, response: int, positions: int | None, tokens: int, binds: str
 ) -> None:
-    room = prompt_room(rollout(prompt, response), positions, "toy")
+    room = compute_length_limits(rollout(prompt, response), positions, "toy")
     assert room.tokens == tokens
     fits = problems(tokens)
-    assert [len(ids) for ids in encode_within(character_tokenizer(), room, fits)] == [tokens]
+    assert [len(ids) for ids in encode_prompts_within_limit(build_character_tokenizer(), room, fits)] == [tokens]
     with pytest.raises(ConfigError, match=binds):
-        encode_within(character_tokenizer(), room, problems(tokens + 1))
+        encode_prompts_within_limit(build_character_tokenizer(), room, problems(tokens + 1))
 
 
 def test_a_response_that_leaves_nothing_for_a_prompt_is_rejected() -> None:
     with pytest.raises(
         ConfigError, match="max_response_length=100 leaves no room for a prompt in the 100 positions of"
     ):
-        prompt_room(rollout(10, 100), 100, "toy")
+        compute_length_limits(rollout(10, 100), 100, "toy")
 
 
 def test_the_error_has_the_count_kind_and_longest_of_overlong_prompts() -> None:
-    room = prompt_room(rollout(10, 5), None, "toy")
+    room = compute_length_limits(rollout(10, 5), None, "toy")
     with pytest.raises(ConfigError) as error:
-        fit_prompts(character_tokenizer(), room, problems(3, 11, 14, 10), problems(4, 20))
+        filter_overlong_prompts(build_character_tokenizer(), room, problems(3, 11, 14, 10), problems(4, 20))
     assert str(error.value).startswith(
         "2 of 4 training problems have too long a prompt; the longest, of problem p14, "
         "has 14 tokens, and rollout.max_prompt_length allows 10: raise it"
     )
     with pytest.raises(ConfigError, match=r"^1 of 2 problems have too long a prompt"):
-        encode_within(character_tokenizer(), room, problems(4, 20))
+        encode_prompts_within_limit(build_character_tokenizer(), room, problems(4, 20))
 
 
 def test_a_text_that_may_have_more_tokens_than_characters_is_tokenized() -> None:
-    room = prompt_room(rollout(40, 5), None, "toy")
+    room = compute_length_limits(rollout(40, 5), None, "toy")
     wide = Problem("wide", "11" + "é" * 20, "", "set", "level")
     assert len(wide.prompt) == 22
     with pytest.raises(ConfigError, match="problem wide, has 42 tokens"):
-        fit_prompts(character_tokenizer(), room, [wide], [])
+        filter_overlong_prompts(build_character_tokenizer(), room, [wide], [])
 
 
 def test_template_tokens_count_in_the_prompt_length() -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     tokenizer.chat_template = "{{ 'x' * 30 }}{{ messages[0].content }}"
-    room = prompt_room(rollout(40, 5), None, "toy")
-    fit_prompts(tokenizer, room, problems(10), [])
+    room = compute_length_limits(rollout(40, 5), None, "toy")
+    filter_overlong_prompts(tokenizer, room, problems(10), [])
     with pytest.raises(ConfigError, match="problem p11, has 41 tokens"):
-        fit_prompts(tokenizer, room, problems(10, 11), [])
+        filter_overlong_prompts(tokenizer, room, problems(10, 11), [])
 
 
 def test_the_check_rejects_what_sampling_rejects() -> None:
-    room = prompt_room(rollout(40, 5), None, "toy")
-    fit_prompts(character_tokenizer(), room, problems(*range(1, 41)), [])
+    room = compute_length_limits(rollout(40, 5), None, "toy")
+    filter_overlong_prompts(build_character_tokenizer(), room, problems(*range(1, 41)), [])
     with pytest.raises(ConfigError, match="1 of 41 training problems"):
-        fit_prompts(character_tokenizer(), room, problems(*range(1, 42)), [])
+        filter_overlong_prompts(build_character_tokenizer(), room, problems(*range(1, 42)), [])
 
 
 def test_a_few_long_training_problems_are_left_out_and_reported() -> None:
-    room = prompt_room(rollout(10, 5), None, "toy")
-    found = fit_prompts(character_tokenizer(), room, problems(*[8] * 99, 12), problems(9))
+    room = compute_length_limits(rollout(10, 5), None, "toy")
+    found = filter_overlong_prompts(build_character_tokenizer(), room, problems(*[8] * 99, 12), problems(9))
     assert (len(found.training), found.longest) == (99, 9)
     said = "leaving out 1 of 100 training problems with too long a prompt: rollout.max_prompt_length allows 10"
     assert found.notes == [said]
     with pytest.raises(ConfigError, match="1 of 99 training problems have too long a prompt"):
-        fit_prompts(character_tokenizer(), room, problems(*[8] * 98, 12), [])
+        filter_overlong_prompts(build_character_tokenizer(), room, problems(*[8] * 98, 12), [])
 
 
 def test_a_long_held_out_prompt_gets_the_positions_that_remain() -> None:
-    room = prompt_room(rollout(10, 5), 15, "toy")
-    found = fit_prompts(character_tokenizer(), room, problems(8), problems(4, 12))
+    room = compute_length_limits(rollout(10, 5), 15, "toy")
+    found = filter_overlong_prompts(build_character_tokenizer(), room, problems(8), problems(4, 12))
     assert found.longest == 12
     assert "3 instead of 5 tokens" in found.notes[0]
     with pytest.raises(ConfigError, match="p15 has too long a prompt"):
-        fit_prompts(character_tokenizer(), room, problems(8), problems(15))
+        filter_overlong_prompts(build_character_tokenizer(), room, problems(8), problems(15))
 
 
 def test_a_large_set_loses_exactly_the_prompts_that_tokenizing_all_would_find() -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     tokenizer.chat_template = "{{ 'x' * 30 }}{{ messages[0].content }}"
     wide = Problem("wide", "é" * 36, "", "set", "level")  # two tokens for each character
     training = [*problems(*[5] * 40_000, 70, *[71] * 300), wide]
-    found = fit_prompts(tokenizer, prompt_room(rollout(100, 5), None, "toy"), training, [])
+    found = filter_overlong_prompts(tokenizer, compute_length_limits(rollout(100, 5), None, "toy"), training, [])
     assert found.training == training[:40_001]
 
 
@@ -128,4 +133,4 @@ def test_a_large_set_loses_exactly_the_prompts_that_tokenizing_all_would_find() 
 )
 def test_a_sampler_holds_no_more_than_a_step_or_an_evaluation_has(overrides: list[str], tokens: int) -> None:
     small = ["rollout.prompts_per_step=8", "rollout.max_response_length=64", "evaluation.problems=4", "evaluation.k=2"]
-    assert tokens_at_once(compose([*small, *overrides]), prompt_tokens=16) == tokens
+    assert peak_tokens_in_flight(compose([*small, *overrides]), prompt_tokens=16) == tokens

@@ -11,14 +11,14 @@ from transformers import Qwen2Config, Qwen2ForCausalLM
 
 from minrl.trainer.config import EngineConfig, ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.models.attention import attend_by, takes_shared
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.collate import TokenBatch, collate, collate_shared
-from minrl.trainer.models.gradient_checkpointing import enable_recompute
+from minrl.trainer.models.attention import configure_attention, uses_prefix_tree
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.collate import TokenBatch, collate_prefix_tree, collate_rollouts
+from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 from minrl.trainer.models.logprobs import logprobs_and_entropies
-from minrl.trainer.models.prefix_tree import tree_of
-from minrl.trainer.models.prompt_sharing import deal_shared, share_prompts, shared_tokens
-from minrl.trainer.models.tree_attention import rows_of
+from minrl.trainer.models.prefix_tree import build_prefix_tree
+from minrl.trainer.models.prompt_sharing import count_group_tokens, distribute_prompt_groups, group_by_shared_prompt
+from minrl.trainer.models.tree_attention import build_row_layout
 from minrl.trainer.rollout import Problem, Rollout
 
 CPU = torch.device("cpu")
@@ -61,10 +61,10 @@ def values_and_gradient(
     shape = ModelConfig(
         architecture=architecture, hidden_size=width, intermediate_size=48, num_layers=2, num_heads=4, num_kv_heads=2
     )
-    model = build_model(shape, character_tokenizer(), seed=3)
-    attend_by(model, EngineConfig(), CPU)
+    model = build_model(shape, build_character_tokenizer(), seed=3)
+    configure_attention(model, EngineConfig(), CPU)
     if recompute:
-        enable_recompute(model)
+        enable_gradient_checkpointing(model)
     logprobs, entropies = logprobs_and_entropies(model, batch, 7)
     by_token = torch.arange(1.0, 1 + batch.mask.shape[1])
     (logprobs * by_token).sum().backward()
@@ -78,15 +78,15 @@ def values_and_gradient(
 def test_values_and_gradients_are_those_of_rows_by_themselves(
     architecture: Architecture, recompute: bool, masked: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("minrl.trainer.models.tree_attention._mask_pays", lambda tree: masked)
-    found, gradient = values_and_gradient(collate_shared(ROLLOUTS + ALIKE, CPU), architecture, recompute)
-    wanted, expected = values_and_gradient(collate(ROLLOUTS + ALIKE, CPU), architecture)
+    monkeypatch.setattr("minrl.trainer.models.tree_attention._is_mask_faster", lambda tree: masked)
+    found, gradient = values_and_gradient(collate_prefix_tree(ROLLOUTS + ALIKE, CPU), architecture, recompute)
+    wanted, expected = values_and_gradient(collate_rollouts(ROLLOUTS + ALIKE, CPU), architecture)
     torch.testing.assert_close(found, wanted, rtol=0, atol=1e-5)
     torch.testing.assert_close(gradient, expected, rtol=1e-4, atol=1e-5)
 
 
 def test_in_bfloat16_values_are_as_near_as_those_of_rows_by_themselves() -> None:
-    shared, alone = collate_shared(ROLLOUTS + ALIKE, CPU), collate(ROLLOUTS + ALIKE, CPU)
+    shared, alone = collate_prefix_tree(ROLLOUTS + ALIKE, CPU), collate_rollouts(ROLLOUTS + ALIKE, CPU)
     exact, _ = values_and_gradient(alone, Architecture.qwen2)
     with torch.autocast("cpu", dtype=torch.bfloat16):
         (found, _), (usual, _) = (values_and_gradient(batch, Architecture.qwen2) for batch in (shared, alone))
@@ -97,7 +97,7 @@ def test_in_bfloat16_values_are_as_near_as_those_of_rows_by_themselves() -> None
 @pytest.mark.long
 def test_gradients_are_the_same_bits_whatever_the_threads_do() -> None:
     """All responses take the prompt's last state. Large enough for torch to share the sum out over threads."""
-    batch = collate_shared(rollouts_of((4, (3,) * 640)), CPU)
+    batch = collate_prefix_tree(rollouts_of((4, (3,) * 640)), CPU)
     threads = torch.get_num_threads()
     torch.set_num_threads(4)
     try:
@@ -108,7 +108,7 @@ def test_gradients_are_the_same_bits_whatever_the_threads_do() -> None:
 
 
 def test_common_prefixes_are_computed_once() -> None:
-    batch = collate_shared(ALIKE, CPU)
+    batch = collate_prefix_tree(ALIKE, CPU)
     assert batch.sharing is not None
     assert batch.input_ids.tolist() == [[5, 6, 7, 8, 9, 12, 10, 11, 8]]
     assert batch.sharing.position_ids.tolist() == [[0, 1, 2, 3, 4, 4, 5, 2, 3]]
@@ -118,7 +118,7 @@ def test_common_prefixes_are_computed_once() -> None:
 
 def test_which_node_is_in_which_row_by_hand() -> None:
     """The shorter row repeats its last node."""
-    rows = rows_of(tree_of([(5, 6, 7, 8), (5, 6, 9)]), CPU)
+    rows = build_row_layout(build_prefix_tree([(5, 6, 7, 8), (5, 6, 9)]), CPU)
     assert rows.shapes == ((2, 4),)
     assert rows.tokens.tolist() == [0, 1, 2, 3, 0, 1, 4, 4]
     assert (rows.places.tolist(), rows.starts.tolist()) == ([0, 4, 1, 5, 2, 3, 6], [0, 2, 4, 5, 6])
@@ -127,7 +127,9 @@ def test_which_node_is_in_which_row_by_hand() -> None:
 
 def test_a_mask_is_for_small_trees_with_much_in_common() -> None:
     def ancestors(common: int, own: int, count: int) -> torch.Tensor | None:
-        return rows_of(tree_of([(1,) * common + (2 + i,) * own for i in range(count)]), CPU).ancestors
+        return build_row_layout(
+            build_prefix_tree([(1,) * common + (2 + i,) * own for i in range(count)]), CPU
+        ).ancestors
 
     found = ancestors(3, 1, 3)
     assert found is not None
@@ -138,12 +140,16 @@ def test_a_mask_is_for_small_trees_with_much_in_common() -> None:
 
 def test_rows_of_one_block_are_of_about_one_length() -> None:
     """Of 20, 15 and 14 tokens: 15 is three quarters of 20, and 14 is not."""
-    assert rows_of(tree_of([(1,) * 14, (2,) * 20, (3,) * 15]), CPU).shapes == ((2, 20), (1, 14))
+    assert build_row_layout(build_prefix_tree([(1,) * 14, (2,) * 20, (3,) * 15]), CPU).shapes == ((2, 20), (1, 14))
 
 
 def test_every_tensor_of_a_batch_is_on_the_device() -> None:
     meta = torch.device("meta")
-    batches = collate(ROLLOUTS, meta), collate(ROLLOUTS, meta, packed=True), collate_shared(ROLLOUTS, meta)
+    batches = (
+        collate_rollouts(ROLLOUTS, meta),
+        collate_rollouts(ROLLOUTS, meta, packed=True),
+        collate_prefix_tree(ROLLOUTS, meta),
+    )
     for batch in batches:
         parts = [batch.input_ids, batch.mask, batch.targets, batch.positions]
         if batch.packing is not None:
@@ -155,25 +161,25 @@ def test_every_tensor_of_a_batch_is_on_the_device() -> None:
 
 
 def test_a_shared_prompt_appears_once() -> None:
-    assert share_prompts(ROLLOUTS, 1000) == [(2, 0, 1), (4, 3), (5,), (9, 6, 7, 8)]
+    assert group_by_shared_prompt(ROLLOUTS, 1000) == [(2, 0, 1), (4, 3), (5,), (9, 6, 7, 8)]
 
 
 def test_a_part_stays_within_the_budget_unless_a_response_alone_does_not() -> None:
-    parts = share_prompts(ROLLOUTS, 10)
+    parts = group_by_shared_prompt(ROLLOUTS, 10)
     assert sorted(i for part in parts for i in part) == list(range(len(ROLLOUTS)))
-    assert all(len(part) == 1 or shared_tokens(ROLLOUTS, part) <= 10 for part in parts)
+    assert all(len(part) == 1 or count_group_tokens(ROLLOUTS, part) <= 10 for part in parts)
     assert any(len(part) > 1 for part in parts)
-    assert any(shared_tokens(ROLLOUTS, part) > 10 for part in parts)
+    assert any(count_group_tokens(ROLLOUTS, part) > 10 for part in parts)
 
 
 def test_a_part_may_have_as_many_tokens_as_the_budget() -> None:
     group = rollouts_of((5, (3, 1, 8)))
-    assert share_prompts(group, 17) == [(2, 0, 1)]
-    assert share_prompts(group, 16) == [(2, 1), (0,)]
+    assert group_by_shared_prompt(group, 17) == [(2, 0, 1)]
+    assert group_by_shared_prompt(group, 16) == [(2, 1), (0,)]
 
 
 def test_every_response_counts_on_one_rank_and_ranks_take_equally_many_passes() -> None:
-    hands = deal_shared(ROLLOUTS, token_budget=20, ranks=2)
+    hands = distribute_prompt_groups(ROLLOUTS, token_budget=20, ranks=2)
     assert len({len(hand) for hand in hands}) == 1
     counted = [row for hand in hands for micro in hand if micro.counts for row in micro.rows]
     assert sorted(counted) == list(range(len(ROLLOUTS)))
@@ -182,13 +188,13 @@ def test_every_response_counts_on_one_rank_and_ranks_take_equally_many_passes() 
 def test_prompt_groups_count_their_tokens_without_padding() -> None:
     """Parts of 17 and of 5 tokens fill 22 end to end; as rows they would be 34."""
     rollouts = rollouts_of((5, (3, 1, 8)), (2, (1, 2)))
-    [hand] = deal_shared(rollouts, token_budget=22, ranks=1)
+    [hand] = distribute_prompt_groups(rollouts, token_budget=22, ranks=1)
     assert [len(micro.rows) for micro in hand] == [5]
 
 
 def test_no_rank_is_left_without_work_for_the_sake_of_a_prompt() -> None:
     """Two prompts with eight responses on four ranks: 1,800 tokens on two of them would leave two idle."""
-    hands = deal_shared(rollouts_of((200, (200,) * 8), (200, (200,) * 8)), token_budget=4096, ranks=4)
+    hands = distribute_prompt_groups(rollouts_of((200, (200,) * 8), (200, (200,) * 8)), token_budget=4096, ranks=4)
     for hand in hands:
         assert sum(len(micro.rows) for micro in hand if micro.counts) == 4
 
@@ -199,18 +205,18 @@ def test_models_whose_attention_slides_do_not_share() -> None:
     slides = Qwen2Config(**shape, vocab_size=9, intermediate_size=8, use_sliding_window=True, max_window_layers=0)
     for config, shares in ((usual, True), (slides, False)):
         model = Qwen2ForCausalLM._from_config(config, attn_implementation="eager")
-        assert not takes_shared(model)
-        attend_by(model, EngineConfig(), CPU)
-        assert takes_shared(model) == shares
+        assert not uses_prefix_tree(model)
+        configure_attention(model, EngineConfig(), CPU)
+        assert uses_prefix_tree(model) == shares
 
 
 def test_without_rows_a_model_attends_to_padded_sequences_as_by_sdpa() -> None:
     """The same bits, a mask for padding on the left among what it is given."""
-    model = build_model(ModelConfig(hidden_size=32, num_kv_heads=2, num_layers=2), character_tokenizer(), 0)
+    model = build_model(ModelConfig(hidden_size=32, num_kv_heads=2, num_layers=2), build_character_tokenizer(), 0)
     tokens = torch.tensor([[0, 0, 3, 4, 5], [6, 7, 8, 9, 10]])
     with torch.no_grad():
         for asked in ({}, {"attention_mask": torch.tensor([[0, 0, 1, 1, 1], [1, 1, 1, 1, 1]])}):
             model.set_attn_implementation("sdpa")
             expected = model(tokens, **asked).logits
-            attend_by(model, EngineConfig(), CPU)
+            configure_attention(model, EngineConfig(), CPU)
             assert torch.equal(model(tokens, **asked).logits, expected)

@@ -7,8 +7,14 @@ from tokenizers.processors import TemplateProcessing
 from transformers import PreTrainedTokenizerBase
 
 from minrl.core.errors import ConfigError
-from minrl.trainer.models.build import character_tokenizer, load_tokenizer
-from minrl.trainer.models.prompts import added_text, check_framing, encode_prompt, encode_prompts, frame_of
+from minrl.trainer.models.build import build_character_tokenizer, load_tokenizer
+from minrl.trainer.models.prompts import (
+    check_chat_template,
+    encode_prompt,
+    encode_prompts,
+    extract_default_system_text,
+    render_prompt_frame,
+)
 from minrl.trainer.rollout import Problem
 
 pytestmark = pytest.mark.both_transformers
@@ -30,7 +36,7 @@ def problem(system: str | None = None, chat: bool | None = None) -> Problem:
 
 
 def templated(template: str | None) -> PreTrainedTokenizerBase:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     tokenizer.chat_template = template
     return tokenizer
 
@@ -59,12 +65,12 @@ def test_a_prompt_goes_through_the_models_own_template(
 def test_a_prompt_that_is_no_chat_is_the_text_itself_with_a_template_or_without(
     chatty: PreTrainedTokenizerBase,
 ) -> None:
-    for tokenizer in (chatty, character_tokenizer()):
+    for tokenizer in (chatty, build_character_tokenizer()):
         assert tokenizer.decode(encode_prompt(tokenizer, problem(chat=False))) == "What is 1+1?"
 
 
 def test_without_a_template_a_prompt_is_the_text_itself() -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     assert tokenizer.decode(encode_prompt(tokenizer, problem())) == "What is 1+1?"
 
 
@@ -98,7 +104,7 @@ def refused(tokenizer: PreTrainedTokenizerBase, asked: Problem, folder: Path) ->
     with pytest.raises(ConfigError) as loaded:
         encode_prompts(load_tokenizer(folder), [asked])
     with pytest.raises(ConfigError) as foreseen:
-        check_framing(folder, [asked])
+        check_chat_template(folder, [asked])
     told = [str(loaded.value), str(foreseen.value)]
     assert all("\n" not in line for line in told)
     return told[0], told[1]
@@ -106,7 +112,7 @@ def refused(tokenizer: PreTrainedTokenizerBase, asked: Problem, folder: Path) ->
 
 @pytest.mark.parametrize("asked", [problem(chat=True), problem("Be brief.")])
 def test_a_chat_message_without_a_template_is_rejected_in_one_line(asked: Problem, tmp_path: Path) -> None:
-    for line in refused(character_tokenizer(), asked, tmp_path):
+    for line in refused(build_character_tokenizer(), asked, tmp_path):
         assert "has no chat template" in line
         assert "task.params.chat=false" in line
 
@@ -132,7 +138,7 @@ def test_a_template_that_leaves_the_prompt_out_is_rejected(tmp_path: Path) -> No
 def test_a_default_or_trimmed_system_text_does_not_count_as_dropped(system: str, tmp_path: Path) -> None:
     tokenizer = templated(ADDS_SYSTEM.replace("message.content", "message.content | trim"))
     tokenizer.save_pretrained(tmp_path)
-    check_framing(tmp_path, [problem(system)])
+    check_chat_template(tmp_path, [problem(system)])
     [text] = [tokenizer.decode(encode_prompt(tokenizer, problem(system)))]
     assert text == f"[system]{system.strip()}[user]What is 1+1?[assistant]"
 
@@ -147,7 +153,7 @@ def test_a_default_or_trimmed_system_text_does_not_count_as_dropped(system: str,
     ],
 )
 def test_the_prompt_frame_includes_what_the_template_adds(template: str | None, asked: Problem, frame: str) -> None:
-    assert frame_of(templated(template), asked) == frame
+    assert render_prompt_frame(templated(template), asked) == frame
 
 
 def test_a_system_text_in_a_plain_prompt_is_rejected(chatty: PreTrainedTokenizerBase, tmp_path: Path) -> None:
@@ -158,9 +164,9 @@ def test_a_system_text_in_a_plain_prompt_is_rejected(chatty: PreTrainedTokenizer
 def test_the_check_from_files_finds_one_bad_problem_among_many(tmp_path: Path) -> None:
     templated(WITHOUT_SYSTEM).save_pretrained(tmp_path)
     plain = [problem() for _ in range(5)]
-    check_framing(tmp_path, plain)
+    check_chat_template(tmp_path, plain)
     with pytest.raises(ConfigError, match="System role not supported"):
-        check_framing(tmp_path, [*plain, problem("Be brief."), *plain])
+        check_chat_template(tmp_path, [*plain, problem("Be brief."), *plain])
 
 
 def test_a_template_that_writes_the_date_writes_the_same_one_on_every_day() -> None:
@@ -181,4 +187,4 @@ def test_a_template_that_writes_the_date_writes_the_same_one_on_every_day() -> N
     ],
 )
 def test_the_system_text_that_a_template_adds_is_found(frame: str, text: str) -> None:
-    assert added_text(frame) == text
+    assert extract_default_system_text(frame) == text

@@ -8,13 +8,13 @@ import torch
 from minrl.trainer.config import ModelConfig, RolloutConfig
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.models import lora, lora_files
-from minrl.trainer.models.build import character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_tokenizer
 from minrl.trainer.models.config_files import has_unlisted_turn_end
 from minrl.trainer.models.eos_tokens import decode_response
-from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.native_sampler import NativeGenerator
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from tests.small_model import write_model
 
 pytestmark = pytest.mark.both_transformers
@@ -29,7 +29,7 @@ def test_a_byte_level_tokenizer_that_names_llamas_class_keeps_its_spaces(tmp_pat
     change(tmp_path / "config.json", model_type="llama")
     change(tmp_path / "tokenizer_config.json", tokenizer_class="LlamaTokenizerFast", legacy=True)
     text = "Add 1 and 2.\nAnswer: "
-    assert load_tokenizer(tmp_path).encode(text, add_special_tokens=False) == character_tokenizer().encode(text)
+    assert load_tokenizer(tmp_path).encode(text, add_special_tokens=False) == build_character_tokenizer().encode(text)
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ def test_generation_settings_that_transformers_would_not_save_are_kept(tmp_path,
     base = write_model(tmp_path / "base")
     change(base / "generation_config.json", **settings)
     save_model(load_policy(base, torch.float32), tmp_path / "policy")
-    copy_settings(base, tmp_path / "policy")
+    copy_base_model_files(base, tmp_path / "policy")
     assert json.loads((tmp_path / "policy" / "generation_config.json").read_text()).items() >= settings.items()
 
 
@@ -53,7 +53,7 @@ def test_generation_settings_that_transformers_would_not_save_are_kept(tmp_path,
     ],
 )
 def test_only_the_models_own_turn_is_graded(written, graded):
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     tokenizer.add_tokens(["<|im_start|>", "<|im_end|>", "<|eot_id|>"], special_tokens=True)
     assert decode_response(tokenizer, tokenizer.encode(written), [tokenizer.eos_token_id]) == graded
 
@@ -69,24 +69,24 @@ def test_only_models_that_do_not_stop_at_their_turns_end_have_other_results(tmp_
 
 
 def test_only_the_response_to_a_long_prompt_is_shortened_to_the_positions(tmp_path):
-    policy, tokenizer = load_policy(write_model(tmp_path, positions=32), torch.float32), character_tokenizer()
+    policy, tokenizer = load_policy(write_model(tmp_path, positions=32), torch.float32), build_character_tokenizer()
     config = RolloutConfig(max_prompt_length=10, max_response_length=12)
     problems = [Problem(str(length), "1" * length, "", "", "") for length in (5, 31, 15, 25)]
-    native = NativeGenerator(policy, tokenizer, config, torch.float32, prompt_tokens=31)
-    for generator in (native, TransformersGenerator(policy, tokenizer, config, prompt_tokens=31)):
+    native = NativeSampler(policy, tokenizer, config, torch.float32, prompt_tokens=31)
+    for generator in (native, TransformersSampler(policy, tokenizer, config, prompt_tokens=31)):
         groups = generator.sample(problems, 2, 0, Sampling(stops=False))
         assert [len(group[1].response_ids) for group in groups] == [12, 1, 12, 7]
 
 
 def test_a_merged_model_has_the_same_files_if_its_weights_wait_on_the_disk(tmp_path, monkeypatch):
     model = load_policy(write_model(tmp_path / "base"), torch.float32)
-    lora.add_adapters(model, ModelConfig(lora_rank=2), 0)
-    for adapter in lora.own_state(model).values():
+    lora.add_lora_adapters(model, ModelConfig(lora_rank=2), 0)
+    for adapter in lora.checkpoint_state_dict(model).values():
         adapter.fill_(0.01)
     saved = []
     for large in (10**9, 1):
-        monkeypatch.setattr(lora_files, "LARGE_WEIGHT", large)
+        monkeypatch.setattr(lora_files, "MIN_MAPPED_NUMEL", large)
         folder = tmp_path / str(large)
-        lora_files.save_adapted(model, folder, lora.own_state(model), lora.merged_weights(model))
+        lora_files.save_lora_policy(model, folder, lora.checkpoint_state_dict(model), lora.iter_merged_weights(model))
         saved.append({file.relative_to(folder): file.read_bytes() for file in folder.rglob("*") if file.is_file()})
     assert saved[0] == saved[1]

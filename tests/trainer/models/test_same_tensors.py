@@ -18,13 +18,13 @@ from minrl.trainer.engines.torch_engine import TorchEngine
 from minrl.trainer.models import attention
 from minrl.trainer.models.build import load_policy
 from minrl.trainer.models.loading import inspect_model
-from minrl.trainer.models.lora import load_models, trained
-from minrl.trainer.models.lora_files import merge_saved
+from minrl.trainer.models.lora import load_training_models, trainable_parameters
+from minrl.trainer.models.lora_files import merge_saved_adapter
 from minrl.trainer.models.model_check import check_pretrained_model
 from minrl.trainer.models.packing_check import find_packing_obstacle, leaks_between_sequences
-from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.build import build_saved_generator
+from minrl.trainer.sampling.build import build_saved_model_sampler
 from minrl.trainer.trial.build import _torch_engine
 from minrl.trainer.trial.forecast.shapes import shape_of
 from minrl.trainer.trial.preflight import check_generator
@@ -50,13 +50,13 @@ def configure(base, *settings):
 
 def build_engine(base, *settings):
     config = configure(base, "engine.gradient_checkpointing=true", *settings)
-    return TorchEngine(*load_models(base, torch.float32, config, CPU), config.engine, config.optim, 16, CPU)
+    return TorchEngine(*load_training_models(base, torch.float32, config, CPU), config.engine, config.optim, 16, CPU)
 
 
 def save(engine, base, folder_name="policy", merged=True):
     policy = base.with_name(folder_name)
     engine.save_policy(policy, merged)
-    copy_settings(base, policy)
+    copy_base_model_files(base, policy)
     return policy
 
 
@@ -79,9 +79,11 @@ def test_a_tiny_step_saves_the_base_model_and_a_large_one_the_trained_model(base
     gap = logprob_gap(original, load_as_user(family, save(engine, base, "unchanged")))
     record_property("gap", gap)
     assert gap < 1e-5
-    before = {name: weight.clone() for name, weight in trained(engine.policy).items()}
+    before = {name: weight.clone() for name, weight in trainable_parameters(engine.policy).items()}
     update_once(engine, lr=1e-2)
-    assert not [name for name, weight in trained(engine.policy).items() if torch.equal(weight, before[name])]
+    assert not [
+        name for name, weight in trainable_parameters(engine.policy).items() if torch.equal(weight, before[name])
+    ]
     policy = save(engine, base)
     reloaded = load_as_user(family, policy)
     assert logprob_gap(engine.policy, reloaded) < 1e-4 < 1e-2 < logprob_gap(original, reloaded)
@@ -95,7 +97,7 @@ def test_a_tiny_step_saves_the_base_model_and_a_large_one_the_trained_model(base
         with warnings.catch_warnings():
             warnings.filterwarnings("error", message=".*missing adapter keys")
             assert logprob_gap(engine.policy, PeftModel.from_pretrained(original, policy / "adapter")) < 1e-5
-        merge_saved(later := save(engine, base, "merged_later", merged=False))
+        merge_saved_adapter(later := save(engine, base, "merged_later", merged=False))
         torch.testing.assert_close(load_file(later / "model.safetensors"), saved, rtol=0, atol=0)
 
 
@@ -107,7 +109,7 @@ def test_the_dry_run_names_untrained_tensors_and_counts_the_parameters(base, nam
     assert ("vision" in notes or "visual" in notes) == ("vision_config" in family.config)
     assert ("quantized" in notes) == ("quantization_config" in family.config)
     assert ("does not use" in notes) == bool(family.unused)
-    shape, (policy, _) = shape_of(config.model), load_models(base, torch.float32, config, CPU)
+    shape, (policy, _) = shape_of(config.model), load_training_models(base, torch.float32, config, CPU)
     assert shape.adapter_parameters(4) == policy.num_parameters(only_trainable=True)
     assert shape.parameters + shape.adapter_parameters(4) == policy.num_parameters()
     if family.vllm:
@@ -190,7 +192,7 @@ def test_incomplete_weights_are_neither_saved_nor_merged(base):
     file = "adapter/adapter_model.safetensors"
     change_tensors(policy, {min(load_file(policy / file)): None}, file)
     with pytest.raises(ConfigError, match="lora_A"):
-        merge_saved(policy)
+        merge_saved_adapter(policy)
 
 
 @pytest.mark.parametrize("name", ["gemma3"])
@@ -202,13 +204,13 @@ def test_a_checkpoint_with_the_vision_part_in_its_optimizer_resumes(base, settin
         earlier = build_engine(base, setting)
     update_once(earlier, lr=1e-2)
     resumed = build_engine(base, setting)
-    assert len(trained(resumed.policy)) < len(trained(earlier.policy))
+    assert len(trainable_parameters(resumed.policy)) < len(trainable_parameters(earlier.policy))
     resumed.load_state(earlier.state())
     for engine in (earlier, resumed):
         update_once(engine, lr=1e-2)
     assert logprob_gap(earlier.policy, resumed.policy) == 0
     if setting == "model.lora_rank=4":
-        merge_saved(policy := save(earlier, base, merged=False))
+        merge_saved_adapter(policy := save(earlier, base, merged=False))
         assert logprob_gap(earlier.policy, load_policy(policy, torch.float32)) < 1e-5
 
 
@@ -219,11 +221,11 @@ def test_only_families_that_keep_sequences_apart_are_packed(base, name, monkeypa
         assert (find_packing_obstacle(checked) is None) == FAMILIES[name].packs
     assert logprob_gap(model, load_policy(base, torch.float32)) == 0
     if not FAMILIES[name].packs:
-        monkeypatch.setattr(attention, "implementation", lambda *_: attention.FLASH)
-        attention.attend_by(model, EngineConfig(), CPU)
-        assert not attention.takes_packed(model)
+        monkeypatch.setattr(attention, "choose_attention_backend", lambda *_: attention.FLASH_ATTENTION)
+        attention.configure_attention(model, EngineConfig(), CPU)
+        assert not attention.uses_packed_sequences(model)
         with pytest.raises(ConfigError, match="flash"):
-            attention.attend_by(model, EngineConfig(attention=Attention.flash), CPU)
+            attention.configure_attention(model, EngineConfig(attention=Attention.flash), CPU)
 
 
 def test_the_measurement_finds_a_convolution_and_a_tiny_leak_of_an_unknown_kind(written):
@@ -242,7 +244,7 @@ def test_each_family_trains_samples_and_has_a_critic_in_bfloat16_as_on_a_gpu(bas
     engine = _torch_engine(config, base, CPU)
     update_once(engine, lr=1e-3)
     policy = save(engine, base)
-    with closing(build_saved_generator(config, str(policy), CPU, prompt_tokens=8)) as generator:
+    with closing(build_saved_model_sampler(config, str(policy), CPU, prompt_tokens=8)) as generator:
         [rollouts] = generator.sample([Problem("p", "1+1=", "2", "set", "level", chat=False)], 2, seed=0)
     exact = _torch_engine(configure(policy, "algorithm=ppo"), policy, CPU).score(rollouts)
     torch.testing.assert_close(engine.score(rollouts).logprobs, exact.logprobs, rtol=0, atol=0.1)

@@ -18,10 +18,10 @@ from transformers import AutoTokenizer
 
 from minrl.core.files import as_made_here, disk_errors
 from minrl.trainer.config import ModelConfig, RolloutConfig
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy, load_tokenizer
-from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
+from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 pytestmark = pytest.mark.both_transformers
 
@@ -32,7 +32,7 @@ SHAPE = ModelConfig(hidden_size=16, intermediate_size=16, num_layers=1, num_head
 
 @pytest.fixture
 def base(tmp_path: Path) -> Path:
-    folder, tokenizer = tmp_path / "base", character_tokenizer()
+    folder, tokenizer = tmp_path / "base", build_character_tokenizer()
     build_model(SHAPE, tokenizer, seed=0).save_pretrained(folder)
     tokenizer.pad_token, tokenizer.padding_side = None, "right"
     tokenizer.chat_template = {"default": "{{ messages[0]['content'] }}", "tool_use": "{{ tools }}"}
@@ -53,7 +53,7 @@ def files_of_at_most(size: int) -> Iterator[None]:
 
 
 def test_a_full_disk_is_reported(tmp_path: Path) -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     model = build_model(SHAPE, tokenizer, seed=0)
     for save in (model.save_pretrained, tokenizer.save_pretrained):
         with pytest.raises(OSError, match="File too large"), files_of_at_most(1024), disk_errors(tmp_path):
@@ -70,10 +70,10 @@ def small_files(folder: Path) -> dict[str, bytes]:
 
 def test_a_policy_keeps_the_settings_of_its_base_after_sampling(base: Path, tmp_path: Path) -> None:
     policy, saved = load_policy(base, torch.float32), tmp_path / "policy"
-    generator = TransformersGenerator(policy, load_tokenizer(base), RolloutConfig(max_response_length=4))
+    generator = TransformersSampler(policy, load_tokenizer(base), RolloutConfig(max_response_length=4))
     generator.sample([Problem("p", "1+1=", "2", "set", "level", chat=False)], 2, seed=0)
     policy.save_pretrained(saved)
-    copy_settings(base, saved)
+    copy_base_model_files(base, saved)
     assert small_files(saved) == small_files(base)
     assert json.loads(small_files(saved)["generation_config.json"]) == GENERATION
     own, taken = (AutoTokenizer.from_pretrained(folder) for folder in (base, saved))
@@ -86,7 +86,7 @@ def test_a_base_without_generation_settings_leaves_a_policy_without(base: Path, 
     (base / "generation_config.json").unlink()
     saved = tmp_path / "policy"
     load_policy(base, torch.float32).save_pretrained(saved)
-    copy_settings(base, saved)
+    copy_base_model_files(base, saved)
     assert small_files(saved) == small_files(base)
     assert load_policy(saved, torch.float32).generation_config.eos_token_id == 1, "of its config.json"
 
@@ -95,7 +95,7 @@ def test_a_base_without_generation_settings_leaves_a_policy_without(base: Path, 
 def test_a_saved_model_is_as_readable_as_what_is_written_beside_it(tmp_path: Path, umask: int) -> None:
     before = os.umask(umask)
     try:
-        build_model(SHAPE, character_tokenizer(), seed=0).save_pretrained(tmp_path)
+        build_model(SHAPE, build_character_tokenizer(), seed=0).save_pretrained(tmp_path)
         as_made_here(tmp_path)
     finally:
         os.umask(before)
@@ -109,10 +109,10 @@ import sys
 from importlib.util import find_spec
 from pathlib import Path
 from minrl.trainer.config import ModelConfig
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_model, build_character_tokenizer
 from minrl.trainer.models.saving import save_model
 shape = ModelConfig(hidden_size=16, intermediate_size=16, num_layers=1, num_heads=1)
-save_model(build_model(shape, character_tokenizer(), seed=0), Path(sys.argv[1]))
+save_model(build_model(shape, build_character_tokenizer(), seed=0), Path(sys.argv[1]))
 assert "deepspeed" not in sys.modules
 assert find_spec("deepspeed")
 """
@@ -128,7 +128,7 @@ def test_saving_a_model_loads_no_deepspeed_and_leaves_it_to_be_found(tmp_path: P
 
 
 def test_a_model_is_saved_with_given_weights_in_place_of_its_own(tmp_path: Path) -> None:
-    model = build_model(SHAPE, character_tokenizer(), seed=0)
+    model = build_model(SHAPE, build_character_tokenizer(), seed=0)
     save_model(model, tmp_path, {name: weight + 1 for name, weight in model.state_dict().items()})
     saved = load_policy(tmp_path, torch.float32).state_dict()
     assert all(torch.equal(saved[name], weight + 1) for name, weight in model.state_dict().items())

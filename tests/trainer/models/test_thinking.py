@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from minrl.trainer.models.thinking import tag_at_end
+from minrl.trainer.models.thinking import find_trailing_thinking_tag
 from minrl.trainer.rewards.answers import Take
 from minrl.trainer.rewards.answers.extraction import taken
 
@@ -21,7 +21,7 @@ FORMS = [
 @pytest.mark.parametrize(("opens", "closes"), FORMS)
 def test_only_the_text_after_the_thinking_is_graded(opens: str, closes: str) -> None:
     guess = "Perhaps \\boxed{3}.\nProblem: that is odd."
-    for start in (opens, tag_at_end(f"assistant\n{opens}\n")):
+    for start in (opens, find_trailing_thinking_tag(f"assistant\n{opens}\n")):
         assert taken(f"{start}{guess}{closes}So \\boxed{{7}}", Take.last_box) == "7"
         assert taken(f"{start}{guess}{closes}I give up.", Take.last_box) is None
         assert [taken(start + guess, take) for take in Take] == [None] * len(Take)
@@ -44,7 +44,7 @@ def test_several_thinking_parts(response: str, answer: str | None) -> None:
 
 @pytest.mark.parametrize("prompt", ["<think>\n\n</think>\n\n", "Begin with <think><|im_end|>assistant\n", "1+1="])
 def test_a_closed_or_mentioned_tag_opens_nothing(prompt: str) -> None:
-    assert tag_at_end(prompt) == ""
+    assert find_trailing_thinking_tag(prompt) == ""
 
 
 def test_many_tags_take_little_time() -> None:

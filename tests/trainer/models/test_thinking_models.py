@@ -12,16 +12,16 @@ from transformers import PreTrainedTokenizerBase
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig, RolloutConfig
 from minrl.trainer.config.compose import compose, to_dict
-from minrl.trainer.models.build import build_model, character_tokenizer, load_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_tokenizer
 from minrl.trainer.models.eos_tokens import decode_response
-from minrl.trainer.models.prompts import check_framing, encode_prompt, prompt_from_files
+from minrl.trainer.models.prompts import check_chat_template, encode_prompt, render_prompt_from_files
 from minrl.trainer.records.result_versions import code_hash, computed_otherwise
 from minrl.trainer.records.samples import earlier_messages
 from minrl.trainer.records.trial_ids import ids_of
 from minrl.trainer.rewards.accuracy import unclosed_thinking
 from minrl.trainer.rollout import Group, Problem, Rollout, Turn, Verdict
-from minrl.trainer.sampling.native_sampler import NativeGenerator
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 from minrl.trainer.tasks.word_problems import WordProblemsTask
 from minrl.trainer.trial.base_models.sft_loss import encode
 
@@ -33,7 +33,7 @@ OFF = {"enable_thinking": False}
 
 
 def saved(folder: Path, template: str = THINKS, special: tuple[str, ...] = ()) -> Path:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     tokenizer.chat_template = template
     tokenizer.add_tokens(list(special), special_tokens=True)
     tokenizer.save_pretrained(folder)
@@ -48,24 +48,26 @@ def model_of(tokenizer: PreTrainedTokenizerBase):
 @pytest.mark.parametrize(("kwargs", "text"), [({}, WHOLE), (OFF, WHOLE + "</think>")])
 def test_messages_and_arguments_reach_the_template(tmp_path: Path, kwargs: dict[str, bool], text: str) -> None:
     tokenizer = load_tokenizer(saved(tmp_path), kwargs)
-    assert tokenizer.decode(encode_prompt(tokenizer, ASKED)) == prompt_from_files(tmp_path, ASKED, kwargs) == text
+    assert (
+        tokenizer.decode(encode_prompt(tokenizer, ASKED)) == render_prompt_from_files(tmp_path, ASKED, kwargs) == text
+    )
 
 
 def test_what_the_template_would_ignore_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match=r"never reads.*enable_thinkin\b.*enable_thinking"):
         load_tokenizer(saved(tmp_path), {"enable_thinkin": False})
     with pytest.raises(ConfigError, match="plain text"):
-        check_framing(tmp_path, [Problem("1", "1+1=", "2", "set", "level", chat=False)], OFF)
+        check_chat_template(tmp_path, [Problem("1", "1+1=", "2", "set", "level", chat=False)], OFF)
     with pytest.raises(ConfigError, match="role assistant out"):
-        check_framing(saved(tmp_path, PLAIN.replace("messages", "messages if m.role != 'assistant'")), [ASKED])
+        check_chat_template(saved(tmp_path, PLAIN.replace("messages", "messages if m.role != 'assistant'")), [ASKED])
 
 
 @pytest.mark.parametrize(("kwargs", "tag"), [({}, "<think>"), (OFF, "")])
 def test_samplers_note_that_the_template_opened_the_thinking(tmp_path: Path, kwargs: dict[str, bool], tag: str) -> None:
     tokenizer, config = load_tokenizer(saved(tmp_path), kwargs), RolloutConfig(max_response_length=2)
     config, model = replace(config, max_prompt_length=100), model_of(tokenizer)
-    native = NativeGenerator(model, tokenizer, config, torch.float32, True)
-    for sampler in (native, TransformersGenerator(model, tokenizer, config, True)):
+    native = NativeSampler(model, tokenizer, config, torch.float32, True)
+    for sampler in (native, TransformersSampler(model, tokenizer, config, True)):
         [[rollout]] = sampler.sample([ASKED], 1, seed=0)
         assert (rollout.problem, rollout.problem.thinking_tag) == (ASKED, tag)
     assert WordProblemsTask(1, 1).verify(rollout.problem, "7") is (Verdict.unparsable if tag else Verdict.correct)

@@ -6,8 +6,8 @@ import pytest
 from tokenizers import Tokenizer, decoders, models, pre_tokenizers
 from transformers import PreTrainedTokenizerFast
 
-from minrl.trainer.models.build import character_tokenizer
-from minrl.trainer.models.token_texts import pieces
+from minrl.trainer.models.build import build_character_tokenizer
+from minrl.trainer.models.token_texts import decode_each_token
 
 BYTES = sorted(pre_tokenizers.ByteLevel.alphabet())
 
@@ -32,25 +32,36 @@ def of_words() -> PreTrainedTokenizerFast:
 
 
 def test_each_character_token_decodes_to_its_character() -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     ids = [*tokenizer.encode("12+7", add_special_tokens=False), tokenizer.eos_token_id]
-    assert pieces(tokenizer, ids) == ("1", "2", "+", "7", tokenizer.eos_token)
+    assert decode_each_token(tokenizer, ids) == ("1", "2", "+", "7", tokenizer.eos_token)
 
 
 def test_a_character_of_several_tokens_is_the_last_ones(of_bytes: PreTrainedTokenizerFast) -> None:
     ids = of_bytes.encode("a √2 é", add_special_tokens=False)
-    assert pieces(of_bytes, [*ids, of_bytes.eos_token_id]) == ("a", " ", "", "", "√", "2", " ", "", "é", "<end>")
+    assert decode_each_token(of_bytes, [*ids, of_bytes.eos_token_id]) == (
+        "a",
+        " ",
+        "",
+        "",
+        "√",
+        "2",
+        " ",
+        "",
+        "é",
+        "<end>",
+    )
 
 
 def test_a_response_that_ends_within_a_character_shows_it(of_bytes: PreTrainedTokenizerFast) -> None:
     ids = of_bytes.encode("a√", add_special_tokens=False)
-    assert pieces(of_bytes, ids[:2]) == ("a", "\N{REPLACEMENT CHARACTER}")
+    assert decode_each_token(of_bytes, ids[:2]) == ("a", "\N{REPLACEMENT CHARACTER}")
 
 
 def test_spaces_match_the_fully_decoded_text(of_words: PreTrainedTokenizerFast) -> None:
-    assert pieces(of_words, [0, 1, 2, 0]) == ("a", " sum", "s", " a")
-    assert "".join(pieces(of_words, [0, 1, 2, 0])) == of_words.decode([0, 1, 2, 0])
+    assert decode_each_token(of_words, [0, 1, 2, 0]) == ("a", " sum", "s", " a")
+    assert "".join(decode_each_token(of_words, [0, 1, 2, 0])) == of_words.decode([0, 1, 2, 0])
 
 
 def test_no_tokens_give_no_texts() -> None:
-    assert pieces(character_tokenizer(), []) == ()
+    assert decode_each_token(build_character_tokenizer(), []) == ()

@@ -19,7 +19,7 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.schema import ModelConfig
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.records import trial_ids
 from minrl.trainer.records.trial_ids import base_hash, trial_id
@@ -138,7 +138,7 @@ def test_a_file_counts_by_its_name_too(folder: Path, ids: Callable[[Path], tuple
 def test_a_real_model_is_read_the_same_without_what_does_not_count(
     tmp_path: Path, ids: Callable[[Path], tuple[str, str]]
 ) -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     shape = ModelConfig(Architecture.qwen2, hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2)
     model = build_model(shape, tokenizer, seed=0)
     tokenizer.chat_template = "{% for m in messages %}{{ m.content }}={% endfor %}"

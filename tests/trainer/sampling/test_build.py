@@ -12,40 +12,40 @@ from transformers import GPT2Config, GPT2LMHeadModel, PreTrainedModel
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig, TrialConfig
 from minrl.trainer.config.compose import compose
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling import Generator
-from minrl.trainer.sampling.build import build_generator
-from minrl.trainer.sampling.native_sampler import NativeGenerator
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling.build import build_sampler
+from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 PROBLEM = Problem("p", "12+7=", "19", "set", "level")
 
 
 def saved(model: PreTrainedModel, folder: Path) -> Path:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     model.generation_config.eos_token_id = tokenizer.eos_token_id
     model.save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     return folder
 
 
-def build(folder: Path, policy: PreTrainedModel | None, *overrides: str) -> Generator:
+def build(folder: Path, policy: PreTrainedModel | None, *overrides: str) -> TrainingSampler:
     config: TrialConfig = compose([*overrides])
-    return build_generator(config, folder, policy, torch.device("cpu"), prompt_tokens=5)
+    return build_sampler(config, folder, policy, torch.device("cpu"), prompt_tokens=5)
 
 
-def drawn(generator: Generator) -> list[tuple[tuple[int, ...], tuple[float, ...] | None]]:
+def drawn(generator: TrainingSampler) -> list[tuple[tuple[int, ...], tuple[float, ...] | None]]:
     return [(rollout.response_ids, rollout.logprobs) for rollout in generator.sample([PROBLEM], 3, seed=0)[0]]
 
 
 def test_native_samples_from_the_engines_own_policy_or_from_a_copy(tmp_path: Path) -> None:
     shape = ModelConfig(hidden_size=32, intermediate_size=32, num_layers=1, num_heads=2)
-    policy = build_model(shape, character_tokenizer(), seed=1)
+    policy = build_model(shape, build_character_tokenizer(), seed=1)
     folder = saved(policy, tmp_path)
     shared, apart = (build(folder, each, "rollout=native") for each in (policy, None))
-    assert isinstance(shared, NativeGenerator)
-    assert isinstance(apart, NativeGenerator)
+    assert isinstance(shared, NativeSampler)
+    assert isinstance(apart, NativeSampler)
     assert drawn(shared) == drawn(apart)
     with torch.no_grad():
         policy.get_input_embeddings().weight.mul_(-1)
@@ -58,25 +58,25 @@ def test_native_samples_from_the_engines_own_policy_or_from_a_copy(tmp_path: Pat
 def test_an_unsupported_model_falls_back_to_transformers_with_a_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     policy = GPT2LMHeadModel(GPT2Config(vocab_size=len(tokenizer), n_layer=1, n_head=2, n_embd=8))
     folder = saved(policy, tmp_path)
     with caplog.at_level(logging.WARNING):
         generator = build(folder, policy, "rollout=native")
-    assert isinstance(generator, TransformersGenerator)
+    assert isinstance(generator, TransformersSampler)
     assert "does not support this model, it is a gpt2, neither of llama and qwen2: transformers samples" in caplog.text
     assert len(generator.sample([PROBLEM], 2, seed=0)[0]) == 2
 
 
 def test_tis_needs_a_sampler_that_returns_logprobs(tmp_path: Path) -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     policy = GPT2LMHeadModel(GPT2Config(vocab_size=len(tokenizer), n_layer=1, n_head=2, n_embd=8))
     with pytest.raises(ConfigError, match=r"it is a gpt2, .*, and transformers does not return the log-probabilities"):
         build(saved(policy, tmp_path), policy, "rollout=native", "algorithm.tis_clip=2")
 
 
 def test_choosing_transformers_gives_no_warning(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    policy = build_model(ModelConfig(hidden_size=32, num_layers=1, num_heads=2), character_tokenizer(), seed=1)
+    policy = build_model(ModelConfig(hidden_size=32, num_layers=1, num_heads=2), build_character_tokenizer(), seed=1)
     with caplog.at_level(logging.WARNING):
-        assert isinstance(build(saved(policy, tmp_path), policy, "rollout=transformers"), TransformersGenerator)
+        assert isinstance(build(saved(policy, tmp_path), policy, "rollout=transformers"), TransformersSampler)
     assert not caplog.text

@@ -16,10 +16,10 @@ from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines import Engine
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling import Generator
+from minrl.trainer.sampling import TrainingSampler
 from minrl.trainer.step.sync_check import check_sampler_sync
 from minrl.trainer.trial.build import build_parts
 
@@ -35,7 +35,7 @@ PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range
 
 @dataclass
 class Run:
-    generator: Generator
+    generator: TrainingSampler
     engine: Engine
 
     def sampled(self, seed: int, n: int = 4) -> list[Rollout]:
@@ -49,7 +49,7 @@ class Run:
 
 @pytest.fixture(scope="module")
 def base(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder, tokenizer = tmp_path_factory.mktemp("base"), character_tokenizer()
+    folder, tokenizer = tmp_path_factory.mktemp("base"), build_character_tokenizer()
     build_model(SHAPE, tokenizer, seed=1).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     return folder

@@ -16,16 +16,16 @@ from transformers import PreTrainedModel
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import ModelConfig, RolloutConfig
 from minrl.trainer.config.sampling import GREEDY
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.collate import collate
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.sampling import native_sampler
 from minrl.trainer.sampling.decoding import scheduler
-from minrl.trainer.sampling.decoding.network import Network
-from minrl.trainer.sampling.decoding.scheduler import Decoding
-from minrl.trainer.sampling.native_sampler import NativeGenerator
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.decoding.network import NativeDecoder
+from minrl.trainer.sampling.decoding.scheduler import DecodeScheduler
+from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 ENDS = (1, *range(9, 17))  # of 98 tokens
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=48, num_layers=2, num_heads=4, num_kv_heads=2, max_positions=64)
@@ -36,13 +36,13 @@ PROBLEMS = [Problem(f"p{i}", "+".join("7" * (1 + i % 4)) + f"+{i}=", "", "set", 
 @pytest.fixture(scope="module")
 def policy() -> PreTrainedModel:
     """Responses of all lengths: at every place some one in ten ends."""
-    model = build_model(replace(SHAPE, initializer_range=0.15), character_tokenizer(), seed=1).eval()
+    model = build_model(replace(SHAPE, initializer_range=0.15), build_character_tokenizer(), seed=1).eval()
     model.generation_config.eos_token_id = list(ENDS)
     return model
 
 
-def generator(policy: PreTrainedModel, config: RolloutConfig = ROLLOUT) -> NativeGenerator:
-    return NativeGenerator(policy, character_tokenizer(), config, torch.float32)
+def generator(policy: PreTrainedModel, config: RolloutConfig = ROLLOUT) -> NativeSampler:
+    return NativeSampler(policy, build_character_tokenizer(), config, torch.float32)
 
 
 def tokens(groups: Sequence[Sequence[Rollout]]) -> list[list[tuple[int, ...]]]:
@@ -70,8 +70,8 @@ def test_prompts_and_logits_in_parts_make_no_difference(
     policy: PreTrainedModel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     whole = tokens(generator(policy).sample(PROBLEMS, 4, seed=3))
-    monkeypatch.setattr(scheduler, "PREFILL_TOKENS", 10)
-    monkeypatch.setattr(scheduler, "LOGITS", 98 * 5)
+    monkeypatch.setattr(scheduler, "MAX_PREFILL_TOKENS", 10)
+    monkeypatch.setattr(scheduler, "MAX_LOGITS", 98 * 5)
     assert tokens(generator(policy).sample(PROBLEMS, 4, seed=3)) == whole
 
 
@@ -85,13 +85,13 @@ def test_entropies_are_returned_only_if_they_equal_the_engines(policy: PreTraine
     """In float32, in the policy's own weights; then to 5e-6 what a forward pass finds, as the log-probabilities."""
     rollouts = [rollout for group in generator(policy).sample(PROBLEMS, 4, seed=3) for rollout in group]
     with torch.no_grad():
-        batch = collate(rollouts, torch.device("cpu"))
+        batch = collate_rollouts(rollouts, torch.device("cpu"))
         logprobs, entropies = logprobs_and_entropies(policy, batch, 4096)
     for told, expected, bound in (("logprobs", logprobs, 1e-5), ("entropies", entropies, 5e-6)):
         found = torch.tensor([value for rollout in rollouts for value in getattr(rollout, told)])
         torch.testing.assert_close(found, expected[batch.mask], atol=bound, rtol=0)
     for dtype, shared in ((torch.bfloat16, True), (torch.float32, False)):
-        other = NativeGenerator(policy, character_tokenizer(), ROLLOUT, dtype, shared)
+        other = NativeSampler(policy, build_character_tokenizer(), ROLLOUT, dtype, shared)
         assert other.sample(PROBLEMS[:1], 1, seed=3)[0][0].entropies is None
 
 
@@ -105,7 +105,7 @@ def test_another_seed_or_problem_another_response(policy: PreTrainedModel) -> No
 
 def test_its_logprobs_are_the_scorers(policy: PreTrainedModel) -> None:
     rollouts = [each for group in generator(policy).sample(PROBLEMS, 4, seed=3) for each in group]
-    batch = collate(rollouts, torch.device("cpu"))
+    batch = collate_rollouts(rollouts, torch.device("cpu"))
     with torch.no_grad():
         scored, _ = logprobs_and_entropies(policy, batch, 4096)
     for rollout, row in zip(rollouts, scored, strict=True):
@@ -123,7 +123,7 @@ def test_a_response_stops_at_an_end_or_at_the_longest(policy: PreTrainedModel) -
         assert (rollout.response_ids[-1] in ENDS) == (rollout.finish_reason == "stop")
         assert rollout.finish_reason == "stop" or len(rollout.response_ids) == 24
         said = rollout.response_ids[:-1] if rollout.finish_reason == "stop" else rollout.response_ids
-        assert rollout.response == character_tokenizer().decode(said, skip_special_tokens=True)
+        assert rollout.response == build_character_tokenizer().decode(said, skip_special_tokens=True)
 
 
 @pytest.mark.long
@@ -157,14 +157,14 @@ def test_max_tokens_in_flight_limits_the_active_rows(
     """Nine problems, the longest of 10 tokens, with 24 of a response: rows of 34, four to each problem if they may."""
     seen: list[tuple[int, int]] = []
 
-    class Watched(Decoding):
+    class Watched(DecodeScheduler):
         def __init__(
-            self, network: Network, ends: Sequence[int], at_once: int, positions: int, *rest: Any, **named: Any
+            self, network: NativeDecoder, ends: Sequence[int], at_once: int, positions: int, *rest: Any, **named: Any
         ) -> None:
             seen.append((at_once, positions))
             super().__init__(network, ends, at_once, positions, *rest, **named)
 
-    monkeypatch.setattr(native_sampler, "Decoding", Watched)
+    monkeypatch.setattr(native_sampler, "DecodeScheduler", Watched)
     bounded = generator(policy, replace(ROLLOUT, max_tokens_in_flight=in_flight))
     assert max(len(group[0].prompt_ids) for group in bounded.sample(PROBLEMS, 4, seed=3)) == 10
     assert seen == [(at_once, 34)]
@@ -176,11 +176,11 @@ def test_no_problems_no_responses(policy: PreTrainedModel) -> None:
 
 def test_a_prompt_beyond_the_positions_is_named_and_so_is_the_model(policy: PreTrainedModel) -> None:
     long = Problem("long", "1" * 45, "", "set", "level")
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     for name, told in (("", "the model"), ("models/mine", "models/mine")):
         tokenizer.name_or_path = name
         with pytest.raises(ConfigError, match=f"problem long, has 45 tokens, and the 64 positions of {told} leave 40"):
-            NativeGenerator(policy, tokenizer, ROLLOUT, torch.float32).sample([long], 1, 0)
+            NativeSampler(policy, tokenizer, ROLLOUT, torch.float32).sample([long], 1, 0)
 
 
 def test_where_the_engines_module_is_shared_weights_are_not_even_asked_for(policy: PreTrainedModel) -> None:
@@ -192,9 +192,9 @@ def test_where_the_engines_module_is_shared_weights_are_not_even_asked_for(polic
 
 
 def test_a_sampler_with_a_separate_model_copies_the_weights(policy: PreTrainedModel) -> None:
-    other = build_model(SHAPE, character_tokenizer(), seed=2).eval()
+    other = build_model(SHAPE, build_character_tokenizer(), seed=2).eval()
     other.generation_config.eos_token_id = list(ENDS)
-    apart = NativeGenerator(other, character_tokenizer(), ROLLOUT, torch.float32, shared=False)
+    apart = NativeSampler(other, build_character_tokenizer(), ROLLOUT, torch.float32, shared=False)
     before = tokens(apart.sample(PROBLEMS, 2, seed=3))
     apart.load_weights((name, parameter.detach()) for name, parameter in policy.named_parameters())
     after = tokens(apart.sample(PROBLEMS, 2, seed=3))
@@ -204,7 +204,7 @@ def test_a_sampler_with_a_separate_model_copies_the_weights(policy: PreTrainedMo
 def test_the_greedy_response_is_that_of_generate_and_takes_the_most_likely_token(policy: PreTrainedModel) -> None:
     native = generator(policy).sample(PROBLEMS, 1, 0, GREEDY)
     assert tokens(native) == tokens(generator(policy).sample(PROBLEMS, 1, 1, GREEDY))
-    embedded = TransformersGenerator(policy, character_tokenizer(), ROLLOUT)
+    embedded = TransformersSampler(policy, build_character_tokenizer(), ROLLOUT)
     assert tokens(embedded.sample(PROBLEMS, 1, 0, GREEDY)) == tokens(native)
     [rollout], *_ = native
     with torch.no_grad():

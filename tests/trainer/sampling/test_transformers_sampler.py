@@ -11,12 +11,12 @@ import torch
 from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
 from minrl.trainer.config import ModelConfig, RolloutConfig
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
 
 EOS = 1
-(SECOND,) = character_tokenizer()(";")[
+(SECOND,) = build_character_tokenizer()(";")[
     "input_ids"
 ]  # a character as any other: nothing but the settings makes it an end
 SHAPE = ModelConfig(hidden_size=32, intermediate_size=32, num_layers=1, num_heads=2, max_positions=64)
@@ -26,7 +26,7 @@ N, SEED = 64, 5
 
 
 def written_model(folder: Path, **generation: object) -> Path:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     build_model(SHAPE, tokenizer, seed=1).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     (folder / "generation_config.json").write_text(json.dumps({"eos_token_id": [EOS, SECOND], **generation}))
@@ -34,7 +34,7 @@ def written_model(folder: Path, **generation: object) -> Path:
 
 
 def sampled(folder: Path, config: RolloutConfig = ROLLOUT) -> list[Rollout]:
-    generator = TransformersGenerator(load_policy(folder, torch.float32), load_tokenizer(folder), config)
+    generator = TransformersSampler(load_policy(folder, torch.float32), load_tokenizer(folder), config)
     [group] = generator.sample([PROBLEM], N, SEED)
     return group
 
@@ -73,7 +73,7 @@ def test_no_response_runs_past_either_end_and_both_are_a_stop(rollouts: list[Rol
 
 
 def test_the_text_that_is_graded_ends_before_the_end(rollouts: list[Rollout]) -> None:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     for rollout in rollouts:
         assert ";" not in rollout.response
         said = rollout.response_ids[:-1] if rollout.finish_reason == "stop" else rollout.response_ids
@@ -88,32 +88,32 @@ def test_no_other_setting_of_the_model_shapes_the_samples(rollouts: list[Rollout
 def test_the_settings_of_the_model_are_its_own_again_after_sampling(model: Path) -> None:
     policy = load_policy(model, torch.float32)
     before = policy.generation_config.to_dict()
-    generator = TransformersGenerator(policy, load_tokenizer(model), ROLLOUT)
+    generator = TransformersSampler(policy, load_tokenizer(model), ROLLOUT)
     generator.sample([PROBLEM], 2, seed=0)
     assert policy.generation_config.to_dict() == before
 
 
 def test_a_tokenizer_that_cannot_pad_changes_nothing(rollouts: list[Rollout], tmp_path: Path) -> None:
     """Neither a padding token nor an end of its own: prompts of unequal length are padded with an end of the model."""
-    folder, tokenizer = written_model(tmp_path), character_tokenizer()
+    folder, tokenizer = written_model(tmp_path), build_character_tokenizer()
     tokenizer.pad_token = tokenizer.eos_token = None
     tokenizer.save_pretrained(folder)
     assert load_tokenizer(folder).pad_token_id is None
     assert [r.response_ids for r in sampled(folder)] == [r.response_ids for r in rollouts]
-    generator = TransformersGenerator(load_policy(folder, torch.float32), load_tokenizer(folder), ROLLOUT)
+    generator = TransformersSampler(load_policy(folder, torch.float32), load_tokenizer(folder), ROLLOUT)
     longer = Problem("longer", "100+100+100=", "300", "set", "level")
     assert [len(group) for group in generator.sample([PROBLEM, longer], 2, SEED)] == [2, 2]
 
 
 def test_a_prompt_beyond_the_positions_of_the_model_is_named(model: Path) -> None:
-    generator = TransformersGenerator(load_policy(model, torch.float32), load_tokenizer(model), ROLLOUT)
+    generator = TransformersSampler(load_policy(model, torch.float32), load_tokenizer(model), ROLLOUT)
     long = Problem("long", "1" * 35, "", "set", "level")
     with pytest.raises(ConfigError, match=r"problem long, has 35 tokens, and the 64 positions of .* leave 34 after"):
         generator.sample([PROBLEM, long], 1, SEED)
 
 
 def test_a_model_without_an_eos_token_is_rejected(tmp_path: Path) -> None:
-    folder, tokenizer = tmp_path, character_tokenizer()
+    folder, tokenizer = tmp_path, build_character_tokenizer()
     model = build_model(SHAPE, tokenizer, seed=1)
     model.config.eos_token_id = model.generation_config.eos_token_id = None
     model.save_pretrained(folder)

@@ -22,10 +22,10 @@ from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, Opt
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.sampling import GREEDY, Sampling
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem
-from minrl.trainer.sampling.vllm_sampler import VllmGenerator
+from minrl.trainer.sampling.vllm_sampler import VllmSampler
 from minrl.trainer.step.sync_check import check_sampler_sync
 
 pytestmark = [
@@ -40,14 +40,14 @@ PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range
 
 
 def written_base(folder: Path, shape: ModelConfig) -> Path:
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     build_model(shape, tokenizer, seed=1).save_pretrained(folder)
     tokenizer.save_pretrained(folder)
     return folder
 
 
-def started(base: Path, config: RolloutConfig = ROLLOUT) -> VllmGenerator:
-    return VllmGenerator(base, character_tokenizer(), config, torch.float32, CPU, tokens=4096, prompt_tokens=20)
+def started(base: Path, config: RolloutConfig = ROLLOUT) -> VllmSampler:
+    return VllmSampler(base, build_character_tokenizer(), config, torch.float32, CPU, tokens=4096, prompt_tokens=20)
 
 
 def engine_of(base: Path) -> TorchEngine:

@@ -20,14 +20,14 @@ from minrl.trainer.algorithm.mini_batches import MiniBatch, TrainingSample
 from minrl.trainer.config import AlgorithmConfig, EngineConfig, ModelConfig, OptimConfig, RolloutConfig
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy
-from minrl.trainer.models.lora import add_adapters
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy
+from minrl.trainer.models.lora import add_lora_adapters
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator
-from minrl.trainer.sampling.vllm_limits import CPU_HEAD_SIZES, check_architecture
-from minrl.trainer.sampling.vllm_sampler import BATCHED_TOKENS, VllmGenerator, blocks_for
-from minrl.trainer.sampling.weight_reloading import Reloading
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler
+from minrl.trainer.sampling.vllm_limits import CPU_HEAD_SIZES, check_vllm_architecture
+from minrl.trainer.sampling.vllm_sampler import MAX_BATCHED_TOKENS, VllmSampler, count_kv_cache_blocks
+from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.step.sync_check import check_sampler_sync
 
 pytestmark = [
@@ -40,7 +40,7 @@ CPU = torch.device("cpu")
 SHAPE = ModelConfig(hidden_size=64, intermediate_size=128, num_layers=2, num_heads=2, max_positions=6000)
 ROLLOUT = RolloutConfig(max_response_length=12, max_prompt_length=5000)
 TOKENS, PROMPT_TOKENS = 20_000, 120  # of the cache: 153 responses of at most five blocks, for 148 of 132 tokens
-EOS, SEMICOLON = character_tokenizer().eos_token_id, *character_tokenizer()(";")["input_ids"]
+EOS, SEMICOLON = build_character_tokenizer().eos_token_id, *build_character_tokenizer()(";")["input_ids"]
 PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range(16)]
 
 
@@ -48,7 +48,7 @@ PROBLEMS = [Problem(f"p{i}", f"{i}+{7 * i}=", "", "set", "level") for i in range
 class Pair:
     """A generator and an engine that began with the same base."""
 
-    generator: VllmGenerator
+    generator: VllmSampler
     engine: TorchEngine
 
     def sampled(self, seed: int = 0) -> list[Rollout]:
@@ -67,7 +67,7 @@ class Pair:
 
 def written_base(folder: Path, shape: ModelConfig) -> Path:
     """A random model with several ends, two of them tokens that it says often where it says what is most likely."""
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     model = build_model(shape, tokenizer, seed=1)
     model.save_pretrained(folder)
     tokenizer.save_pretrained(folder)
@@ -81,7 +81,7 @@ def greedy(model: PreTrainedModel, ends: Sequence[int]) -> list[list[int]]:
     """What transformers' own ``generate`` says to each problem, one by one, until one of `ends`."""
     said = []
     for problem in PROBLEMS:
-        prompt = torch.tensor([character_tokenizer()(problem.prompt)["input_ids"]])
+        prompt = torch.tensor([build_character_tokenizer()(problem.prompt)["input_ids"]])
         settings = {"max_new_tokens": ROLLOUT.max_response_length, "do_sample": False, "pad_token_id": 0}
         told = model.generate(
             prompt, attention_mask=torch.ones_like(prompt), eos_token_id=list(ends) or None, **settings
@@ -94,8 +94,8 @@ def ends_in(base: Path) -> set[int]:
     return set(json.loads((base / "generation_config.json").read_text())["eos_token_id"])
 
 
-def started(base: Path) -> VllmGenerator:
-    return VllmGenerator(base, character_tokenizer(), ROLLOUT, torch.float32, CPU, TOKENS, PROMPT_TOKENS)
+def started(base: Path) -> VllmSampler:
+    return VllmSampler(base, build_character_tokenizer(), ROLLOUT, torch.float32, CPU, TOKENS, PROMPT_TOKENS)
 
 
 def engine_of(base: Path) -> TorchEngine:
@@ -109,7 +109,7 @@ def base(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def shared(base: Path) -> Iterator[VllmGenerator]:
+def shared(base: Path) -> Iterator[VllmSampler]:
     """One start for all tests that need it; its weights are set by each."""
     generator = started(base)
     yield generator
@@ -117,7 +117,7 @@ def shared(base: Path) -> Iterator[VllmGenerator]:
 
 
 @pytest.fixture
-def pair(base: Path, shared: VllmGenerator) -> Pair:
+def pair(base: Path, shared: VllmSampler) -> Pair:
     engine = engine_of(base)
     shared.load_weights(engine.weights())
     return Pair(shared, engine)
@@ -151,7 +151,7 @@ def test_vllm_the_embedded_sampler_and_transformers_itself_stop_at_the_same_toke
     pair.generator.load_weights(
         (name, weight.detach()) for name, weight in policy.named_parameters(remove_duplicate=False)
     )
-    embedded = TransformersGenerator(policy, character_tokenizer(), ROLLOUT)
+    embedded = TransformersSampler(policy, build_character_tokenizer(), ROLLOUT)
     by_vllm, by_embedded = (
         [group[0].response_ids for group in generator.sample(PROBLEMS, 1, seed=0)]
         for generator in (pair.generator, embedded)
@@ -212,7 +212,7 @@ def assert_says_the_same(pair: Pair, groups: Sequence[Sequence[Rollout]]) -> Non
 def test_more_prompt_tokens_may_wait_than_a_step_takes_in(pair: Pair, number: int, length: int) -> None:
     """A prompt taken in by parts would fail: a seed's generator cannot take a draw back on the CPU."""
     problems = texts(number, length)
-    assert number * length > ROLLOUT.max_prompt_length or length > BATCHED_TOKENS
+    assert number * length > ROLLOUT.max_prompt_length or length > MAX_BATCHED_TOKENS
     groups = pair.generator.sample(problems, 1, seed=3)
     assert [[rollout.problem for rollout in group] for group in groups] == [[problem] for problem in problems]
     assert_says_the_same(pair, groups)
@@ -240,7 +240,7 @@ def test_responses_that_outgrow_the_cache_are_drawn_all_the_same(pair: Pair) -> 
     ],
 )
 def test_the_cache_is_as_large_as_what_is_drawn_at_once(tokens: int, usual: int, longest: int, blocks: int) -> None:
-    assert blocks_for(tokens, usual, longest) == blocks
+    assert count_kv_cache_blocks(tokens, usual, longest) == blocks
 
 
 # --- weights ----------------------------------------------------------------------------------------------------------
@@ -262,10 +262,10 @@ def test_sampler_and_engine_agree_after_each_of_twenty_weight_syncs(pair: Pair) 
 
 
 @pytest.mark.thorough
-def test_adapters_are_synced_merged(shared: VllmGenerator, base: Path) -> None:
+def test_adapters_are_synced_merged(shared: VllmSampler, base: Path) -> None:
     pytest.importorskip("peft")
     policy, progress = load_policy(base, torch.float32), TrialProgress()
-    add_adapters(policy, ModelConfig(lora_rank=4), seed=0)
+    add_lora_adapters(policy, ModelConfig(lora_rank=4), seed=0)
     engine = TorchEngine(policy, None, EngineConfig(), OptimConfig(), ROLLOUT.max_response_length, CPU)
     shared.load_weights(engine.weights())
     pair = Pair(shared, engine)
@@ -340,7 +340,7 @@ def test_a_sampler_that_sleeps_gets_its_weights_before_each_call(pair, monkeypat
     monkeypatch.setattr(generator, "_asleep", set())
     monkeypatch.setattr(generator._llm, "sleep", sleep)
     monkeypatch.setattr(generator._llm, "wake_up", lambda tags: calls.extend(tags))
-    reloading = Reloading(generator, pair.engine.weights)
+    reloading = WeightReloadingSampler(generator, pair.engine.weights)
     assert [reloading.sample(PROBLEMS, 2, 0) for _ in range(2)] == [expected] * 2
     assert reloading.sample([], 2, 0) == []
     assert calls == [2, "weights", "kv_cache", 2, "weights", "kv_cache", 2]
@@ -373,6 +373,6 @@ def test_the_assumed_limits_match_those_of_vllm() -> None:
 
     assert tuple(CPUAttentionBackend.get_supported_head_sizes()) == CPU_HEAD_SIZES
     for native_or_not in ("Qwen2ForCausalLM", "LlamaForCausalLM", "SmolLM3ForCausalLM", "HeliumForCausalLM"):
-        check_architecture([native_or_not])
+        check_vllm_architecture([native_or_not])
     with pytest.raises(ConfigError, match="vLLM has no model XLNetLMHeadModel: set rollout=transformers"):
-        check_architecture(["XLNetLMHeadModel"])
+        check_vllm_architecture(["XLNetLMHeadModel"])

@@ -20,7 +20,7 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import BatchVerifier
 from minrl.trainer.data.prepared import INSTRUCTION, PreparedProblem, write_prepared
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.records.trial_ids import trial_id
 from minrl.trainer.rewards.answers.math_verify_worker import check as math_verify_alone
@@ -195,7 +195,7 @@ def test_a_trial_is_known_by_its_data_not_by_their_place(paths: dict[str, str], 
 @pytest.fixture
 def model(tmp_path: Path) -> Path:
     """A random policy whose tokenizer has a chat template."""
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     shape = ModelConfig(Architecture.qwen2, hidden_size=32, intermediate_size=48, num_layers=1, num_heads=2)
     build_model(shape, tokenizer, seed=0).save_pretrained(tmp_path / "model")
     tokenizer.chat_template = TEMPLATE
@@ -231,7 +231,7 @@ def test_a_run_on_prepared_data_trains(minrl: Minrl, tmp_path: Path, paths: dict
 def test_a_tokenizer_without_a_chat_template_is_told_in_one_line(
     minrl: Minrl, tmp_path: Path, paths: dict[str, str], model: Path
 ) -> None:
-    character_tokenizer().save_pretrained(model)
+    build_character_tokenizer().save_pretrained(model)
     (model / "chat_template.jinja").unlink(missing_ok=True)
     result = minrl("train", *overrides(paths, model), "--offline")
     assert result.returncode == 2

@@ -15,7 +15,7 @@ from minrl.sweeps.planning.trials import expand
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.hub import cached_folder
 from minrl.trainer.engines.distributed.launch import LocalLauncher
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.trial.build import build_parts
 from minrl.trainer.trial.preflight import check_generator, check_prompts, check_response, check_task
 
@@ -52,7 +52,7 @@ def task(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 @pytest.fixture
 def model(tmp_path: Path) -> Path:
     """A small model of 64 positions whose chat template has no place for a system text."""
-    folder, tokenizer = tmp_path / "model", character_tokenizer()
+    folder, tokenizer = tmp_path / "model", build_character_tokenizer()
     small = ["model.hidden_size=16", "model.intermediate_size=16", "model.num_layers=1", "model.num_heads=1"]
     build_model(compose([*small, "model.max_positions=64"]).model, tokenizer, seed=0).save_pretrained(folder)
     tokenizer.chat_template = WITHOUT_SYSTEM

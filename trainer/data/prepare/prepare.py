@@ -47,7 +47,7 @@ from minrl.trainer.data.prepared import (
 )
 from minrl.trainer.data.reference_checks import check_references
 from minrl.trainer.models.prompts import encode_prompt
-from minrl.trainer.models.templated_prompts import is_finished_prompt
+from minrl.trainer.models.templated_prompts import is_templated_prompt
 from minrl.trainer.rewards.answers.pool import CheckerPool, require_math_verify
 from minrl.trainer.rollout import Problem
 
@@ -256,7 +256,7 @@ def _token_counter(name: str) -> Callable[[PreparedProblem], int]:
 
     def count_tokens(row: PreparedProblem) -> int:
         problem = Problem(row.id, row.prompt + INSTRUCTION, "", "", "", row.system, turns=row.turns)
-        if len(problem.messages) == 1 and is_finished_prompt(row.prompt):
+        if len(problem.messages) == 1 and is_templated_prompt(row.prompt):
             problem = replace(problem, prompt=row.prompt, chat=False)
         return len(encode_prompt(tokenizer, problem))
 

@@ -78,12 +78,12 @@ def _write(record: TrialRecord, model_id: str, folder: str) -> None:
     from transformers.utils.logging import disable_progress_bar
 
     from minrl.trainer.models.base_files import complete_from_base
-    from minrl.trainer.models.loading import load_checked_model, load_shape
+    from minrl.trainer.models.loading import load_checked_model, load_hf_config
     from minrl.trainer.models.saving import valid_generation_settings
 
     disable_progress_bar()
     policy = record.path / "policy"
-    model = load_checked_model(policy, load_shape(policy).dtype)
+    model = load_checked_model(policy, load_hf_config(policy).dtype)
     # MLflow records this as the model's origin and looks for a licence there, so it must not be a name on a hub.
     model.name_or_path = f"minrl/{record.path.parent.name}/{record.path.name}"
     with valid_generation_settings(model):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from minrl.trainer.models.thinking import without_thinking
+from minrl.trainer.models.thinking import split_at_thinking
 from minrl.trainer.rewards.answers import Take
 from minrl.trainer.rewards.answers.boxed import PLACEHOLDER, last_boxed
 from minrl.trainer.rewards.answers.last_number import last_number
@@ -24,7 +24,7 @@ def taken(response: str, rule: Take) -> str | None:
     Only the text after the thinking counts, so a response that never closes its thinking has no answer. If the model
     answers and continues with another question of its own, the text from there on does not count.
     """
-    earlier, last = without_thinking(response)
+    earlier, last = split_at_thinking(response)
     heading = _NEXT_AFTER_BOX if rule is Take.last_box else _NEXT
     for text in (*earlier, last or ""):
         next_question = heading.search(text) if not heading.match(f"\n{text.lstrip()}") else None

@@ -6,7 +6,7 @@ import torch
 from torch import Tensor
 
 
-class Cache:
+class KVCache:
     """A tensor [layers, 2, rows, Hkv, positions, d], with keys before values.
 
     It starts with zeros, because masked values must be finite.

@@ -1,8 +1,8 @@
 """A decoder of the Llama family as plain tensor operations, so that a step has no overhead from modules.
 
 The formulas are those of transformers' `LlamaModel` and `Qwen2Model`: RMSNorm before attention and MLP, rotary
-positions, grouped queries, and a gated SiLU. Projections of the same input are combined into one. `refusal` checks that
-a model has exactly this form.
+positions, grouped queries, and a gated SiLU. Projections of the same input are combined into one.
+`find_unsupported_reason` checks that a model has exactly this form.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ from torch import Tensor, nn
 from torch.nn import functional
 from transformers import PreTrainedModel
 
-from minrl.trainer.models.attention import slides
-from minrl.trainer.models.lora import is_adapted
-from minrl.trainer.models.prefix_tree import tree_of
-from minrl.trainer.models.tree_attention import attend_to_ancestors, rows_of
-from minrl.trainer.sampling.decoding.kv_cache import Cache
-from minrl.trainer.sampling.decoding.projection import Projection
+from minrl.trainer.models.attention import has_sliding_window
+from minrl.trainer.models.lora import is_lora_layer
+from minrl.trainer.models.prefix_tree import build_prefix_tree
+from minrl.trainer.models.tree_attention import attend_to_ancestors, build_row_layout
+from minrl.trainer.sampling.decoding.kv_cache import KVCache
+from minrl.trainer.sampling.decoding.projection import FusedLinear
 
-FAMILIES = ("llama", "qwen2")
-ROPES = ("default", "linear", "llama3", "yarn")  # types whose frequencies do not depend on the length of the text
+MODEL_TYPES = ("llama", "qwen2")
+ROPE_TYPES = ("default", "linear", "llama3", "yarn")  # types whose frequencies do not depend on the length of the text
 
 
 @dataclass(frozen=True, slots=True)
-class Layer:
+class DecoderLayerWeights:
     """The weights of one layer.
 
     qkv: [(Hq + 2 Hkv) d, H], out: [H, Hq d], gate_up: [2 I, H], down: [H, I], norms: [H]. In each query and key head,
@@ -37,31 +37,31 @@ class Layer:
     """
 
     before_attention: Tensor
-    qkv: Projection
-    out: Projection
+    qkv: FusedLinear
+    out: FusedLinear
     before_mlp: Tensor
-    gate_up: Projection
-    down: Projection
+    gate_up: FusedLinear
+    down: FusedLinear
 
 
-def refusal(model: PreTrainedModel) -> str | None:
-    """Why `Network` does not support `model`, or None if it does."""
+def find_unsupported_reason(model: PreTrainedModel) -> str | None:
+    """Why `NativeDecoder` does not support `model`, or None if it does."""
     config = model.config
-    if config.model_type not in FAMILIES:
-        return f"it is a {config.model_type}, neither of {' and '.join(FAMILIES)}"
-    if config.rope_parameters["rope_type"] not in ROPES:
+    if config.model_type not in MODEL_TYPES:
+        return f"it is a {config.model_type}, neither of {' and '.join(MODEL_TYPES)}"
+    if config.rope_parameters["rope_type"] not in ROPE_TYPES:
         return f"its rotary positions are of the kind {config.rope_parameters['rope_type']!r}"
-    if slides(config):
+    if has_sliding_window(config):
         return "its attention slides"
     if config.hidden_act != "silu":
         return f"its activation is {config.hidden_act}"
     for name, module in model.named_modules():
-        if name.endswith("_proj") and type(module) is not nn.Linear and not is_adapted(module):
+        if name.endswith("_proj") and type(module) is not nn.Linear and not is_lora_layer(module):
             return f"{name} is a {type(module).__name__}, no plain layer"
     return None
 
 
-class Network:
+class NativeDecoder:
     """The weights of `model` in `dtype`, copied once. Create a new object after each update.
 
     `positions` is the number of positions available.
@@ -78,7 +78,7 @@ class Network:
         self.norm = body.norm.weight.detach().float()
         head = model.get_output_embeddings()
         self.vocabulary_size = len(head.weight)
-        self._head = Projection((head,), dtype)
+        self._head = FusedLinear((head,), dtype)
         position_ids = torch.arange(positions, device=self.embedding.device)[None]
         cos, sin = body.rotary_emb(self.norm[None].float(), position_ids)
         half = self.head_dim // 2
@@ -86,18 +86,18 @@ class Network:
         rows = torch.arange(rotated + self.kv_heads * self.head_dim, device=self.embedding.device)
         paired = rows[:rotated].view(-1, 2, half).transpose(1, 2).flatten()
         order = torch.cat((paired, rows[rotated:]))
-        self.layers = [_layer(layer, dtype, order) for layer in body.layers]
+        self.layers = [_extract_layer_weights(layer, dtype, order) for layer in body.layers]
         self._rotations = torch.complex(cos[0, :, :half], sin[0, :, :half])
         self._scales = torch.ones(self.heads + self.kv_heads, 1, device=self.embedding.device)
         self._scales[: self.heads] = self.head_dim**-0.5  # scales the attention scores, by scaling the queries
 
-    def prefill(self, prompts: Sequence[tuple[int, ...]], cache: Cache, rows: Tensor) -> Tensor:
+    def prefill(self, prompts: Sequence[tuple[int, ...]], cache: KVCache, rows: Tensor) -> Tensor:
         """[P, H]: the last state of each prompt. Common prefixes, such as a system text, are computed once.
 
         Writes the keys and values of prompt p to the cache's row `rows[p]`.
         """
-        device, tree = self.embedding.device, tree_of(prompts)
-        layout = rows_of(tree, device)
+        device, tree = self.embedding.device, build_prefix_tree(prompts)
+        layout = build_row_layout(tree, device)
         columns = np.arange(max(map(len, prompts)))
         padded = np.stack([path.take(columns, mode="clip") for path in tree.paths])  # `step` hides the padding
         tokens, depths, nodes = (torch.from_numpy(array).to(device) for array in (tree.tokens, tree.depths, padded))
@@ -111,7 +111,7 @@ class Network:
 
         return self._forward(tokens, self._rotations[depths], attend)[nodes[:, -1]]
 
-    def step(self, tokens: Tensor, position_ids: Tensor, cache: Cache, reach: int) -> Tensor:
+    def step(self, tokens: Tensor, position_ids: Tensor, cache: KVCache, reach: int) -> Tensor:
         """[R, H]: the states after one more token per row.
 
         `tokens` [R] are at positions `position_ids` [R], all below `reach`.
@@ -128,7 +128,9 @@ class Network:
             So no keys are copied.
             """
             keys, values = cache.append(layer_index, write_indices, keys_values, reach)
-            return _attended(queries.unflatten(1, (self.kv_heads, -1)), keys, values, mask).flatten(1, 2)
+            return _compute_decode_attention(queries.unflatten(1, (self.kv_heads, -1)), keys, values, mask).flatten(
+                1, 2
+            )
 
         return self._forward(tokens, self._rotations[position_ids], attend)
 
@@ -166,7 +168,7 @@ class Network:
         return functional.rms_norm(states, weight.shape, weight, self.eps).to(self.dtype)
 
 
-def _attended(queries: Tensor, keys: Tensor, values: Tensor, mask: Tensor) -> Tensor:
+def _compute_decode_attention(queries: Tensor, keys: Tensor, values: Tensor, mask: Tensor) -> Tensor:
     """The attention result [R, Hkv, G, d] for scaled queries. `mask` [R, 1, 1, L] is added to their scores.
 
     For one or a few float32 queries on a CPU, two matrix products and a softmax are faster than torch's fused kernel:
@@ -179,14 +181,14 @@ def _attended(queries: Tensor, keys: Tensor, values: Tensor, mask: Tensor) -> Te
     return torch.matmul(torch.softmax(scores.add_(mask), -1), values)
 
 
-def _layer(layer: Any, dtype: torch.dtype, order: Tensor) -> Layer:
+def _extract_layer_weights(layer: Any, dtype: torch.dtype, order: Tensor) -> DecoderLayerWeights:
     """The weights of one layer. `order` is the new order of the rows of queries, keys and values."""
     attention, mlp = layer.self_attn, layer.mlp
-    return Layer(
+    return DecoderLayerWeights(
         before_attention=layer.input_layernorm.weight.detach().float(),
-        qkv=Projection((attention.q_proj, attention.k_proj, attention.v_proj), dtype, order),
-        out=Projection((attention.o_proj,), dtype),
+        qkv=FusedLinear((attention.q_proj, attention.k_proj, attention.v_proj), dtype, order),
+        out=FusedLinear((attention.o_proj,), dtype),
         before_mlp=layer.post_attention_layernorm.weight.detach().float(),
-        gate_up=Projection((mlp.gate_proj, mlp.up_proj), dtype),
-        down=Projection((mlp.down_proj,), dtype),
+        gate_up=FusedLinear((mlp.gate_proj, mlp.up_proj), dtype),
+        down=FusedLinear((mlp.down_proj,), dtype),
     )

@@ -12,17 +12,17 @@ from numpy.random import Generator, Philox
 from torch import Tensor
 
 from minrl.trainer.config.sampling import PLAIN, Sampling
-from minrl.trainer.models.packing import pack
-from minrl.trainer.sampling.decoding.kv_cache import Cache
-from minrl.trainer.sampling.decoding.network import Network
+from minrl.trainer.models.packing import pack_by_token_budget
+from minrl.trainer.sampling.decoding.kv_cache import KVCache
+from minrl.trainer.sampling.decoding.network import NativeDecoder
 from minrl.trainer.sampling.multi_turn.stopping import StopCheck
 
-PREFILL_TOKENS = 16_384  # prompt tokens in one pass, including padding
-LOGITS = 2**24  # logits at once; with their float64 sums about 300 MiB
+MAX_PREFILL_TOKENS = 16_384  # prompt tokens in one pass, including padding
+MAX_LOGITS = 2**24  # logits at once; with their float64 sums about 300 MiB
 
 
 @dataclass(slots=True)
-class Response:
+class DecodingResponse:
     """One response that is being sampled: number `index` of its problem, of at most `limit` tokens.
 
     `slot` holds its random numbers. `stop_check` can end it before an EOS token.
@@ -40,10 +40,10 @@ class Response:
     is_stopped: bool = False
 
 
-Row = Sequence[Response]  # responses with the same prompt and the same tokens so far
+CacheRow = Sequence[DecodingResponse]  # responses with the same prompt and the same tokens so far
 
 
-class Decoding:
+class DecodeScheduler:
     """Samples at most `at_once` responses of `positions` tokens at once. Active rows are the first ones, without gaps.
 
     Entropies are calculated only on request, because with a large vocabulary they need two more passes over the logits.
@@ -51,7 +51,7 @@ class Decoding:
 
     def __init__(
         self,
-        network: Network,
+        network: NativeDecoder,
         eos_ids: Sequence[int],
         at_once: int,
         positions: int,
@@ -67,7 +67,7 @@ class Decoding:
         self._device = device
         self._entropies = entropies
         self._sampling = sampling
-        self._cache = Cache(
+        self._cache = KVCache(
             layers=len(network.layers),
             rows=at_once,
             kv_heads=network.kv_heads,
@@ -76,11 +76,11 @@ class Decoding:
             dtype=network.dtype,
             device=device,
         )
-        self._rows: list[Row] = []
+        self._rows: list[CacheRow] = []
         self._uniforms = torch.zeros(at_once, length, dtype=torch.float64, device=device)
         self._free_slots = list(range(at_once))  # slots of `_uniforms`
 
-    def run(self, groups: Sequence[Row]) -> None:
+    def run(self, groups: Sequence[CacheRow]) -> None:
         """Samples the tokens of all responses. Those of a group share a prompt, and start together if possible."""
         size = self._max_responses
         waiting = [group[i : i + size] for group in groups for i in range(0, len(group), size)][::-1]
@@ -89,18 +89,18 @@ class Decoding:
                 self._admit_waiting(waiting)
             else:
                 last_tokens = self._to_tensor([row[0].tokens[-1] for row in self._rows])
-                lengths = [_length(row) for row in self._rows]
+                lengths = [_row_length(row) for row in self._rows]
                 states = self._network.step(last_tokens, self._to_tensor(lengths) - 1, self._cache, max(lengths))
                 self._take(states, 0)
 
-    def _should_admit(self, waiting: Sequence[Row]) -> bool:
+    def _should_admit(self, waiting: Sequence[CacheRow]) -> bool:
         """Whether to start more responses: a quarter of the slots are free, or all that wait fit.
 
         One prompt per pass is slow.
         """
         return len(self._free_slots) >= min(sum(map(len, waiting)), max(len(waiting[-1]), self._max_responses // 4))
 
-    def _admit_waiting(self, waiting: list[Row]) -> None:
+    def _admit_waiting(self, waiting: list[CacheRow]) -> None:
         """Runs prompts through the network, and samples the first token of each of their responses."""
         first_new_row = len(self._rows)
         while waiting and len(waiting[-1]) <= len(self._free_slots):
@@ -108,14 +108,14 @@ class Decoding:
             for response in self._rows[-1]:
                 response.slot = self._free_slots.pop()
         admitted = [response for row in self._rows[first_new_row:] for response in row]
-        numbers = uniforms([response.seed for response in admitted], self._length)
+        numbers = draw_seeded_uniforms([response.seed for response in admitted], self._length)
         self._uniforms[self._to_tensor([response.slot for response in admitted])] = numbers.to(self._device)
         self._take(self._prefill(first_new_row), first_new_row)
 
     def _prefill(self, first: int) -> Tensor:
         """[P, H]: the last state of the prompt of each row from `first` on, in passes that fit in memory."""
         prompts = [row[0].prompt for row in self._rows[first:]]
-        passes = pack([len(prompt) for prompt in prompts], PREFILL_TOKENS)
+        passes = pack_by_token_budget([len(prompt) for prompt in prompts], MAX_PREFILL_TOKENS)
         states = [
             self._network.prefill([prompts[i] for i in indices], self._cache, first + self._to_tensor(indices))
             for indices in passes
@@ -128,7 +128,7 @@ class Decoding:
         next_rows = list(enumerate(self._rows[:first]))
         drawn = zip(rows, *self._sample_from_states(states, rows), strict=True)
         for row_index, (row, tokens, logprobs, *entropies) in enumerate(drawn, first):
-            by_token: dict[int, list[Response]] = {}
+            by_token: dict[int, list[DecodingResponse]] = {}
             for response, token, logprob in zip(row, tokens, logprobs, strict=False):  # shorter rows are padded
                 response.tokens.append(token)
                 response.logprobs.append(logprob)
@@ -143,26 +143,29 @@ class Decoding:
             next_rows += [(row_index, branch) for branch in by_token.values()]
         self._compact_rows(next_rows)
 
-    def _sample_from_states(self, states: Tensor, rows: Sequence[Row]) -> list[list[list[Any]]]:
-        """The results of `draw` as lists. Each line is as long as the largest row."""
+    def _sample_from_states(self, states: Tensor, rows: Sequence[CacheRow]) -> list[list[list[Any]]]:
+        """The results of `sample_next_tokens` as lists. Each line is as long as the largest row."""
         widest = max(map(len, rows))
         slots = self._to_tensor([[response.slot for response in row] + [0] * (widest - len(row)) for row in rows])
         uniform = self._uniforms[slots, self._to_tensor([len(row[0].tokens) for row in rows])[:, None]]
-        rows_per_chunk = max(1, LOGITS // self._network.vocabulary_size)
+        rows_per_chunk = max(1, MAX_LOGITS // self._network.vocabulary_size)
         parts = [
-            draw(
-                shaped(self._network.logits(chunk), self._sampling), numbers, self._entropies, self._sampling.is_greedy
+            sample_next_tokens(
+                apply_temperature_and_top_p(self._network.logits(chunk), self._sampling),
+                numbers,
+                self._entropies,
+                self._sampling.is_greedy,
             )
             for chunk, numbers in zip(states.split(rows_per_chunk), uniform.split(rows_per_chunk), strict=True)
         ]
         return [torch.cat(tensors).tolist() for tensors in zip(*parts, strict=True)]
 
-    def _compact_rows(self, next_rows: Sequence[tuple[int, Row]]) -> None:
+    def _compact_rows(self, next_rows: Sequence[tuple[int, CacheRow]]) -> None:
         """Makes `next_rows` the active rows. Each comes with the row that has its keys and values.
 
         A row stays where it is if it can. The others are copied to the gaps.
         """
-        placed: dict[int, Row] = {}
+        placed: dict[int, CacheRow] = {}
         moving = []
         for source, row in next_rows:
             if source < len(next_rows) and source not in placed:
@@ -172,7 +175,7 @@ class Decoding:
         if moving:
             gaps = [row_index for row_index in range(len(next_rows)) if row_index not in placed]
             sources, rows = zip(*moving, strict=True)
-            self._cache.move(self._to_tensor(sources), self._to_tensor(gaps), max(map(_length, rows)))
+            self._cache.move(self._to_tensor(sources), self._to_tensor(gaps), max(map(_row_length, rows)))
             placed.update(zip(gaps, rows, strict=True))
         self._rows = [placed[row_index] for row_index in range(len(next_rows))]
 
@@ -180,7 +183,7 @@ class Decoding:
         return torch.from_numpy(np.array(numbers, np.int64)).to(self._device)  # several times faster than torch.tensor
 
 
-def _length(row: Row) -> int:
+def _row_length(row: CacheRow) -> int:
     """The number of positions that a row uses, after its last token has been processed."""
     return len(row[0].prompt) + len(row[0].tokens)
 
@@ -189,7 +192,7 @@ def _length(row: Row) -> int:
 # Samples the next token of each response, with a random number that depends only on the response and the position.
 
 
-def uniforms(seeds: Sequence[int], length: int) -> Tensor:
+def draw_seeded_uniforms(seeds: Sequence[int], length: int) -> Tensor:
     """Random numbers [R, length] in [0, 1), float64. Each row depends only on its response's seed.
 
     They equal those of ``Generator(Philox(key=seed))``. Creating such an object for each seed would be slower, because
@@ -206,7 +209,7 @@ def uniforms(seeds: Sequence[int], length: int) -> Tensor:
     return torch.from_numpy(drawn)
 
 
-def shaped(logits: Tensor, sampling: Sampling) -> Tensor:
+def apply_temperature_and_top_p(logits: Tensor, sampling: Sampling) -> Tensor:
     """The logits [R, V] after temperature and top-p."""
     if sampling.temperature not in (0, 1):
         logits = logits / sampling.temperature
@@ -217,7 +220,7 @@ def shaped(logits: Tensor, sampling: Sampling) -> Tensor:
     return logits
 
 
-def draw(logits: Tensor, uniform: Tensor, entropies: bool, greedy: bool = False) -> tuple[Tensor, ...]:
+def sample_next_tokens(logits: Tensor, uniform: Tensor, entropies: bool, greedy: bool = False) -> tuple[Tensor, ...]:
     """Samples tokens [R, K] by inverting the cumulative probabilities, and returns their log-probabilities.
 
     logits: [R, V], float32. uniform: [R, K], for K responses that share a row. With `entropies`, it also returns these,

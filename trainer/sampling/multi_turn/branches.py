@@ -15,7 +15,7 @@ def environment_key(problem: Problem) -> tuple[str, ...]:
     return problem.id, str(problem.answer), problem.hidden
 
 
-def find_parent(
+def find_parent_episode(
     problem: Problem, prefix: Sequence[int], others: Iterable[EpisodeHistory] = ()
 ) -> EpisodeHistory | None:
     """The episode that shares the most tokens with `prefix`. In a tie, it is the one that `problem` comes from."""
@@ -39,7 +39,7 @@ def _count_shared_tokens(prefix: Sequence[int], history: EpisodeHistory) -> int:
     return count
 
 
-class ParentIndex:
+class ParentEpisodeIndex:
     """The episodes of one step. It finds the parent if a step function takes the problem from somewhere else."""
 
     def __init__(self) -> None:
@@ -53,4 +53,6 @@ class ParentIndex:
     def link_to_parent(self, problem: Problem) -> Problem:
         if not isinstance(problem.prefix, tuple) or problem.id not in self._histories:
             return problem
-        return replace(problem, episode_history=find_parent(problem, problem.prefix, self._histories[problem.id]))
+        return replace(
+            problem, episode_history=find_parent_episode(problem, problem.prefix, self._histories[problem.id])
+        )

@@ -15,31 +15,36 @@ from typing import TYPE_CHECKING, Any
 
 from minrl.core.errors import ConfigError, MissingError
 from minrl.trainer.custom_code.tools import Schema
-from minrl.trainer.models.config_files import TURN_ENDS
+from minrl.trainer.models.config_files import TURN_END_TOKENS
 from minrl.trainer.models.eos_tokens import find_template_end_token
-from minrl.trainer.models.prompts import has_chat_template, render_chat, template_takes_tools
+from minrl.trainer.models.prompts import has_chat_template, render_chat, template_supports_tools
 from minrl.trainer.rollout import PlayedTurn, Problem, ToolCall
 from minrl.trainer.sampling.multi_turn.tool_call_parsing import (
     JSON_IN_TAGS,
     KNOWN_TEMPLATES,
-    CallReader,
     ResponseTemplate,
-    malformed,
-    parse_calls,
+    ToolCallParser,
+    make_malformed_call,
+    parse_chat_tool_calls,
 )
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-MARK = "MarkOfTheModelsTurn"
+TURN_MARK = "MarkOfTheModelsTurn"
 BREAK = "\ue000"  # a private character. Inside the text of a special token, it keeps that text from becoming the token
-CLOSING = TURN_ENDS | {"<|eom_id|>", "<|end|>", "<|return|>", "<turn|>"}  # any of these can stand for another
-QUESTION = Problem("example", "A question", "", "", "")
-REPLY = "A reply"
+CLOSING_TOKENS = TURN_END_TOKENS | {
+    "<|eom_id|>",
+    "<|end|>",
+    "<|return|>",
+    "<turn|>",
+}  # any of these can stand for another
+EXAMPLE_PROBLEM = Problem("example", "A question", "", "", "")
+EXAMPLE_REPLY = "A reply"
 Message = Mapping[str, Any]
 
 
-class Dialogue:
+class ChatFormat:
     """Parses a model's tool calls, and encodes what it reads between its turns.
 
     Args:
@@ -58,13 +63,13 @@ class Dialogue:
     ) -> None:
         self._tokenizer = tokenizer
         self._schemas = schemas
-        self._reader = CallReader(schemas)
+        self._reader = ToolCallParser(schemas)
         self._task_template = response_template
         self._model = tokenizer.name_or_path or "the model"
-        self._turn_end_pattern = _any_of(
-            {self._decode([token]) for token in (*eos_ids, *find_template_end_token(tokenizer))} | CLOSING
+        self._turn_end_pattern = _compile_alternatives(
+            {self._decode([token]) for token in (*eos_ids, *find_template_end_token(tokenizer))} | CLOSING_TOKENS
         )
-        self._special_token_pattern = _any_of(
+        self._special_token_pattern = _compile_alternatives(
             {token.content for token in tokenizer.added_tokens_decoder.values() if token.special}
         )
 
@@ -81,7 +86,7 @@ class Dialogue:
             return tuple(self._reader.parse_plain_text(tag + text))
         calls = self._reader.parse_chat_turn(self._tokenizer, self._response_template, tag + self._decode(tokens))
         if len(calls) > 1 and not self._supports_parallel_calls:
-            return (malformed("call one tool at a time"),)
+            return (make_malformed_call("call one tool at a time"),)
         return tuple(calls)
 
     @cached_property
@@ -94,19 +99,19 @@ class Dialogue:
             raise MissingError("tools in a chat need transformers 5.13 or later: upgrade it")
         if declared := self._task_template or getattr(self._tokenizer, "response_template", None):
             return dict(declared)
-        if not template_takes_tools(self._tokenizer):
+        if not template_supports_tools(self._tokenizer):
             return JSON_IN_TAGS
         name = self._schemas[0]["function"]["name"]
         text = self._render(
-            [*QUESTION.messages, *self._build_turn_messages(PlayedTurn("", (ToolCall(name, result="1"),)))]
+            [*EXAMPLE_PROBLEM.messages, *self._build_turn_messages(PlayedTurn("", (ToolCall(name, result="1"),)))]
         )
-        prompt = self._render(QUESTION.messages)
-        end = self._turn_end_pattern.search(text, text.find(MARK))
+        prompt = self._render(EXAMPLE_PROBLEM.messages)
+        end = self._turn_end_pattern.search(text, text.find(TURN_MARK))
         shared = commonprefix([prompt.removesuffix("<think>\n"), text])  # noqa: RUF071
         call_text = text[len(shared) : end.end() if end else None]
         for template in KNOWN_TEMPLATES:
             try:
-                if parse_calls(self._tokenizer, template, call_text) == [(name, {"text": MARK})]:
+                if parse_chat_tool_calls(self._tokenizer, template, call_text) == [(name, {"text": TURN_MARK})]:
                     return template
             except ValueError:
                 continue
@@ -119,7 +124,7 @@ class Dialogue:
     def _supports_parallel_calls(self) -> bool:
         call = ToolCall(self._schemas[0]["function"]["name"], result="1")
         try:
-            self._render([*QUESTION.messages, *self._build_turn_messages(PlayedTurn("", (call, call)))])
+            self._render([*EXAMPLE_PROBLEM.messages, *self._build_turn_messages(PlayedTurn("", (call, call)))])
         except ConfigError:
             return False
         return True
@@ -140,39 +145,43 @@ class Dialogue:
 
     def _render_after_turn(self, problem: Problem, turn: PlayedTurn, sampled: str) -> str:
         """The template's text after the model's message, without a closing token that the model has `sampled`."""
-        _, mark, rest = self._render([*problem.messages, *self._build_turn_messages(turn)]).rpartition(MARK)
+        _, mark, rest = self._render([*problem.messages, *self._build_turn_messages(turn)]).rpartition(TURN_MARK)
         closing = self._turn_end_pattern.search(rest)
         is_closed = closing is not None and self._closes_turns
-        if not mark or (not is_closed and turn.calls and template_takes_tools(self._tokenizer)):
+        if not mark or (not is_closed and turn.calls and template_supports_tools(self._tokenizer)):
             raise ConfigError(f"the chat template of {self._model} has no end for the model's turn: use another model")
         if closing is None or not is_closed:
             return rest
-        if closing[0] == sampled or {closing[0], sampled} <= CLOSING:
+        if closing[0] == sampled or {closing[0], sampled} <= CLOSING_TOKENS:
             return rest[closing.end() :]
         return rest[closing.start() :]
 
     @cached_property
     def _closes_turns(self) -> bool:
         """Whether the template writes an end token between the model's message and the next one."""
-        text = self._render([*QUESTION.messages, *self._build_turn_messages(PlayedTurn("", reply=REPLY))])
-        return self._turn_end_pattern.search(text, text.find(MARK), text.find(REPLY)) is not None
+        text = self._render(
+            [*EXAMPLE_PROBLEM.messages, *self._build_turn_messages(PlayedTurn("", reply=EXAMPLE_REPLY))]
+        )
+        return self._turn_end_pattern.search(text, text.find(TURN_MARK), text.find(EXAMPLE_REPLY)) is not None
 
     def _build_turn_messages(self, turn: PlayedTurn) -> list[Message]:
-        """The model's message, which ends with `MARK`, and the messages that answer it."""
+        """The model's message, which ends with `TURN_MARK`, and the messages that answer it."""
         if not turn.calls:
             return [
-                {"role": "assistant", "content": MARK},
+                {"role": "assistant", "content": TURN_MARK},
                 {"role": "user", "content": self._escape_special_tokens(turn.reply)},
             ]
         results = [self._escape_special_tokens(call.result) for call in turn.calls]
-        if not template_takes_tools(self._tokenizer):
+        if not template_supports_tools(self._tokenizer):
             content = "\n".join(f"<tool_response>\n{result}\n</tool_response>" for result in results)
-            return [{"role": "assistant", "content": MARK}, {"role": "user", "content": content}]
+            return [{"role": "assistant", "content": TURN_MARK}, {"role": "user", "content": content}]
         calls, answers = [], []
         for index, (call, result) in enumerate(zip(turn.calls, results, strict=True)):
             call_id = f"call{index:05}"  # Mistral's templates need nine characters
             name = call.name or "unknown"
-            calls.append({"id": call_id, "type": "function", "function": {"name": name, "arguments": {"text": MARK}}})
+            calls.append(
+                {"id": call_id, "type": "function", "function": {"name": name, "arguments": {"text": TURN_MARK}}}
+            )
             answers.append({"role": "tool", "tool_call_id": call_id, "name": name, "content": result})
         return [{"role": "assistant", "content": "", "tool_calls": calls}, *answers]
 
@@ -182,7 +191,7 @@ class Dialogue:
         Otherwise the text could end a message or begin another.
         """
         text = (content or "").encode(errors="replace").decode()  # JSON can have half of a character
-        text = text.replace(MARK, MARK[0] + BREAK + MARK[1:])
+        text = text.replace(TURN_MARK, TURN_MARK[0] + BREAK + TURN_MARK[1:])
         return self._special_token_pattern.sub(lambda match: match[0][0] + BREAK + match[0][1:], text)
 
     def _encode_after_token(self, before: str, text: str) -> tuple[int, ...]:
@@ -212,14 +221,14 @@ class Dialogue:
         """Tries the template, and says what the user should know. Raises `ConfigError` if it cannot be used."""
         if not self.is_chat(problem):
             return
-        turns = [PlayedTurn("", reply=REPLY)]
+        turns = [PlayedTurn("", reply=EXAMPLE_REPLY)]
         if self._schemas:
             _ = self._response_template
-            turns.append(PlayedTurn("", (ToolCall(self._schemas[0]["function"]["name"], result=REPLY),)))
-            if not template_takes_tools(self._tokenizer):
+            turns.append(PlayedTurn("", (ToolCall(self._schemas[0]["function"]["name"], result=EXAMPLE_REPLY),)))
+            if not template_supports_tools(self._tokenizer):
                 yield "the model's chat template has no tools, so minrl describes them in the first message of the user"
         for turn in turns:
-            if REPLY not in self._render_after_turn(problem, turn, ""):
+            if EXAMPLE_REPLY not in self._render_after_turn(problem, turn, ""):
                 raise ConfigError(f"the chat template of {self._model} leaves replies out: use another model")
         if self._rewrites_earlier_turns(problem):
             yield (
@@ -233,10 +242,10 @@ class Dialogue:
         opening = "" if prompt.rstrip().endswith(("<think>", "</think>")) else "<think>\n"
         thinking = "" if prompt.rstrip().endswith("</think>") else "A thought\n</think>\n\n"
         answer = {"role": "assistant", "content": f"{opening}{thinking}An answer"}
-        later = self._render([*problem.messages, answer, {"role": "user", "content": REPLY}])
+        later = self._render([*problem.messages, answer, {"role": "user", "content": EXAMPLE_REPLY}])
         return not later.startswith(prompt + answer["content"])
 
 
-def _any_of(texts: set[str]) -> re.Pattern[str]:
+def _compile_alternatives(texts: set[str]) -> re.Pattern[str]:
     longest_first = sorted(filter(None, texts), key=lambda text: (-len(text), text))
     return re.compile("|".join(map(re.escape, longest_first)) or "(?!)")

@@ -9,16 +9,16 @@ from minrl.core.errors import ConfigError
 from minrl.trainer.config import TaskConfig, TrialConfig
 from minrl.trainer.config.schema import EPISODE_LIMITS
 from minrl.trainer.custom_code.tools import find_episode_method, has_turns, own_tools, reply_of, schemas_of
-from minrl.trainer.models.prompts import encode_prefix, offer_tools, one_of_each_kind
+from minrl.trainer.models.prompts import encode_response_prefix, one_problem_per_chat_layout, set_tool_schemas
 from minrl.trainer.rollout import Problem
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
 
-    from minrl.trainer.sampling.multi_turn.chat_format import Dialogue
+    from minrl.trainer.sampling.multi_turn.chat_format import ChatFormat
 
 
-def notes_on_task(task: object, config: TaskConfig) -> Iterator[str]:
+def check_episode_settings(task: object, config: TaskConfig) -> Iterator[str]:
     """Yields warnings about episode hooks and settings without effect.
 
     Raises `ConfigError` for an invalid tool or invalid stop strings.
@@ -31,7 +31,7 @@ def notes_on_task(task: object, config: TaskConfig) -> Iterator[str]:
     for hook in ("start_episode", "close_episode"):
         if hasattr(task, hook) and find_episode_method(task, hook) is None:
             yield f"{name}.{hook} is never called, because it has no parameter episode: write {hook}(self, episode)"
-    stops_of(task, config)
+    get_stop_strings(task, config)
     if not _is_list_of_strings(getattr(task, "stops", None) or ()):
         yield f"{name}.stops has no effect, because it is not a list of strings"
     if has_turns(task, config):
@@ -42,7 +42,7 @@ def notes_on_task(task: object, config: TaskConfig) -> Iterator[str]:
             yield f"task.{setting} has no effect, because the task has neither tools nor a reply"
 
 
-def stops_of(task: object, config: TaskConfig) -> tuple[str, ...]:
+def get_stop_strings(task: object, config: TaskConfig) -> tuple[str, ...]:
     """The stop strings of the task and of `task.stops`. Raises `ConfigError` if they are not lists of strings.
 
     A single-turn task may use the attribute `stops` for something else.
@@ -61,35 +61,37 @@ def _is_list_of_strings(value: object) -> bool:
     return isinstance(value, list | tuple) and all(isinstance(item, str) and item for item in value)
 
 
-def dialogue_of(
+def build_chat_format(
     task: object, config: TaskConfig, tokenizer: PreTrainedTokenizerBase, eos_ids: Sequence[int]
-) -> Dialogue:
+) -> ChatFormat:
     """Builds the chat format of a task, and adds the task's tools to the tokenizer's prompts."""
     from minrl.trainer.sampling.multi_turn.chat_format import (
-        Dialogue,  # only here, because tasks with one turn do not need it
+        ChatFormat,  # only here, because tasks with one turn do not need it
     )
 
     schemas = schemas_of(task, config)
-    offer_tools(tokenizer, schemas)
-    return Dialogue(tokenizer, eos_ids, schemas, getattr(task, "response_template", None))
+    set_tool_schemas(tokenizer, schemas)
+    return ChatFormat(tokenizer, eos_ids, schemas, getattr(task, "response_template", None))
 
 
-def notes_on_model(chat_format: Dialogue, problems: Sequence[Problem]) -> list[str]:
+def check_chat_format(chat_format: ChatFormat, problems: Sequence[Problem]) -> list[str]:
     """Returns notes on the chat template. Raises `ConfigError` if it cannot render these problems' turns."""
-    notes = [note for problem in one_of_each_kind(problems) for note in chat_format.check_template(problem)]
+    notes = [note for problem in one_problem_per_chat_layout(problems) for note in chat_format.check_template(problem)]
     return list(dict.fromkeys(notes))
 
 
-def check_prefixes(config: TrialConfig, tokenizer: PreTrainedTokenizerBase | None, problems: Sequence[Problem]) -> None:
+def check_response_prefixes(
+    config: TrialConfig, tokenizer: PreTrainedTokenizerBase | None, problems: Sequence[Problem]
+) -> None:
     """Raises `ConfigError` for a response prefix that leaves no room. tokenizer: None for the toy model."""
     limit = config.evaluation.max_response_length or config.rollout.max_response_length
     for problem in problems:
         if problem.prefix:
-            tokens = problem.prefix if tokenizer is None else encode_prefix(tokenizer, problem)
-            refuse_long_prefix(problem, len(tokens), limit)
+            tokens = problem.prefix if tokenizer is None else encode_response_prefix(tokenizer, problem)
+            check_prefix_length(problem, len(tokens), limit)
 
 
-def refuse_long_prefix(problem: Problem, tokens: int, limit: int) -> None:
+def check_prefix_length(problem: Problem, tokens: int, limit: int) -> None:
     if tokens >= limit:
         raise ConfigError(
             f"the prefix of problem {problem.id} takes {tokens} tokens, and a response may have {limit}: shorten it, "

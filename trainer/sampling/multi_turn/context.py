@@ -1,6 +1,6 @@
 """Builds the tokens that the model reads in an episode: prompt, response prefix, its own turns and the replies.
 
-`open_contexts` is the one way to begin an episode. Sampling then appends turns (`trainer.sampling.episodes`). Scoring
+`start_episodes` is the one way to begin an episode. Sampling then appends turns (`trainer.sampling.episodes`). Scoring
 and fine-tuning append given tokens (`trainer.sampling.multi_turn.given_responses`). The result is a `Rollout` in both
 cases.
 """
@@ -15,11 +15,11 @@ from minrl.core.errors import ConfigError
 from minrl.core.seeds import derive
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.eos_tokens import decode_transcript, first_turn_tokens
-from minrl.trainer.models.prompts import encode_prefix, thinking_tag_of
+from minrl.trainer.models.prompts import encode_response_prefix, find_open_thinking_tag
 from minrl.trainer.rollout import Episode, EpisodeHistory, Inserted, PlayedTurn, Problem, Rollout, ToolCall
-from minrl.trainer.sampling.multi_turn.branches import environment_key, find_parent
-from minrl.trainer.sampling.multi_turn.check import refuse_long_prefix
-from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling.multi_turn.branches import environment_key, find_parent_episode
+from minrl.trainer.sampling.multi_turn.check import check_prefix_length
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 
 
 class EpisodeContext:
@@ -35,7 +35,7 @@ class EpisodeContext:
 
     def __init__(
         self,
-        rules: Rules,
+        rules: EpisodeRules,
         problem: Problem,
         prompt: Sequence[int],
         response_limit: int,
@@ -52,9 +52,9 @@ class EpisodeContext:
         self.max_tokens = len(prompt) + response_limit
         self.turn_start = len(prompt)
         self.finish_reason: str | None = None
-        self.unread_prefix = encode_prefix(rules.tokenizer, problem)
-        refuse_long_prefix(problem, len(self.unread_prefix), response_limit)
-        self.parent = find_parent(problem, self.unread_prefix)
+        self.unread_prefix = encode_response_prefix(rules.tokenizer, problem)
+        check_prefix_length(problem, len(self.unread_prefix), response_limit)
+        self.parent = find_parent_episode(problem, self.unread_prefix)
         self._start_seed = self._own_seed if self.parent is None else self.parent.start_seed
         self.episode = Episode(problem, seed=self._start_seed)
         self._sampled_until = len(prompt)
@@ -124,8 +124,8 @@ class EpisodeContext:
             response_ids=tuple(token for turn in self._sampled for token in turn.response_ids),
             response=episode.turns[-1].text,
             finish_reason=self.finish_reason or "stop",
-            logprobs=_concatenate([turn.logprobs for turn in self._sampled]),
-            entropies=_concatenate([turn.entropies for turn in self._sampled]),
+            logprobs=_concatenate_or_none([turn.logprobs for turn in self._sampled]),
+            entropies=_concatenate_or_none([turn.entropies for turn in self._sampled]),
             inserted=tuple(self._inserted),
             episode=episode if rules.has_environment or episode.problem.prefix else None,
         )
@@ -142,7 +142,7 @@ class EpisodeContext:
     def _record_turn(self, num_sampled: int, can_call: bool) -> None:
         rules = self._rules
         tokens = self.tokens[self.turn_start :]
-        self._thinking_tag = thinking_tag_of(rules.tokenizer, self.tokens[: self.turn_start])
+        self._thinking_tag = find_open_thinking_tag(rules.tokenizer, self.tokens[: self.turn_start])
         text = rules.decode_turn(tokens)
         forced = rules.decode_turn(tokens[: len(tokens) - num_sampled]) if num_sampled < len(tokens) else ""
         calls: tuple[ToolCall, ...] = ()
@@ -167,7 +167,7 @@ class EpisodeContext:
 
 
 @contextmanager
-def open_contexts(rules: Rules, contexts: Sequence[EpisodeContext]) -> Iterator[None]:
+def start_episodes(rules: EpisodeRules, contexts: Sequence[EpisodeContext]) -> Iterator[None]:
     """Starts the episodes and plays their response prefixes, up to the first token that the policy writes.
 
     After an error, all episodes are closed. Otherwise they stay open until they are graded.
@@ -176,14 +176,14 @@ def open_contexts(rules: Rules, contexts: Sequence[EpisodeContext]) -> Iterator[
     try:
         if rules.has_environment:
             rules.replies.start(episodes)
-        _play_prefixes(rules, contexts)
+        _replay_response_prefixes(rules, contexts)
         yield
     except BaseException:
         close_episodes(episodes, after_error=True)
         raise
 
 
-def answer_turns(rules: Rules, contexts: Sequence[EpisodeContext]) -> None:
+def reply_to_last_turns(rules: EpisodeRules, contexts: Sequence[EpisodeContext]) -> None:
     """Runs the tools or the task's `reply` for the last turn of each episode, and appends what the model reads next.
 
     The last turn that the limits allow is answered, too, because the task's state may depend on it.
@@ -199,14 +199,14 @@ def answer_turns(rules: Rules, contexts: Sequence[EpisodeContext]) -> None:
         context.append_reply()
 
 
-def _play_prefixes(rules: Rules, contexts: Sequence[EpisodeContext]) -> None:
+def _replay_response_prefixes(rules: EpisodeRules, contexts: Sequence[EpisodeContext]) -> None:
     """The task answers each complete turn of a prefix again, so that the episode has the state for what follows."""
     while unread := [context for context in contexts if context.unread_prefix]:
         complete = []
         for context in unread:
             if context.read_prefix_turn():
                 complete.append(context)
-        answer_turns(rules, complete)
+        reply_to_last_turns(rules, complete)
         for context in unread:
             if context.finish_reason is not None or len(context.tokens) >= context.max_tokens:
                 raise ConfigError(
@@ -215,7 +215,7 @@ def _play_prefixes(rules: Rules, contexts: Sequence[EpisodeContext]) -> None:
                 )
 
 
-def _concatenate(parts: Sequence[tuple[float, ...] | None]) -> tuple[float, ...] | None:
+def _concatenate_or_none(parts: Sequence[tuple[float, ...] | None]) -> tuple[float, ...] | None:
     if None in parts:
         return None
     return tuple(value for part in parts for value in part or ())

@@ -7,22 +7,22 @@ from dataclasses import replace
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.custom_code.open_episodes import close_episodes
-from minrl.trainer.models.prompt_lengths import encode_within
+from minrl.trainer.models.prompt_lengths import encode_prompts_within_limit
 from minrl.trainer.models.prompts import with_thinking_tags
 from minrl.trainer.rollout import Inserted, Problem, Rollout
-from minrl.trainer.sampling.multi_turn.context import EpisodeContext, open_contexts
-from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling.multi_turn.context import EpisodeContext, start_episodes
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 
 
 def attach_to_problems(
-    rules: Rules, responses: Sequence[Rollout | str], problems: Sequence[Problem], seed: int
+    rules: EpisodeRules, responses: Sequence[Rollout | str], problems: Sequence[Problem], seed: int
 ) -> list[Rollout]:
     """Puts each response after the prompt and the response prefix of its problem.
 
     A sampled response keeps its episode and the replies between its turns. A text is the last turn of a new episode,
     which stays open until it is graded.
     """
-    prompts = encode_within(rules.tokenizer, rules.scoring_length_limits, problems)
+    prompts = encode_prompts_within_limit(rules.tokenizer, rules.scoring_length_limits, problems)
     problems = with_thinking_tags(rules.tokenizer, problems, prompts)
     contexts = {
         index: EpisodeContext(rules, problems[index], prompts[index], rules.max_response_length, seed)
@@ -31,7 +31,7 @@ def attach_to_problems(
     }
     rollouts = []
     finished = []
-    with open_contexts(rules, list(contexts.values())):
+    with start_episodes(rules, list(contexts.values())):
         for index, response in enumerate(responses):
             if isinstance(response, str):
                 rollouts.append(_finish_within_limit(rules, contexts[index], response))
@@ -48,7 +48,7 @@ def attach_to_problems(
     return rollouts
 
 
-def finish_with_text(rules: Rules, context: EpisodeContext, text: str) -> Rollout:
+def finish_episode_with_text(rules: EpisodeRules, context: EpisodeContext, text: str) -> Rollout:
     """Ends an episode with `text` and the EOS token. The text gets no reply, and its tool calls do not run."""
     tokens = (*rules.tokenizer(text, add_special_tokens=False)["input_ids"], rules.tokenizer.eos_token_id)
     context.append_turn(Rollout(context.episode.problem, 0, (), tokens, text, "stop"), can_call=False)
@@ -56,8 +56,8 @@ def finish_with_text(rules: Rules, context: EpisodeContext, text: str) -> Rollou
     return rollout if rollout.inserted else replace(rollout, response=text)  # decoding could change the text
 
 
-def _finish_within_limit(rules: Rules, context: EpisodeContext, text: str) -> Rollout:
-    rollout = finish_with_text(rules, context, text)
+def _finish_within_limit(rules: EpisodeRules, context: EpisodeContext, text: str) -> Rollout:
+    rollout = finish_episode_with_text(rules, context, text)
     if len(rollout.response_ids) > rules.max_response_length:
         raise ConfigError(
             f"the text for problem {rollout.problem.id} has {len(rollout.response_ids)} tokens, and "

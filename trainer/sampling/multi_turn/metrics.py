@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from minrl.core import keys
 from minrl.trainer.rollout import CallError, Group, Rollout
 
-OF_ERRORS = {
+ERROR_METRICS = {
     CallError.malformed: keys.EPISODE_MALFORMED_CALLS,
     CallError.rejected: keys.EPISODE_REJECTED_CALLS,
     CallError.crashed: keys.EPISODE_TOOL_CRASHES,
@@ -17,7 +17,7 @@ OF_ERRORS = {
 }
 
 
-def episode_metrics(groups: Sequence[Group]) -> dict[str, float]:
+def compute_episode_metrics(groups: Sequence[Group]) -> dict[str, float]:
     """The episode/* metrics, which are means over episodes. Empty for a task with one turn."""
     rollouts = [rollout for group in groups for rollout in group.rollouts]
     episodes = [rollout.episode for rollout in rollouts if rollout.episode is not None]
@@ -30,12 +30,12 @@ def episode_metrics(groups: Sequence[Group]) -> dict[str, float]:
         keys.EPISODE_OUT_OF_TURNS: sum(rollout.finish_reason == "turns" for rollout in rollouts),
         keys.EPISODE_REPLY_TOKENS: sum(len(insertion.tokens) for rollout in rollouts for insertion in rollout.inserted),
         keys.EPISODE_TOOL_CALLS: errors.total(),
-        **{key: errors[error] for error, key in OF_ERRORS.items()},
+        **{key: errors[error] for error, key in ERROR_METRICS.items()},
     }
     return {key: total / len(episodes) for key, total in totals.items()}
 
 
-def recorded_turns(rollout: Rollout) -> str | None:
+def turns_to_json(rollout: Rollout) -> str | None:
     """The turns as a JSON list, for files of samples; None for a single turn without a response prefix.
 
     Each has text, forced, tokens (how many of the rollout's it has sampled), calls and reply.

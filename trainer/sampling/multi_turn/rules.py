@@ -10,12 +10,17 @@ from typing import TYPE_CHECKING
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.custom_code.tools import has_turns
-from minrl.trainer.models.build import load_shape, load_tokenizer
-from minrl.trainer.models.eos_tokens import decode_response, ends_of, find_turn_end_tokens, read_generation
-from minrl.trainer.models.prompt_lengths import PromptRoom, positions_of, prompt_room
-from minrl.trainer.sampling.multi_turn.check import dialogue_of, stops_of
+from minrl.trainer.models.build import load_hf_config, load_tokenizer
+from minrl.trainer.models.eos_tokens import (
+    decode_response,
+    find_turn_end_tokens,
+    get_eos_token_ids,
+    read_generation_config,
+)
+from minrl.trainer.models.prompt_lengths import LengthLimits, compute_length_limits, get_context_length
+from minrl.trainer.sampling.multi_turn.check import build_chat_format, get_stop_strings
 from minrl.trainer.sampling.multi_turn.stopping import StopCondition
-from minrl.trainer.sampling.multi_turn.tool_execution import Replies
+from minrl.trainer.sampling.multi_turn.tool_execution import EnvironmentRunner
 
 if TYPE_CHECKING:
     from transformers import PreTrainedTokenizerBase
@@ -23,7 +28,7 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 
-class Rules:
+class EpisodeRules:
     """What an episode depends on, besides the policy. The files in `model` are read on first use.
 
     longest: the tokens of the longest prompt. warn: gets a line about a tool that has failed.
@@ -44,11 +49,11 @@ class Rules:
         self.max_turns = config.task.max_turns
         self.max_response_length = config.rollout.max_response_length
         self.has_turns = has_turns(task, config.task)
-        self.stops = stops_of(task, config.task)
-        self.replies = Replies(task, config.task, self._report_warning)
+        self.stops = get_stop_strings(task, config.task)
+        self.replies = EnvironmentRunner(task, config.task, self._report_warning)
         self.has_environment = self.has_turns or self.replies.has_hooks
         if self.has_turns:
-            self.dialogue = dialogue_of(task, config.task, self.tokenizer, self.eos_ids)
+            self.dialogue = build_chat_format(task, config.task, self.tokenizer, self.eos_ids)
 
     @cached_property
     def tokenizer(self) -> PreTrainedTokenizerBase:
@@ -58,8 +63,8 @@ class Rules:
     @cached_property
     def eos_ids(self) -> tuple[int, ...]:
         """The model's EOS tokens."""
-        hf_config = load_shape(self._model)
-        return ends_of(read_generation(self._model, hf_config), hf_config, self.tokenizer)
+        hf_config = load_hf_config(self._model)
+        return get_eos_token_ids(read_generation_config(self._model, hf_config), hf_config, self.tokenizer)
 
     @cached_property
     def stop_tokens(self) -> tuple[int, ...]:
@@ -77,17 +82,19 @@ class Rules:
         return StopCondition(self.tokenizer, self.turn_end_tokens, self.stops)
 
     @cached_property
-    def length_limits(self) -> PromptRoom:
+    def length_limits(self) -> LengthLimits:
         """The length limits for sampling."""
         return self._compute_length_limits(self._max_prompt_tokens)
 
     @cached_property
-    def scoring_length_limits(self) -> PromptRoom:
+    def scoring_length_limits(self) -> LengthLimits:
         """The length limits for prompts that are only scored."""
         return self._compute_length_limits(0)
 
-    def _compute_length_limits(self, longest: int) -> PromptRoom:
-        return prompt_room(self._config.rollout, positions_of(load_shape(self._model)), str(self._model), longest)
+    def _compute_length_limits(self, longest: int) -> LengthLimits:
+        return compute_length_limits(
+            self._config.rollout, get_context_length(load_hf_config(self._model)), str(self._model), longest
+        )
 
     def decode_turn(self, tokens: Sequence[int]) -> str:
         return decode_response(self.tokenizer, tokens, self.turn_end_tokens)

@@ -18,7 +18,7 @@ from jsonschema.exceptions import best_match
 
 from minrl.trainer.custom_code.return_values import shortened
 from minrl.trainer.custom_code.tools import Schema
-from minrl.trainer.models.thinking import after_thinking
+from minrl.trainer.models.thinking import text_after_thinking
 from minrl.trainer.rollout import CallError, ToolCall
 
 if TYPE_CHECKING:
@@ -28,22 +28,24 @@ ResponseTemplate = Mapping[str, Any]
 _PLAIN_CALL = re.compile(r"(?<!\\)\[(\w+)\(")  # not LaTeX's \[f(x)
 
 
-def _template(**calls: Any) -> ResponseTemplate:
+def _make_response_template(**calls: Any) -> ResponseTemplate:
     thinking = {"open": "<think>", "close": "</think>", "content": "text"}
     fields = {"thinking": thinking, "tool_calls": {**calls, "repeats": True}, "content": {"content": "text"}}
     return {"defaults": {"role": "assistant"}, "start_anchor": "assistant", "fields": fields}
 
 
 # Few tokenizers bring a response template. These are for the others.
-JSON_IN_TAGS = _template(open="<tool_call>", close="</tool_call>", content="json")  # Qwen2.5, Qwen3, Hermes
-XML_IN_TAGS = _template(  # Qwen3-Coder, Qwen3.5, Nemotron
+JSON_IN_TAGS = _make_response_template(
+    open="<tool_call>", close="</tool_call>", content="json"
+)  # Qwen2.5, Qwen3, Hermes
+XML_IN_TAGS = _make_response_template(  # Qwen3-Coder, Qwen3.5, Nemotron
     open_pattern=r"<tool_call>\s*(?:<function=(?P<name>[^>\n]+)>)?",
     close_pattern=r"(?:</function>\s*)?</tool_call>",
     content="xml-inline",
     content_args={"tag_pattern": r"<parameter=(?P<key>[^>\n]+)>\n?(?P<value>.*?)\n?</parameter>"},
     transform={"name": "{name}", "arguments": "{content}"},
 )
-JSON_ALONE = _template(  # Llama 3
+JSON_ALONE = _make_response_template(  # Llama 3
     open_pattern=r'\A\s*(?:<\|python_tag\|>)?(?=\{\s*"(?:name|type)")',
     close_pattern=r"<\|eo[tm]_id\|>|\Z",
     content="json",
@@ -51,11 +53,13 @@ JSON_ALONE = _template(  # Llama 3
 KNOWN_TEMPLATES = (JSON_IN_TAGS, XML_IN_TAGS, JSON_ALONE)
 
 
-def malformed(reason: str, name: str = "") -> ToolCall:
+def make_malformed_call(reason: str, name: str = "") -> ToolCall:
     return ToolCall(name, result=f"Error: {reason}", error=CallError.malformed)
 
 
-def parse_calls(tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str) -> list[tuple[Any, Any]]:
+def parse_chat_tool_calls(
+    tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, text: str
+) -> list[tuple[Any, Any]]:
     """The name and the arguments of each call in a message of a chat. Raises `ValueError` if one cannot be read."""
     try:
         message = tokenizer.parse_response(text, template, prefix="")
@@ -65,7 +69,7 @@ def parse_calls(tokenizer: PreTrainedTokenizerBase, template: ResponseTemplate, 
         raise ValueError(error) from error
 
 
-class CallReader:
+class ToolCallParser:
     """Parses tool calls, and validates them against the tools' schemas."""
 
     def __init__(self, schemas: Sequence[Schema]) -> None:
@@ -77,40 +81,42 @@ class CallReader:
     ) -> list[ToolCall]:
         is_xml = template.get("fields", {}).get("tool_calls", {}).get("content") == "xml-inline"
         try:
-            calls = parse_calls(tokenizer, template, text)
+            calls = parse_chat_tool_calls(tokenizer, template, text)
             return [self._validate_call(name, arguments, is_xml) for name, arguments in calls]
         except ValueError:
-            return [malformed("the call cannot be read. It needs the name of a tool and its arguments")]
+            return [make_malformed_call("the call cannot be read. It needs the name of a tool and its arguments")]
 
     def parse_plain_text(self, text: str) -> list[ToolCall]:
         """Parses the tool call at the end of a plain-text turn, which has at most one."""
-        visible = (after_thinking(text) or "").rstrip()
+        visible = (text_after_thinking(text) or "").rstrip()
         starts = list(_PLAIN_CALL.finditer(visible))
         known = [start for start in starts if start[1] in self._parameters]
         if not known and not (starts and visible.endswith(")]")):
             return []
         start = (known or starts)[0]
         try:
-            positional, keywords = _literal_arguments(visible[start.start() :])
+            positional, keywords = _parse_literal_arguments(visible[start.start() :])
         except (SyntaxError, ValueError, TypeError, RecursionError, MemoryError):
-            return [malformed("the call cannot be read")]
+            return [make_malformed_call("the call cannot be read")]
         names = list(self._parameters.get(start[1], {}).get("properties", ()))
         arguments = dict(zip(names, positional, strict=False)) | keywords
         if known and len(arguments) < len(positional) + len(keywords):
-            return [malformed("too many arguments", start[1])]
+            return [make_malformed_call("too many arguments", start[1])]
         return [self._validate_call(start[1], arguments)]
 
     def _validate_call(self, name: Any, arguments: Any, is_xml: bool = False) -> ToolCall:
         if not isinstance(name, str) or name not in self._parameters:
-            return malformed(f"unknown tool {shortened(str(name))}. The tools are {', '.join(self._parameters)}")
+            return make_malformed_call(
+                f"unknown tool {shortened(str(name))}. The tools are {', '.join(self._parameters)}"
+            )
         properties = self._parameters[name].get("properties", {})
-        arguments = _converted(arguments, {"type": "object"})
+        arguments = _coerce_to_schema_type(arguments, {"type": "object"})
         if not isinstance(arguments, dict):
-            return malformed("the arguments must be an object", name)
+            return make_malformed_call("the arguments must be an object", name)
         for key in arguments:
             if key not in properties:
-                return malformed(f"unknown argument {shortened(str(key))}", name)
-        values = {key: _converted(value, properties[key], is_xml) for key, value in arguments.items()}
+                return make_malformed_call(f"unknown argument {shortened(str(key))}", name)
+        values = {key: _coerce_to_schema_type(value, properties[key], is_xml) for key, value in arguments.items()}
         validator = self._validators[name]
         # transformers marks optional values with "nullable", which JSON Schema does not know.
         errors = [
@@ -120,11 +126,11 @@ class CallReader:
         ]
         if (error := best_match(errors)) is not None:
             location = f"{error.path[0]}: " if error.path else ""
-            return malformed(location + shortened(error.message), name)
+            return make_malformed_call(location + shortened(error.message), name)
         return ToolCall(name, values)
 
 
-def _literal_arguments(text: str) -> tuple[list[Any], dict[str, Any]]:
+def _parse_literal_arguments(text: str) -> tuple[list[Any], dict[str, Any]]:
     """The positional and keyword arguments of a call such as ``[add(12, b=7)]``. Nothing is run."""
     match ast.parse(text, mode="eval").body:
         case ast.List(elts=[ast.Call(func=ast.Name(), args=positional, keywords=keywords)]):
@@ -133,7 +139,7 @@ def _literal_arguments(text: str) -> tuple[list[Any], dict[str, Any]]:
     raise ValueError("not a single call")
 
 
-def _converted(value: Any, schema: Mapping[str, Any], is_xml: bool = False) -> Any:
+def _coerce_to_schema_type(value: Any, schema: Mapping[str, Any], is_xml: bool = False) -> Any:
     """The value in the type that the schema asks for, if possible. In XML, all values are text."""
     types = schema.get("type") or [option.get("type") for option in schema.get("anyOf", ())]
     if isinstance(types, str):

@@ -38,7 +38,7 @@ from minrl.trainer.custom_code.tools import RemoteTurns, Tool, find_episode_meth
 from minrl.trainer.rollout import CallError, Episode, PlayedTurn, ToolCall, ToolError
 from minrl.trainer.sampling.multi_turn.time_limits import SharedClock
 
-AFTER_A_CRASH = (
+TOOL_CRASH_ADVICE = (
     "correct the tool, or raise minrl.ToolError if the call was wrong. task.tool_errors=reply allows any error"
 )
 NETWORK_PACKAGES = frozenset({"socket", "ssl", "http", "urllib", "asyncio", "aiohttp", "anyio", "websockets"})
@@ -48,7 +48,7 @@ class _HungError(Exception):
     """A call has exceeded its time limit."""
 
 
-class Replies:
+class EnvironmentRunner:
     """Calls a task's code for many episodes at once.
 
     Its methods raise `ConfigError` if that code fails, and `ServiceError` if it does not return.
@@ -202,7 +202,7 @@ class Replies:
         if isinstance(error, ToolError):
             return replace(call, result=f"Error: {error}", error=CallError.rejected)
         if self._config.tool_errors is ToolErrors.stop or not is_failure(error):
-            if _is_own_timeout(error):  # it must not be repeated like a network error
+            if _is_timeout_raised_by_tool(error):  # it must not be repeated like a network error
                 raise self._make_failure_error(episode, error) from error
             raise error
         kind = type(error).__name__
@@ -276,7 +276,7 @@ class Replies:
         turn = episode.turns[-1]
         for call in turn.calls:
             if call.result is None:
-                return failure(f"the tool {_format_call(call)}", error, AFTER_A_CRASH, context)
+                return failure(f"the tool {_format_call(call)}", error, TOOL_CRASH_ADVICE, context)
         advice = f"return a text or None whatever the model wrote; it wrote {shortened(turn.text)!r}"
         return failure(self._method_label("reply"), error, advice, context)
 
@@ -318,7 +318,7 @@ def _update_last_turn(episode: Episode, **changes: Any) -> None:
     episode.turns = (*episode.turns[:-1], replace(episode.turns[-1], **changes))
 
 
-def _is_own_timeout(error: BaseException) -> bool:
+def _is_timeout_raised_by_tool(error: BaseException) -> bool:
     """Whether a tool has raised `TimeoutError` itself. Sockets raise the same class."""
     if type(error) is not TimeoutError or error.errno is not None or str(error) == "timed out":
         return False

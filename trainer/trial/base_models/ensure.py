@@ -24,22 +24,22 @@ from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.task_loading import close, load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask, SupervisedTask, Task
 from minrl.trainer.data.heldout_sample import evaluated_in_training
-from minrl.trainer.models.attention import resolved
-from minrl.trainer.models.build import character_tokenizer, load_policy, load_trained
-from minrl.trainer.models.packing import pack
-from minrl.trainer.models.pretrained import given_model
-from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.models.attention import resolve_dtype
+from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_policy_for_training
+from minrl.trainer.models.packing import pack_by_token_budget
+from minrl.trainer.models.pretrained import find_pretrained_model
+from minrl.trainer.models.saving import copy_base_model_files, save_model
 from minrl.trainer.records.cached_folders import made_once
 from minrl.trainer.records.trial_ids import base_hash
 from minrl.trainer.rewards.accuracy import accuracy
 from minrl.trainer.rewards.grading import verify
 from minrl.trainer.rollout import Group, Problem
-from minrl.trainer.sampling import Generator
-from minrl.trainer.sampling.decoding.network import refusal
-from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.sampling.multi_turn.rules import Rules
-from minrl.trainer.sampling.native_sampler import NativeGenerator
-from minrl.trainer.sampling.transformers_sampler import TransformersGenerator, sampling_settings
+from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling.decoding.network import find_unsupported_reason
+from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
+from minrl.trainer.sampling.native_sampler import NativeSampler
+from minrl.trainer.sampling.transformers_sampler import TransformersSampler, build_generation_config
 from minrl.trainer.tasks.arithmetic import ArithmeticTask
 from minrl.trainer.trial.base_models.reuse import TRAINING, find_twin, training_key
 from minrl.trainer.trial.base_models.sft_loss import differentiate, encode_with_prefixes, lengths
@@ -58,10 +58,10 @@ def ensure_base(
 
     Concurrent callers wait for each other. `on_step` is called after every training step. `base` is the base's id, if
     the caller knows it (`ids_of`). The folder of a trained base also holds report.json: accuracy by difficulty and the
-    shares of groups that are all wrong, mixed and all correct. Raises `ConfigError` like `given_model`, and for a task
-    without training examples.
+    shares of groups that are all wrong, mixed and all correct. Raises `ConfigError` like `find_pretrained_model`, and
+    for a task without training examples.
     """
-    pretrained = given_model(config.model, bases_dir.parent)
+    pretrained = find_pretrained_model(config.model, bases_dir.parent)
     if pretrained is not None and not is_trained_first(config.model):
         return pretrained
     folder = bases_dir / (base or base_hash(config))
@@ -98,9 +98,9 @@ def _train_toy(config: TrialConfig, task: Task, folder: Path, on_step: OnStep) -
         model, tokenizer = train_toy_base(config, task, on_step)
     else:
         model = load_policy(identical_base, torch.float32).to(pick_device(config))
-        tokenizer = character_tokenizer()
+        tokenizer = build_character_tokenizer()
     # These settings are only for sampling here, because a toy model has no others.
-    model.generation_config = sampling_settings(config.rollout, [tokenizer.eos_token_id], tokenizer.pad_token_id)
+    model.generation_config = build_generation_config(config.rollout, [tokenizer.eos_token_id], tokenizer.pad_token_id)
     save_model(model, folder)
     with disk_errors(folder):
         tokenizer.save_pretrained(folder)
@@ -115,11 +115,13 @@ def _fine_tune(config: TrialConfig, pretrained: Path, task: Task, folder: Path, 
     sft_examples = examples(task, config.task.name, config.model.base_seed)
     device = pick_device(config)
     # Variants with different limits on turns share the base model.
-    rules = Rules(replace(config, task=replace(config.task, max_turns=sys.maxsize)), task, pretrained)
-    model = load_trained(pretrained, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(device)
+    rules = EpisodeRules(replace(config, task=replace(config.task, max_turns=sys.maxsize)), task, pretrained)
+    model = load_policy_for_training(pretrained, torch.float32, EngineConfig(attention=Attention.sdpa), device).to(
+        device
+    )
     fine_tune(model, rules, sft_examples, config.model.sft, on_step)
     save_model(model, folder)
-    copy_settings(pretrained, folder)
+    copy_base_model_files(pretrained, folder)
     return base_report(model, rules.tokenizer, folder, task, evaluated_in_training(task, REPORT_PROBLEMS), config)
 
 
@@ -144,7 +146,7 @@ def examples(task: Task, name: str, seed: int) -> Iterator[tuple[Problem, str]]:
 
 def fine_tune(
     model: PreTrainedModel,
-    rules: Rules,
+    rules: EpisodeRules,
     sft_examples: Iterator[tuple[Problem, str]],
     recipe: SftRecipe,
     on_step: OnStep,
@@ -156,11 +158,11 @@ def fine_tune(
     """
     optimizer = torch.optim.AdamW(model.parameters(), lr=recipe.lr, betas=(0.9, 0.95), weight_decay=0.01, fused=True)
     model.eval()
-    dtype = resolved(recipe.dtype, model.device)
+    dtype = resolve_dtype(recipe.dtype, model.device)
     for step in range(recipe.steps):
         batch = encode_with_prefixes(rules, list(itertools.islice(sft_examples, recipe.batch_size)), seed=step)
         optimizer.zero_grad(set_to_none=True)
-        loss = differentiate(model, batch, pack(lengths(batch), recipe.micro_batch_tokens), dtype)
+        loss = differentiate(model, batch, pack_by_token_budget(lengths(batch), recipe.micro_batch_tokens), dtype)
         torch.nn.utils.clip_grad_norm_(model.parameters(), 1.0)
         for group in optimizer.param_groups:
             group["lr"] = recipe.lr * min(1.0, (step + 1) / recipe.warmup_steps) * max(0.05, 1 - step / recipe.steps)
@@ -189,7 +191,7 @@ def base_report(
 
     folder: where the model is saved.
     """
-    sampler = Episodes(_generator(model, tokenizer, config), Rules(config, task, folder))
+    sampler = EpisodeSampler(_generator(model, tokenizer, config), EpisodeRules(config, task, folder))
     sampled = sampler.sample(problems, REPORT_N, derive(config.model.base_seed, "report"))
     groups = verify(task, sampled, replace(config.task, reward=None))  # all rewards share a base model
     by_difficulty: dict[str, list[Group]] = {}
@@ -202,13 +204,13 @@ def base_report(
     }
 
 
-def _generator(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, config: TrialConfig) -> Generator:
+def _generator(model: PreTrainedModel, tokenizer: PreTrainedTokenizerBase, config: TrialConfig) -> TrainingSampler:
     """The faster of the samplers that run everywhere. So the report does not depend on how trials sample."""
     rollout = replace(config.rollout, temperature=1.0)
-    if refusal(model) is None:
-        dtype = resolved(config.model.sft.dtype, model.device) if config.model.sft.steps else torch.float32
-        return NativeGenerator(model, tokenizer, rollout, dtype)
-    return TransformersGenerator(model, tokenizer, rollout)
+    if find_unsupported_reason(model) is None:
+        dtype = resolve_dtype(config.model.sft.dtype, model.device) if config.model.sft.steps else torch.float32
+        return NativeSampler(model, tokenizer, rollout, dtype)
+    return TransformersSampler(model, tokenizer, rollout)
 
 
 def _summary(groups: Sequence[Group]) -> dict[str, float]:

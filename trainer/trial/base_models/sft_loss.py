@@ -10,15 +10,15 @@ from transformers import PreTrainedModel, PreTrainedTokenizerBase
 
 from minrl.core.former import hint
 from minrl.trainer.custom_code.open_episodes import close_episodes
-from minrl.trainer.models.collate import collate_for
-from minrl.trainer.models.cpu_bfloat16 import speed_up_bfloat16
+from minrl.trainer.models.collate import collate_for_model
+from minrl.trainer.models.cpu_bfloat16 import speed_up_cpu_bfloat16
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.prompts import encode_prompts, with_thinking_tags
-from minrl.trainer.models.thinking import closed
+from minrl.trainer.models.thinking import close_open_thinking
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling.multi_turn.context import EpisodeContext, open_contexts
-from minrl.trainer.sampling.multi_turn.given_responses import finish_with_text
-from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling.multi_turn.context import EpisodeContext, start_episodes
+from minrl.trainer.sampling.multi_turn.given_responses import finish_episode_with_text
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 
 LOGIT_CHUNK_TOKENS = 1024
 
@@ -32,7 +32,8 @@ def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem,
     if tokenizer.chat_template is not None:
         tagged = with_thinking_tags(tokenizer, [problem for problem, _ in examples], prompts)
         examples = [
-            (problem, closed(problem.thinking_tag, text)) for problem, (_, text) in zip(tagged, examples, strict=True)
+            (problem, close_open_thinking(problem.thinking_tag, text))
+            for problem, (_, text) in zip(tagged, examples, strict=True)
         ]
     response_ids = tokenizer([response for _, response in examples], add_special_tokens=False)["input_ids"]
     return [
@@ -41,7 +42,7 @@ def encode(tokenizer: PreTrainedTokenizerBase, examples: Sequence[tuple[Problem,
     ]
 
 
-def encode_with_prefixes(rules: Rules, examples: Sequence[tuple[Problem, str]], seed: int) -> list[Rollout]:
+def encode_with_prefixes(rules: EpisodeRules, examples: Sequence[tuple[Problem, str]], seed: int) -> list[Rollout]:
     """Like `encode`, but each text continues its problem's response prefix, which is not trained on."""
     rollouts = encode(rules.tokenizer, examples)
     contexts = {}
@@ -50,10 +51,10 @@ def encode_with_prefixes(rules: Rules, examples: Sequence[tuple[Problem, str]], 
             hint("examples for fine-tuning that begin with their problem's prefix are trained on as they are")
         elif problem.prefix:
             contexts[index] = EpisodeContext(rules, problem, rollouts[index].prompt_ids, sys.maxsize, seed)
-    with open_contexts(rules, list(contexts.values())):
+    with start_episodes(rules, list(contexts.values())):
         for index, context in contexts.items():
             _, text = examples[index]
-            rollouts[index] = finish_with_text(rules, context, text)
+            rollouts[index] = finish_episode_with_text(rules, context, text)
     close_episodes(context.episode for context in contexts.values())
     return rollouts
 
@@ -75,9 +76,9 @@ def differentiate(
     """
     tokens = sum(len(rollout.response_ids) for rollout in batch)
     total = 0.0
-    speed_up_bfloat16(dtype, model.device)
+    speed_up_cpu_bfloat16(dtype, model.device)
     for rows in micro_batches:
-        micro = collate_for(model, [batch[row] for row in rows], model.device)
+        micro = collate_for_model(model, [batch[row] for row in rows], model.device)
         with torch.autocast(model.device.type, torch.bfloat16, enabled=dtype is torch.bfloat16):
             logprobs, _ = logprobs_and_entropies(model, micro, LOGIT_CHUNK_TOKENS)
         loss = -logprobs.sum() / tokens

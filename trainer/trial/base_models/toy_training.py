@@ -22,7 +22,7 @@ from minrl.core.seeds import derive
 from minrl.trainer.config import BaseRecipe, TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.base_models.sft_loss import differentiate, encode, lengths
 
@@ -39,7 +39,7 @@ def train_toy_base(
     It is trained on the device that the trial reserves, not on the best one available. So the base of a CPU scale is
     the same on every machine.
     """
-    tokenizer = character_tokenizer()
+    tokenizer = build_character_tokenizer()
     seed = config.model.base_seed
     model = build_model(config.model, tokenizer, derive(seed, "base weights")).to(pick_device(config))
     _supervise(model, tokenizer, task, config.model.base, seed, on_step)

@@ -23,7 +23,7 @@ from minrl.trainer.config.choices import Baseline, Dtype, EngineBackend, Generat
 from minrl.trainer.config.evaluation import average_power
 from minrl.trainer.config.schema import sleeps
 from minrl.trainer.config.trunks import trunks_of
-from minrl.trainer.models.prompt_lengths import tokens_at_once
+from minrl.trainer.models.prompt_lengths import peak_tokens_in_flight
 from minrl.trainer.trial.forecast.shapes import Shape, shape_of
 
 GIB = 2**30
@@ -270,7 +270,7 @@ def _generator(
     """
     if config.rollout.backend is GeneratorBackend.vllm and device is not None:
         return device.memory_gib * GIB * config.rollout.gpu_memory_utilization
-    tokens = tokens_at_once(config, prompt_tokens)
+    tokens = peak_tokens_in_flight(config, prompt_tokens)
     if config.rollout.backend is GeneratorBackend.native:
         width = 2 if bf16 else 4
         return tokens * shape.cache_bytes(width) + parameters * width

@@ -175,11 +175,11 @@ def _in_presets() -> dict[str, Mapping[str, Any]]:
 
 def parameters_on_meta(model: ModelConfig) -> int:
     """The number of parameters, from building the model without weights. Imports torch and transformers."""
-    from minrl.trainer.models.build import architecture
-    from minrl.trainer.models.loading import build_meta_model, load_shape
+    from minrl.trainer.models.build import build_hf_config
+    from minrl.trainer.models.loading import build_meta_model, load_hf_config
 
     file = config_file(model.path)
-    shape = architecture(model, model.vocab_size or TOY_VOCABULARY) if file is None else load_shape(file)
+    shape = build_hf_config(model, model.vocab_size or TOY_VOCABULARY) if file is None else load_hf_config(file)
     return sum(parameter.numel() for parameter in build_meta_model(shape).parameters())
 
 
@@ -189,17 +189,17 @@ def _from_meta_model(file: Path, modified_ns: int) -> Shape:
 
     transformers knows where each family keeps its sizes, and the defaults of those that config.json leaves out.
     """
-    from minrl.trainer.models.loading import build_meta_model, language_model, load_shape
+    from minrl.trainer.models.loading import build_meta_model, get_language_model, load_hf_config
     from minrl.trainer.models.lora import list_linear_layers
-    from minrl.trainer.models.prompt_lengths import positions_of
+    from minrl.trainer.models.prompt_lengths import get_context_length
 
-    model = build_meta_model(load_shape(file))
-    decoder = language_model(model)
+    model = build_meta_model(load_hf_config(file))
+    decoder = get_language_model(model)
     text_config = decoder.config
     # Not by attributes, because transformers rejects those that differ between layers.
     sizes = text_config.to_dict()
     sizes |= {name: sizes.get(alias) for name, alias in text_config.attribute_map.items() if sizes.get(name) is None}
-    sizes |= {"intermediate_size": 0, "max_position_embeddings": positions_of(model.config) or 2**20}
+    sizes |= {"intermediate_size": 0, "max_position_embeddings": get_context_length(model.config) or 2**20}
     without_mlp = _from_json(sizes)
     matrices = [layer.get_parameter("weight") for layer in list_linear_layers(decoder).values()]
     experts = [weight for name, weight in decoder.named_parameters() if ".experts." in name and weight.dim() == 3]

@@ -19,15 +19,15 @@ from minrl.trainer.custom_code.task_loading import foreign_modules
 from minrl.trainer.custom_code.trial_hashes import custom_settings, has_custom_code
 from minrl.trainer.data.order import ProblemOrder
 from minrl.trainer.loop import train_step
-from minrl.trainer.models.build import load_shape
-from minrl.trainer.models.prompt_lengths import positions_of, prompt_room
+from minrl.trainer.models.build import load_hf_config
+from minrl.trainer.models.prompt_lengths import compute_length_limits, get_context_length
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.records.checkpoint import TrialProgress
 from minrl.trainer.records.directory import TrialRecord
 from minrl.trainer.rewards.grading import TrainerState, verify
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling import Generator
-from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling import TrainingSampler
+from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.step.state import restore_step_state, serialize_step_state
 from minrl.trainer.step.sync_check import check_sampler_sync
@@ -107,13 +107,15 @@ class Drills:
         self._parts = replace(parts, config=_for_drills(parts.config, job.real_steps), ahead={})
         self._small_batch_parts = with_small_batch(self._parts)
         self._step_number = job.config.trainer.steps
-        assert isinstance(parts.generator, Episodes)
+        assert isinstance(parts.generator, EpisodeSampler)
         self._rules = parts.generator.rules
         self._tokenizer = self._rules.tokenizer
-        shape = load_shape(base)
+        shape = load_hf_config(base)
         eos_ids = self._rules.eos_ids
         tokens = [token for sample in samples for token in sample.response_ids if token not in eos_ids]
-        limits = prompt_room(parts.config.rollout, positions_of(shape), str(job.config.model.path or "the model"))
+        limits = compute_length_limits(
+            parts.config.rollout, get_context_length(shape), str(job.config.model.path or "the model")
+        )
         self._make_fake_sampler = partial(
             StagedSampler,
             tokenizer=self._tokenizer,
@@ -270,14 +272,16 @@ class Drills:
         if not self._rules.has_turns:
             return replace(self._samples[0], problem=problem, response=text, episode=None)
         tokens = self._tokenizer(text, add_special_tokens=False)["input_ids"]
-        [[rollout]] = Episodes(FixedSampler(tokens, self._rules.eos_ids[0]), self._rules).sample([problem], 1, seed=0)
+        [[rollout]] = EpisodeSampler(FixedSampler(tokens, self._rules.eos_ids[0]), self._rules).sample(
+            [problem], 1, seed=0
+        )
         return rollout
 
-    def _run_step(self, parts: TrialComponents, sampler: Generator, regrade: Regrade) -> None:
+    def _run_step(self, parts: TrialComponents, sampler: TrainingSampler, regrade: Regrade) -> None:
         """Takes the next step. A step function's state must then survive a checkpoint."""
         self._step_number = min(self._step_number + 1, self._job.real_steps)
         seed_generators(parts.config, "step", self._step_number)
-        staged = replace(parts, generator=Episodes(sampler, self._rules), regrade=regrade)
+        staged = replace(parts, generator=EpisodeSampler(sampler, self._rules), regrade=regrade)
         train_step(self._step_number, staged, TrialProgress(step=self._step_number - 1), lambda phase: None)
         restore_step_state(parts, serialize_step_state(parts))
         memory.peak(parts.config)  # a GPU's peak is the largest of these readings

@@ -11,7 +11,7 @@ from transformers import PreTrainedTokenizerBase
 
 from minrl.trainer.config.sampling import Sampling
 from minrl.trainer.models.eos_tokens import decode_response
-from minrl.trainer.models.prompt_lengths import PromptRoom, encode_within
+from minrl.trainer.models.prompt_lengths import LengthLimits, encode_prompts_within_limit
 from minrl.trainer.models.prompts import with_thinking_tags
 from minrl.trainer.rollout import Continuation, Group, Problem, Rollout, Verdict
 from minrl.trainer.step.components import TrialComponents
@@ -74,7 +74,7 @@ class StagedSampler:
         self,
         parts: TrialComponents,
         tokenizer: PreTrainedTokenizerBase,
-        room: PromptRoom,
+        room: LengthLimits,
         tokens: Sequence[int],
         end: int,
         longest: int = 0,
@@ -89,7 +89,7 @@ class StagedSampler:
     def sample(
         self, problems: Sequence[Problem], n: int, seed: int, sampling: Sampling | None = None
     ) -> list[list[Rollout]]:
-        prompts = encode_within(self._tokenizer, self._limits, problems)
+        prompts = encode_prompts_within_limit(self._tokenizer, self._limits, problems)
         rollouts: list[Rollout] = []
         for problem, prompt in zip(with_thinking_tags(self._tokenizer, problems, prompts), prompts, strict=True):
             for index in range(n):

@@ -13,7 +13,7 @@ from torch import Tensor
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
 from minrl.trainer.config.machine import ADAPTER
-from minrl.trainer.models.attention import compute_dtype
+from minrl.trainer.models.attention import get_compute_dtype
 from minrl.trainer.trial.rehearsal.float32_model import PlainModel, load_plain_model
 from minrl.trainer.trial.rehearsal.gradients import ALL, Deviation, Gradient, compare_gradients
 from minrl.trainer.trial.rehearsal.job import RehearsalError
@@ -93,7 +93,7 @@ def compare_with_plain(probe: Probe, policy: Path, base: Path, config: TrialConf
     logprobs, exact = plain.forward_backward(probe.batch)
     differences.append(_mean_difference(logprobs, probe.scores.logprobs))
     difference = torch.tensor(differences).max().item()  # Python's max would drop a NaN
-    if compute_dtype(config.engine, pick_device(config)) is torch.float32:
+    if get_compute_dtype(config.engine, pick_device(config)) is torch.float32:
         return PlainComparison(difference, FLOAT32_LOGPROB_LIMIT, compare_gradients(probe.gradient, exact, []))
     rounded: list[Gradient] = []
     for grid in ROUNDING_GRIDS:  # one rounding error can be small by chance, so a failure needs several

@@ -13,9 +13,9 @@ from transformers import AutoModelForCausalLM, PreTrainedModel
 
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.device import pick_device
-from minrl.trainer.models.attention import compute_dtype
-from minrl.trainer.models.build import load_shape
-from minrl.trainer.models.fused_kernels import fuse
+from minrl.trainer.models.attention import get_compute_dtype
+from minrl.trainer.models.build import load_hf_config
+from minrl.trainer.models.fused_kernels import enable_fused_kernels
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 
 LENGTH = 256  # tokens in a row
@@ -35,7 +35,7 @@ class FusedLayer:
 def compare_fused(config: TrialConfig, base: Path) -> FusedLayer:
     """Raises `RehearsalError` if the gradients differ by more than rounding."""
     device = pick_device(config)
-    dtype = compute_dtype(config.engine, device)
+    dtype = get_compute_dtype(config.engine, device)
     tokens = config.engine.micro_batch_tokens
     if device.type == "cpu":
         tokens = min(tokens, CPU_TOKENS)
@@ -45,7 +45,7 @@ def compare_fused(config: TrialConfig, base: Path) -> FusedLayer:
         length = min(LENGTH, tokens)
         states, weights = torch.randn(2, tokens // length, length, plain.config.hidden_size).to(device, dtype)
     fused = copy.deepcopy(plain)
-    fuse(fused)
+    enable_fused_kernels(fused)
     expected = _gradient(plain, states, weights)
     difference = ((_gradient(fused, states, weights) - expected).norm() / expected.norm()).item()
     if not difference <= TOLERANCE[dtype]:
@@ -55,7 +55,7 @@ def compare_fused(config: TrialConfig, base: Path) -> FusedLayer:
 
 def _one_layer(base: Path) -> PreTrainedModel:
     """A model with one layer of the base model's shape, random weights, and almost no vocabulary."""
-    shape = load_shape(base)
+    shape = load_hf_config(base)
     shape.num_hidden_layers = 1
     shape.vocab_size = 8
     shape.pad_token_id = None

@@ -19,10 +19,10 @@ from minrl.trainer.config.choices import Attention, Baseline, Dtype
 from minrl.trainer.engines.forward_backward import MicroBatchRunner
 from minrl.trainer.engines.optimizers import BUILT_IN_OPTIMIZERS
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.attention import takes_packed, takes_shared
-from minrl.trainer.models.build import load_trained
-from minrl.trainer.models.lora import add_adapters, load_own_state, trained
-from minrl.trainer.models.prompt_sharing import shared_tokens
+from minrl.trainer.models.attention import uses_packed_sequences, uses_prefix_tree
+from minrl.trainer.models.build import load_policy_for_training
+from minrl.trainer.models.lora import add_lora_adapters, load_checkpoint_state_dict, trainable_parameters
+from minrl.trainer.models.prompt_sharing import count_group_tokens
 from minrl.trainer.rollout import Scores, Scoring
 from minrl.trainer.trial.rehearsal.gradients import Gradient, sketch_gradient
 from minrl.trainer.trial.rehearsal.probe_batch import GROUP_SIZE, ProbeBatch
@@ -79,10 +79,10 @@ def repeat_in_float32(probe: Probe, folder: Path, config: TrialConfig, device: t
     """
     attention = Attention.auto if config.engine.attention is Attention.flash else config.engine.attention
     settings = replace(config.engine, dtype=Dtype.float32, attention=attention, fused=False)
-    policy = load_trained(folder, torch.float32, settings, device)
+    policy = load_policy_for_training(folder, torch.float32, settings, device)
     if probe.adapter:
-        add_adapters(policy, config.model, seed=0)
-        load_own_state(policy, probe.adapter)
+        add_lora_adapters(policy, config.model, seed=0)
+        load_checkpoint_state_dict(policy, probe.adapter)
     policy.to(device).eval()
     batch, rollout = probe.batch, config.rollout
     settings.micro_batch_tokens = _choose_token_budget(policy, config, batch)
@@ -90,7 +90,7 @@ def repeat_in_float32(probe: Probe, folder: Path, config: TrialConfig, device: t
     passes = MicroBatchRunner(settings, rollout.max_response_length, device, temperature=rollout.temperature)
     _, scores = passes.score(policy, None, batch.rollouts, Scoring.policy)
     passes.forward_backward(policy, batch.mini, _shift_scores(scores, batch), batch.algorithm, Tensor.backward)
-    return sketch_gradient((name, parameter.grad) for name, parameter in trained(policy).items())
+    return sketch_gradient((name, parameter.grad) for name, parameter in trainable_parameters(policy).items())
 
 
 def _shift_scores(scores: Scores, batch: ProbeBatch) -> Scores:
@@ -104,9 +104,9 @@ def _shift_scores(scores: Scores, batch: ProbeBatch) -> Scores:
 
 def describe_attention(policy: PreTrainedModel) -> str:
     """The kernel and the layout of sequences with which the engine trains."""
-    if takes_packed(policy):
+    if uses_packed_sequences(policy):
         return "flash-attn, with packed sequences"
-    if takes_shared(policy):
+    if uses_prefix_tree(policy):
         return "sdpa, with shared prompts"
     return f"{policy.config._attn_implementation}, with padded sequences"
 
@@ -114,7 +114,7 @@ def describe_attention(policy: PreTrainedModel) -> str:
 def _read_update(engine: ProbedEngine, batch: ProbeBatch, scores: Scores, clip: float) -> Gradient:
     """The gradient that reaches the optimizer, divided by the factor with which it should have been clipped."""
     if isinstance(engine, TorchEngine):
-        parameters = trained(engine.policy)
+        parameters = trainable_parameters(engine.policy)
         seen: list[Gradient] = []
 
         def record_gradient(*_: object) -> None:
@@ -175,7 +175,7 @@ def _choose_token_budget(policy: PreTrainedModel, config: TrialConfig, batch: Pr
     """At most half of a rank's tokens. If possible, one rank gets a pass that only keeps it in step with the others."""
     rollouts, ranks = batch.rollouts, config.engine.ranks
     groups = [range(start, start + GROUP_SIZE) for start in range(0, len(rollouts), GROUP_SIZE)]
-    half = sum(shared_tokens(rollouts, group) for group in groups) // (2 * ranks)
+    half = sum(count_group_tokens(rollouts, group) for group in groups) // (2 * ranks)
     for budget in range(half, 3 * half // 4, -1):
         settings = replace(config.engine, micro_batch_tokens=budget)
         for rank in range(ranks):

@@ -15,7 +15,7 @@ from torch import nn
 from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.machine import ADAPTER
 from minrl.trainer.engines import Engine
-from minrl.trainer.models.adapter_weights import Weights, merge_adapters
+from minrl.trainer.models.adapter_weights import NamedWeights, merge_adapters
 from minrl.trainer.trial.rehearsal.float32_model import load_plain_model
 from minrl.trainer.trial.rehearsal.job import RehearsalError
 
@@ -55,6 +55,6 @@ def _compare_checksums(expected: Mapping[str, int], model: nn.Module, folder: st
         )
 
 
-def _checksum(weights: Weights) -> dict[str, int]:
+def _checksum(weights: NamedWeights) -> dict[str, int]:
     """The CRC-32 of each tensor in float32, which holds bfloat16 exactly. Adding zero removes the sign of -0."""
     return {name: zlib.crc32((weight.detach().cpu().float().flatten() + 0.0).numpy().data) for name, weight in weights}

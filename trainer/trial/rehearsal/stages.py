@@ -36,7 +36,7 @@ from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.records.directory import AVERAGED_POLICY, CODE_WARNINGS, State, Status, TrialRecord
 from minrl.trainer.records.owner import owned
 from minrl.trainer.rollout import Group, Rollout
-from minrl.trainer.sampling.episodes import Episodes
+from minrl.trainer.sampling.episodes import EpisodeSampler
 from minrl.trainer.step.components import TrialComponents
 from minrl.trainer.trial import memory
 from minrl.trainer.trial.base_models.ensure import ensure_base
@@ -208,7 +208,7 @@ class _Rehearsed:
 
 
 def _write_probe(job: RehearsalJob, parts: TrialComponents, samples: Sequence[Rollout]) -> None:
-    assert isinstance(parts.generator, Episodes)
+    assert isinstance(parts.generator, EpisodeSampler)
     kl_loss_coef = max(variant.algorithm.kl_loss_coef for variant in job.variants.values())
     config = replace(parts.config, algorithm=replace(parts.config.algorithm, kl_loss_coef=kl_loss_coef))
     batch = build_probe_batch(samples, parts.generator.rules.eos_ids[0], config)

@@ -12,10 +12,10 @@ from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
 from minrl.trainer.config.pretrained import ON_THE_HUB
 from minrl.trainer.data.check import model_files
-from minrl.trainer.models.build import architecture, load_shape, load_tokenizer
-from minrl.trainer.models.eos_tokens import ends_of, read_generation
-from minrl.trainer.models.prompt_lengths import positions_of
-from minrl.trainer.models.saving import copy_settings, save_model
+from minrl.trainer.models.build import build_hf_config, load_hf_config, load_tokenizer
+from minrl.trainer.models.eos_tokens import get_eos_token_ids, read_generation_config
+from minrl.trainer.models.prompt_lengths import get_context_length
+from minrl.trainer.models.saving import copy_base_model_files, save_model
 
 SPARE_TOKENIZER = ON_THE_HUB["smollm2_135m"]
 LAYERS, HEADS, HEAD_SIZE = 2, 2, 32  # vLLM supports no smaller heads on a CPU
@@ -43,25 +43,25 @@ def build_stand_in(model: ModelConfig, folder: Path) -> list[str]:
     files = real_files or model_files(ModelConfig(SPARE_TOKENIZER))
     if files is None:
         raise MissingError(f"the tokenizer of {model.path} is not available: download it, or set model.path=FOLDER")
-    tokenizer, real_config = load_tokenizer(files), load_shape(files)
-    eos_ids = ends_of(read_generation(files, real_config), real_config, tokenizer)
+    tokenizer, real_config = load_tokenizer(files), load_hf_config(files)
+    eos_ids = get_eos_token_ids(read_generation_config(files, real_config), real_config, tokenizer)
     if real_files is None:
         differences.append(
             f"the tokenizer and chat template of {model.path}, which are not available here (SmolLM2's were used)"
         )
-        shape = architecture(model, len(tokenizer))
+        shape = build_hf_config(model, len(tokenizer))
     elif real_config.model_type in SHRINKABLE:
         shape = real_config
     else:
         differences.append(f"the architecture of {model.path}, {real_config.model_type} (a Llama was used)")
-        llama = ModelConfig(architecture=Architecture.llama, max_positions=positions_of(real_config) or 2**17)
-        shape = architecture(llama, len(tokenizer))
+        llama = ModelConfig(architecture=Architecture.llama, max_positions=get_context_length(real_config) or 2**17)
+        shape = build_hf_config(llama, len(tokenizer))
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(0)
         stand_in = AutoModelForCausalLM.from_config(_shrunk(shape, eos_ids), dtype=torch.float32)
         _teach_to_answer(stand_in, tokenizer, eos_ids[0])
     folder.mkdir(parents=True)
-    copy_settings(files, folder)
+    copy_base_model_files(files, folder)
     generation = folder / "generation_config.json"
     original_generation = generation.read_bytes() if generation.is_file() else None
     save_model(stand_in, folder)

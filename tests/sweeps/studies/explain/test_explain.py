@@ -21,7 +21,7 @@ from minrl.trainer.algorithm.advantage import compute_advantages
 from minrl.trainer.algorithm.mini_batches import split_into_mini_batches
 from minrl.trainer.config.choices import Reward
 from minrl.trainer.config.compose import compose
-from minrl.trainer.models.lora import trained
+from minrl.trainer.models.lora import trainable_parameters
 from minrl.trainer.records.directory import TrialIdentity, TrialRecord
 from minrl.trainer.rollout import Group, Verdict
 from minrl.trainer.trial.run import run_trial
@@ -151,7 +151,7 @@ def test_a_small_real_update_has_the_predicted_effect(quantity, sign, settings, 
         entropies = [each for it in rollouts for each in it.entropies]
         return fmean(entropies) if quantity == ENTROPY else len(entropies) / len(rollouts)
 
-    before, weights = level(), [*trained(lab.parts.engine.policy).values()]
+    before, weights = level(), [*trainable_parameters(lab.parts.engine.policy).values()]
     for weight, change in zip(weights, updates.whole.mean(0).split([it.numel() for it in weights]), strict=True):
         weight.data += change.view_as(weight)
     lab.parts.generator.load_weights(lab.parts.engine.weights())

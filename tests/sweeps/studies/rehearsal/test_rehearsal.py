@@ -292,16 +292,16 @@ class TestChecks:
         assert report["disk_bytes"] > 2 * 20 * 1_000_000
 
     def test_a_final_evaluation_that_needs_more_memory_than_a_step(self, rehearse, monkeypatch):
-        from minrl.trainer.sampling.decoding.scheduler import Decoding
+        from minrl.trainer.sampling.decoding.scheduler import DecodeScheduler
 
-        build = Decoding.__init__
+        build = DecodeScheduler.__init__
 
         def with_little_memory(decoding, network, ends, at_once, *others, **options):
             if at_once > 1000:
                 raise MemoryError
             build(decoding, network, ends, at_once, *others, **options)
 
-        monkeypatch.setattr(Decoding, "__init__", with_little_memory)
+        monkeypatch.setattr(DecodeScheduler, "__init__", with_little_memory)
         code, _, report = rehearse("evaluation.final_k=64")
         assert code == 1
         assert "rollout.max_tokens_in_flight=32768" in report["failures"][0]

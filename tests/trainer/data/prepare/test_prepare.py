@@ -24,7 +24,7 @@ from minrl.trainer.data.cleaning.filters import normalized
 from minrl.trainer.data.prepare.prepare import Request, prepare
 from minrl.trainer.data.prepare.published_datasets import OwnColumns
 from minrl.trainer.data.prepared import MANIFEST, PROBLEMS, SCHEMA, judged_by, read_expects, read_prepared
-from minrl.trainer.models.build import character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer
 
 pytest.importorskip("math_verify", reason="needs Math-Verify")
 pytestmark = pytest.mark.usefixtures("checked_here")
@@ -57,7 +57,7 @@ def evaluation(tmp_path: Path) -> Path:
 
 
 def test_every_row_is_kept_or_counted_under_one_reason(tmp_path: Path, evaluation: Path) -> None:
-    character_tokenizer().save_pretrained(tmp_path / "tokenizer")
+    build_character_tokenizer().save_pretrained(tmp_path / "tokenizer")
     rows = [
         numina("What is $1+1$?", "2"),
         numina("Prove it.", None, "aops_forum"),

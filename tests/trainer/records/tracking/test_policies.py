@@ -14,7 +14,7 @@ from transformers import AutoModelForCausalLM
 from minrl.core import keys
 from minrl.core.addresses import default_uri
 from minrl.core.errors import DamagedError
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.checksums import write_sums
 from minrl.trainer.records.directory import State, TrialRecord
 from minrl.trainer.records.tracking.parent import mirror_sweep
@@ -35,7 +35,7 @@ def runs(tmp_path: Path, initialised_database: Path) -> Path:
 @pytest.fixture
 def trial(ended: EndedTrial, runs: Path) -> TrialRecord:
     """Done and mirrored, with a toy policy."""
-    record, tokenizer = ended(), character_tokenizer()
+    record, tokenizer = ended(), build_character_tokenizer()
     build_model(record.config().model, tokenizer, seed=0).save_pretrained(record.path / "policy")
     tokenizer.save_pretrained(record.path / "policy")
     write_sums(record.path, (record.path / "policy").iterdir())
@@ -64,7 +64,7 @@ def test_mlflow_loads_a_policy_also_after_the_runs_folder_was_moved(
     assert MlflowClient(default_uri(runs)).get_run(model.source_run_id).data.tags[keys.TAG_POINT] == "grpo"
     monkeypatch.setenv("MLFLOW_TRACKING_URI", default_uri(runs))
     loaded = mlflow.transformers.load_model(model.model_uri, device="cpu")
-    assert loaded.tokenizer("12 + 7 =")["input_ids"] == character_tokenizer()("12 + 7 =")["input_ids"]
+    assert loaded.tokenizer("12 + 7 =")["input_ids"] == build_character_tokenizer()("12 + 7 =")["input_ids"]
     assert all(torch.equal(weight, expected[name]) for name, weight in loaded.model.state_dict().items())
     assert str(runs.parent) not in next(runs.rglob("MLmodel")).read_text()
 

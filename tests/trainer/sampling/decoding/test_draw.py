@@ -8,23 +8,23 @@ import pytest
 import torch
 from numpy.random import Generator, Philox
 
-from minrl.trainer.sampling.decoding.scheduler import draw, uniforms
+from minrl.trainer.sampling.decoding.scheduler import draw_seeded_uniforms, sample_next_tokens
 
 HALF = [math.log(0.5), math.log(0.25), math.log(0.25)]
 
 
 def draw_one(logits: torch.Tensor, uniform: torch.Tensor, entropies: bool) -> list[torch.Tensor]:
-    """`draw` with one response in each row."""
-    return [each[:, 0] for each in draw(logits, uniform[:, None], entropies)]
+    """`sample_next_tokens` with one response in each row."""
+    return [each[:, 0] for each in sample_next_tokens(logits, uniform[:, None], entropies)]
 
 
 def test_responses_of_one_row_each_use_their_own_number() -> None:
     uniform = torch.tensor([[0.9, 0.1, 0.6]], dtype=torch.float64)
-    tokens, logprobs, entropies = draw(torch.tensor([HALF]), uniform, entropies=True)
+    tokens, logprobs, entropies = sample_next_tokens(torch.tensor([HALF]), uniform, entropies=True)
     assert tokens.tolist() == [[2, 0, 1]]
     assert logprobs[0].tolist() == pytest.approx([HALF[2], HALF[0], HALF[1]])
     assert entropies[0].tolist() == pytest.approx([1.5 * math.log(2)] * 3)
-    assert draw(torch.tensor([HALF]), uniform, entropies=False, greedy=True)[0].tolist() == [[0, 0, 0]]
+    assert sample_next_tokens(torch.tensor([HALF]), uniform, entropies=False, greedy=True)[0].tolist() == [[0, 0, 0]]
 
 
 @pytest.mark.parametrize(
@@ -81,10 +81,10 @@ def test_nan_logits_give_a_nan_logprob() -> None:
 
 
 def test_random_numbers_depend_only_on_their_seed() -> None:
-    three, one = uniforms([5, 6, 7], 9), uniforms([6], 4)
+    three, one = draw_seeded_uniforms([5, 6, 7], 9), draw_seeded_uniforms([6], 4)
     assert three.shape == (3, 9)
     assert three.dtype == torch.float64
     assert torch.equal(three[1, :4], one[0]), "neither the neighbours nor the length matter"
     assert ((three >= 0) & (three < 1)).all()
     assert not torch.equal(three[0], three[1])
-    assert uniforms([2**62 + 5], 9)[0].tolist() == Generator(Philox(key=2**62 + 5)).random(9).tolist()
+    assert draw_seeded_uniforms([2**62 + 5], 9)[0].tolist() == Generator(Philox(key=2**62 + 5)).random(9).tolist()

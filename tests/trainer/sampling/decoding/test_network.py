@@ -9,9 +9,9 @@ import torch
 from transformers import GPT2Config, GPT2LMHeadModel, LlamaConfig, PreTrainedModel, Qwen2Config
 from transformers.models.auto.modeling_auto import AutoModelForCausalLM
 
-from minrl.trainer.sampling.decoding.kv_cache import Cache
-from minrl.trainer.sampling.decoding.network import Network, refusal
-from minrl.trainer.sampling.decoding.projection import Projection
+from minrl.trainer.sampling.decoding.kv_cache import KVCache
+from minrl.trainer.sampling.decoding.network import NativeDecoder, find_unsupported_reason
+from minrl.trainer.sampling.decoding.projection import FusedLinear
 
 CPU = torch.device("cpu")
 SHAPE = {
@@ -65,12 +65,12 @@ def random_model(config: Qwen2Config | LlamaConfig) -> PreTrainedModel:
     return model
 
 
-def cache_of(network: Network, rows: int, positions: int = 16) -> Cache:
-    return Cache(len(network.layers), rows, network.kv_heads, positions, network.head_dim, network.dtype, CPU)
+def cache_of(network: NativeDecoder, rows: int, positions: int = 16) -> KVCache:
+    return KVCache(len(network.layers), rows, network.kv_heads, positions, network.head_dim, network.dtype, CPU)
 
 
 @torch.no_grad()
-def decoded(network: Network) -> torch.Tensor:
+def decoded(network: NativeDecoder) -> torch.Tensor:
     """Logits [P, 1 + steps, V] of all prompts and of ANSWERS after them."""
     cache = cache_of(network, len(PROMPTS))
     logits = [network.logits(network.prefill(PROMPTS, cache, torch.arange(len(PROMPTS))))]
@@ -94,8 +94,8 @@ def expected(model: PreTrainedModel) -> torch.Tensor:
 @pytest.mark.parametrize("kind", KINDS)
 def test_logits_are_those_of_the_model(kind: str) -> None:
     model = random_model(KINDS[kind]())
-    assert refusal(model) is None
-    found, wanted = decoded(Network(model, torch.float32, positions=16)), expected(model)
+    assert find_unsupported_reason(model) is None
+    found, wanted = decoded(NativeDecoder(model, torch.float32, positions=16)), expected(model)
     assert wanted.std() > 0.1
     torch.testing.assert_close(found, wanted, rtol=1e-5, atol=2e-5)
 
@@ -105,17 +105,17 @@ def test_a_head_may_have_a_bias() -> None:
     head = torch.nn.Linear(24, 50)
     torch.nn.init.normal_(head.bias)
     model.set_output_embeddings(head)
-    assert refusal(model) is None
+    assert find_unsupported_reason(model) is None
     torch.testing.assert_close(
-        decoded(Network(model, torch.float32, positions=16)), expected(model), rtol=1e-5, atol=2e-5
+        decoded(NativeDecoder(model, torch.float32, positions=16)), expected(model), rtol=1e-5, atol=2e-5
     )
 
 
 @pytest.mark.parametrize("dtype", [torch.float32, torch.bfloat16])
 def test_it_holds_weights_without_gradients_and_its_logits_are_float32(dtype: torch.dtype) -> None:
-    network = Network(random_model(KINDS["biases"]()), dtype, positions=16)
+    network = NativeDecoder(random_model(KINDS["biases"]()), dtype, positions=16)
     held = [*vars(network).values(), *(getattr(layer, name) for layer in network.layers for name in layer.__slots__)]
-    held += [value for each in held if isinstance(each, Projection) for value in vars(each).values()]
+    held += [value for each in held if isinstance(each, FusedLinear) for value in vars(each).values()]
     tensors = [each for each in held if isinstance(each, torch.Tensor)]
     assert len(tensors) > 20
     assert not any(each.requires_grad for each in tensors)
@@ -125,7 +125,7 @@ def test_it_holds_weights_without_gradients_and_its_logits_are_float32(dtype: to
 @torch.no_grad()
 def test_prompts_that_begin_alike_continue_as_they_would_alone() -> None:
     model = random_model(KINDS["qwen2"]())
-    network, prompts = Network(model, torch.float32, positions=16), [(4, 5, 6, 7), (4, 5), (4, 9, 6), (4, 5)]
+    network, prompts = NativeDecoder(model, torch.float32, positions=16), [(4, 5, 6, 7), (4, 5), (4, 9, 6), (4, 5)]
     cache = cache_of(network, rows=4)
     first = network.prefill(prompts, cache, torch.arange(4))
     second = network.step(torch.full((4,), 3), torch.tensor([4, 2, 3, 2]), cache, reach=5)
@@ -135,7 +135,7 @@ def test_prompts_that_begin_alike_continue_as_they_would_alone() -> None:
 
 def test_a_moved_row_continues_where_it_was() -> None:
     model = random_model(KINDS["llama"]())
-    network = Network(model, torch.float32, positions=16)
+    network = NativeDecoder(model, torch.float32, positions=16)
     cache = cache_of(network, rows=3)
     with torch.no_grad():
         network.prefill(PROMPTS, cache, torch.arange(3))
@@ -151,7 +151,7 @@ def test_in_bfloat16_it_is_as_near_as_the_engines_own_autocast() -> None:
     wanted = expected(model)
     with torch.autocast("cpu", dtype=torch.bfloat16):
         usual = (expected(model).float() - wanted).abs().mean()
-    found = (decoded(Network(model, torch.bfloat16, positions=16)) - wanted).abs().mean()
+    found = (decoded(NativeDecoder(model, torch.bfloat16, positions=16)) - wanted).abs().mean()
     assert 0 < found < 1.5 * usual
 
 
@@ -166,7 +166,7 @@ def test_large_scores_are_not_rounded_in_bfloat16(weights: torch.dtype) -> None:
     wanted = expected(model)
     with torch.autocast("cpu", dtype=torch.bfloat16):
         usual = (expected(model).float() - wanted).abs().mean()
-    found = (decoded(Network(model.to(weights), torch.bfloat16, positions=16)) - wanted).abs().mean()
+    found = (decoded(NativeDecoder(model.to(weights), torch.bfloat16, positions=16)) - wanted).abs().mean()
     assert 0 < found < 1.5 * usual
 
 
@@ -174,19 +174,19 @@ def test_an_unsupported_model_gets_a_reason() -> None:
     rope = {"rope_type": "dynamic", "factor": 2.0, "rope_theta": 1e4}
     sliding = Qwen2Config(**SHAPE, use_sliding_window=True, sliding_window=8, max_window_layers=0)
     assert (
-        refusal(GPT2LMHeadModel(GPT2Config(n_layer=1, n_head=2, n_embd=8)))
+        find_unsupported_reason(GPT2LMHeadModel(GPT2Config(n_layer=1, n_head=2, n_embd=8)))
         == "it is a gpt2, neither of llama and qwen2"
     )
-    assert "'dynamic'" in str(refusal(random_model(LlamaConfig(**SHAPE, rope_parameters=rope))))
-    assert refusal(random_model(sliding)) == "its attention slides"
-    assert refusal(random_model(LlamaConfig(**SHAPE, hidden_act="gelu"))) == "its activation is gelu"
+    assert "'dynamic'" in str(find_unsupported_reason(random_model(LlamaConfig(**SHAPE, rope_parameters=rope))))
+    assert find_unsupported_reason(random_model(sliding)) == "its attention slides"
+    assert find_unsupported_reason(random_model(LlamaConfig(**SHAPE, hidden_act="gelu"))) == "its activation is gelu"
     adapted = random_model(LlamaConfig(**SHAPE))
     adapted.model.layers[1].mlp.up_proj = torch.nn.Sequential(adapted.model.layers[1].mlp.up_proj)
-    assert refusal(adapted) == "model.layers.1.mlp.up_proj is a Sequential, no plain layer"
+    assert find_unsupported_reason(adapted) == "model.layers.1.mlp.up_proj is a Sequential, no plain layer"
 
 
 def test_weights_that_are_packed_for_the_cpu_give_the_same_logits(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("minrl.trainer.sampling.decoding.projection.MIN_PACKED_WEIGHT", 1)
     model = random_model(KINDS["biases"]())
-    found = decoded(Network(model, torch.float32, positions=16))
+    found = decoded(NativeDecoder(model, torch.float32, positions=16))
     torch.testing.assert_close(found, expected(model), rtol=1e-5, atol=2e-5)

@@ -12,9 +12,9 @@ from transformers import LlamaConfig, PreTrainedModel
 from transformers.models.auto.modeling_auto import AutoModelForCausalLM
 
 from minrl.trainer.sampling.decoding import scheduler
-from minrl.trainer.sampling.decoding.kv_cache import Cache
-from minrl.trainer.sampling.decoding.network import Network
-from minrl.trainer.sampling.decoding.scheduler import Decoding, Response
+from minrl.trainer.sampling.decoding.kv_cache import KVCache
+from minrl.trainer.sampling.decoding.network import NativeDecoder
+from minrl.trainer.sampling.decoding.scheduler import DecodeScheduler, DecodingResponse
 
 CPU = torch.device("cpu")
 VOCABULARY, POSITIONS = 20, 32
@@ -35,7 +35,7 @@ def model() -> PreTrainedModel:
     return made
 
 
-class Watched(Network):
+class Watched(NativeDecoder):
     """Remembers its calls: ("prefill", lengths of the prompts), ("step", places, reach), ("logits", rows)."""
 
     def __init__(self, model: PreTrainedModel) -> None:
@@ -45,12 +45,12 @@ class Watched(Network):
         self.sizes: list[int] = []
         self.order: list[str] = []
 
-    def prefill(self, prompts: Sequence[tuple[int, ...]], cache: Cache, rows: Tensor) -> Tensor:
+    def prefill(self, prompts: Sequence[tuple[int, ...]], cache: KVCache, rows: Tensor) -> Tensor:
         self.order.append(f"prefill {len(prompts)}")
         self.prefills.append([len(prompt) for prompt in prompts])
         return super().prefill(prompts, cache, rows)
 
-    def step(self, tokens: Tensor, places: Tensor, cache: Cache, reach: int) -> Tensor:
+    def step(self, tokens: Tensor, places: Tensor, cache: KVCache, reach: int) -> Tensor:
         self.order.append(f"step {len(tokens)}")
         self.steps.append((places.tolist(), reach))
         return super().step(tokens, places, cache, reach)
@@ -63,13 +63,14 @@ class Watched(Network):
 @torch.no_grad()
 def decoded(
     model: PreTrainedModel, prompts: Sequence[int], n: int, at_once: int, length: int, ends: Sequence[int] = ()
-) -> tuple[Watched, list[list[Response]]]:
+) -> tuple[Watched, list[list[DecodingResponse]]]:
     """n responses to each prompt of so many tokens; without `ends` all of them are `length` tokens long."""
     network = Watched(model)
     groups = [
-        [Response(i, (3 + p % 17,) * size, 100 * p + i, length) for i in range(n)] for p, size in enumerate(prompts)
+        [DecodingResponse(i, (3 + p % 17,) * size, 100 * p + i, length) for i in range(n)]
+        for p, size in enumerate(prompts)
     ]
-    Decoding(network, ends, at_once, POSITIONS, length, CPU, entropies=False).run(groups)
+    DecodeScheduler(network, ends, at_once, POSITIONS, length, CPU, entropies=False).run(groups)
     return network, groups
 
 
@@ -120,12 +121,12 @@ def test_prompts_wait_until_a_quarter_of_the_rows_is_free(at_once: int, quarter:
 def test_logits_and_prompts_go_in_parts_of_a_bounded_size(
     model: PreTrainedModel, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(scheduler, "LOGITS", 5 * VOCABULARY + 1)
-    monkeypatch.setattr(scheduler, "PREFILL_TOKENS", 10)
+    monkeypatch.setattr(scheduler, "MAX_LOGITS", 5 * VOCABULARY + 1)
+    monkeypatch.setattr(scheduler, "MAX_PREFILL_TOKENS", 10)
     network, _ = decoded(model, (5, 4, 5, 2), n=3, at_once=12, length=2)
     assert network.prefills == [[5, 5], [4, 2]]
     assert network.sizes == [4, 5, 5, len(network.steps[0][0]) - 10]
-    monkeypatch.setattr(scheduler, "LOGITS", 1)
+    monkeypatch.setattr(scheduler, "MAX_LOGITS", 1)
     assert decoded(model, (2,), n=3, at_once=3, length=1)[0].sizes == [1]
 
 
@@ -145,5 +146,5 @@ def test_shared_rows_give_each_response_what_it_gets_alone(model: PreTrainedMode
 
 def test_the_default_limits() -> None:
     """Of a vocabulary of 152,000 the logits of 110 rows at a time, in float32 and cumulated in float64: 200 MB."""
-    assert 100 * 152_000 < scheduler.LOGITS < 120 * 152_000
-    assert scheduler.PREFILL_TOKENS == 16 * 1024
+    assert 100 * 152_000 < scheduler.MAX_LOGITS < 120 * 152_000
+    assert scheduler.MAX_PREFILL_TOKENS == 16 * 1024

@@ -7,8 +7,8 @@ import pytest
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.open_episodes import OPEN_EPISODES, close_episodes
 from minrl.trainer.rollout import Problem, Rollout
-from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from tests.small_model import write_model
 
 HERE = Path(__file__).parent
@@ -79,13 +79,13 @@ def models(tmp_path_factory):
     """A folder for each of `TEMPLATES`, with a tokenizer of characters."""
     from transformers import AutoConfig
 
-    from minrl.trainer.models.build import character_tokenizer
+    from minrl.trainer.models.build import build_character_tokenizer
 
     folders = {}
     for name, template in TEMPLATES.items():
         folder = folders[name] = write_model(tmp_path_factory.mktemp("model"), positions=2048)
         (folder / "chat_template.jinja").unlink()
-        tokenizer = character_tokenizer()
+        tokenizer = build_character_tokenizer()
         if template is not None:
             end = "<|eot_id|>" if name == "alone" else "<|im_end|>"
             end = tokenizer.eos_token if "base" in name else end
@@ -103,9 +103,9 @@ def play(models):
     def played(task, texts, *settings, model="plain", problem=PROBLEM, n=1, seed=0):
         config = compose(["rollout.max_response_length=600", *settings])
         played.warnings = []
-        played.rules = Rules(config, task, models[model], warn=played.warnings.append)
+        played.rules = EpisodeRules(config, task, models[model], warn=played.warnings.append)
         played.policy = Scripted(played.rules, texts)
-        [played.group] = Episodes(played.policy, played.rules).sample([problem], n, seed)
+        [played.group] = EpisodeSampler(played.policy, played.rules).sample([problem], n, seed)
         return played.group[0]
 
     yield played

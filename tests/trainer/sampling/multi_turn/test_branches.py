@@ -4,7 +4,7 @@ import itertools
 from dataclasses import replace
 from types import SimpleNamespace
 
-from minrl.trainer.sampling.multi_turn.branches import ParentIndex
+from minrl.trainer.sampling.multi_turn.branches import ParentEpisodeIndex
 from tests.trainer.sampling.multi_turn.conftest import PROBLEM
 from tests.trainer.sampling.multi_turn.test_tool_execution import ONE_CALL, first_call, task_with
 
@@ -51,7 +51,7 @@ def test_without_a_prefix_or_in_another_environment_nothing_is_shared(play):
 
 def test_the_parent_is_found_by_its_tokens_if_the_problem_is_from_elsewhere(play):
     sibling, parent = play(Dice(), "axcd", FOUR_TURNS), play(Dice(), "abcd", FOUR_TURNS, seed=1)
-    index = ParentIndex()
+    index = ParentEpisodeIndex()
     index.add(sibling.problem)
     index.add(parent.problem)
     for problem in (PROBLEM, sibling.problem):

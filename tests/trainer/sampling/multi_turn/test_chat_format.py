@@ -10,9 +10,9 @@ from minrl import ConfigError, ToolCall
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.tools import Tool
 from minrl.trainer.models.build import load_tokenizer
-from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.sampling.multi_turn.rules import Rules
-from minrl.trainer.sampling.multi_turn.tool_call_parsing import KNOWN_TEMPLATES, CallReader
+from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
+from minrl.trainer.sampling.multi_turn.tool_call_parsing import KNOWN_TEMPLATES, ToolCallParser
 from minrl.trainer.tasks.calculator import add
 from tests.trainer.sampling.multi_turn.conftest import PROBLEM, Scripted
 
@@ -49,8 +49,8 @@ def test_replies_have_the_tokens_of_the_template(play, models, model):
 @pytest.mark.fetch
 def test_replies_have_the_tokens_of_smollm2s_template():
     name = "HuggingFaceTB/SmolLM2-135M-Instruct"
-    rules = Rules(compose([]), AGAIN, name)
-    [[rollout]] = Episodes(Scripted(rules, "ABC"), rules).sample([PROBLEM], 1, seed=0)
+    rules = EpisodeRules(compose([]), AGAIN, name)
+    [[rollout]] = EpisodeSampler(Scripted(rules, "ABC"), rules).sample([PROBLEM], 1, seed=0)
     assert rollout.sequence[:-2] == by_template(load_tokenizer(name), *THREE_TURNS)
 
 
@@ -175,7 +175,7 @@ PIECES += ["add(", "1,", "**", "{[]:1}", ")]", "\0", "9" * 5000, "(" * 300, "<th
 
 
 def test_any_text_can_be_read(models):
-    reader, tokenizer = CallReader([Tool(add).schema]), load_tokenizer(models["json"])
+    reader, tokenizer = ToolCallParser([Tool(add).schema]), load_tokenizer(models["json"])
 
     @settings(max_examples=150, derandomize=True, deadline=None)
     @given(st.lists(st.sampled_from(PIECES), max_size=10).map("".join))

@@ -13,8 +13,8 @@ from minrl.trainer.config import TaskConfig
 from minrl.trainer.data.overlap import refuse_overlap
 from minrl.trainer.rewards.grading import verify
 from minrl.trainer.rollout import Group, Rollout
-from minrl.trainer.sampling.multi_turn.check import notes_on_task
-from minrl.trainer.sampling.multi_turn.metrics import episode_metrics
+from minrl.trainer.sampling.multi_turn.check import check_episode_settings
+from minrl.trainer.sampling.multi_turn.metrics import compute_episode_metrics
 from minrl.trainer.tasks.calculator import add
 from tests.trainer.sampling.multi_turn.conftest import PROBLEM
 
@@ -113,7 +113,7 @@ def test_a_prefix_that_cannot_be_continued_is_rejected(play, prefix):
 
 def test_metrics_are_means_over_episodes(play):
     rollouts = (play(CALCULATOR, ["[add(3,4)]", "[add(3)]", "#7"]), play(CALCULATOR, ["#7"]))
-    metrics = episode_metrics([Group(PROBLEM, rollouts, (Verdict.correct,) * 2)])
+    metrics = compute_episode_metrics([Group(PROBLEM, rollouts, (Verdict.correct,) * 2)])
     counts = [metrics[f"episode/{name}"] for name in ("turns", "tool_calls", "malformed_calls", "tool_crashes")]
     assert counts == [2.0, 1.0, 0.5, 0.0]
 
@@ -134,7 +134,7 @@ def test_reward_functions_get_the_episode_and_trls_messages(play, tmp_path, monk
 
 def test_names_that_mean_something_else_leave_a_task_with_one_turn():
     task = SimpleNamespace(reply=lambda text: text, tools=["hammer"])
-    notes = list(notes_on_task(task, TaskConfig(max_turns=3)))
+    notes = list(check_episode_settings(task, TaskConfig(max_turns=3)))
     assert [any(name in note for note in notes) for name in (".reply", ".tools", "task.max_turns")] == [True] * 3
 
 

@@ -14,7 +14,7 @@ from minrl.sweeps.studies.explain.variants import Batch
 from minrl.trainer.config import TaskConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.rewards.grading import verify
-from minrl.trainer.sampling.for_evaluation import evaluating
+from minrl.trainer.sampling.for_evaluation import make_evaluation_sampler
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.base_models.sft_loss import differentiate, encode_with_prefixes
 from tests.trainer.step.conftest import flat, plain_model
@@ -107,7 +107,7 @@ def test_all_consumers_agree_with_plain_code(counter, runs, bases_dir, seed):
         # Evaluations, explanations and reward functions.
         batch = Batch(parts, step.number)
         explained = [rollout for group in batch.draw(step.batch, 2, seed) for rollout in group.rollouts]
-        evaluated = evaluating(parts.generator, parts.config, tokenizer).sample(step.batch, 2, seed)
+        evaluated = make_evaluation_sampler(parts.generator, parts.config, tokenizer).sample(step.batch, 2, seed)
         REWARDED.clear()
         verify(parts.task, evaluated, TaskConfig(reward=f"{__name__}:record_reward"))
         assert flat(evaluated) == explained

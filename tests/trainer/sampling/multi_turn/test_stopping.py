@@ -17,12 +17,12 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.open_episodes import close_episodes
 from minrl.trainer.models.build import load_tokenizer
 from minrl.trainer.rollout import Continuation
-from minrl.trainer.sampling import stay_awake
-from minrl.trainer.sampling.build import build_generator
+from minrl.trainer.sampling import keep_sampler_awake
+from minrl.trainer.sampling.build import build_sampler
 from minrl.trainer.sampling.distributed import assign_ranks
-from minrl.trainer.sampling.episodes import Episodes
-from minrl.trainer.sampling.multi_turn.rules import Rules
-from minrl.trainer.sampling.weight_reloading import Reloading
+from minrl.trainer.sampling.episodes import EpisodeSampler
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
+from minrl.trainer.sampling.weight_reloading import WeightReloadingSampler
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from tests.trainer.sampling.multi_turn.conftest import COUNTER, HERE, PROBLEM, Scripted
 from tests.trainer.sampling.multi_turn.test_episodes import CALCULATOR, Guess, texts
@@ -42,7 +42,7 @@ def sampler(request, bases_dir, tmp_path_factory):
     AutoConfig.from_pretrained(base, max_position_embeddings=4096).save_pretrained(base)
     limits = ["task.max_turns=20", "rollout.max_response_length=3000"]
     config = compose([f"rollout={request.param}", "engine.dtype=float32", *limits])
-    with closing(build_generator(config, base, None, torch.device("cpu"), 8)) as generator:
+    with closing(build_sampler(config, base, None, torch.device("cpu"), 8)) as generator:
         yield config, base, generator
 
 
@@ -80,7 +80,7 @@ def test_vllm_keeps_its_prefix_cache_between_turns_until_the_weights_change(samp
     config, base, generator = sampler
     model = AutoModelForCausalLM.from_pretrained(base).requires_grad_(False)
     task = SimpleNamespace(stops=list("()#"), reply=lambda problem, episode: "0123456789" * 10)
-    rules = Rules(config, task, base)
+    rules = EpisodeRules(config, task, base)
     with count_tokens("vllm", generator) as counts:
         [rollout] = play_episodes(generator, rules, [PROBLEM])
     with count_tokens("vllm", generator) as uncached, mock.patch.object(generator, "keep_awake"):
@@ -92,7 +92,7 @@ def test_vllm_keeps_its_prefix_cache_between_turns_until_the_weights_change(samp
     request = Continuation("p", "", "", "", "", tokens=rollout.sequence[:200], limit=1, turn_start=200)
     changed = deepcopy(model)
     changed.model.layers[0].self_attn.v_proj.weight.neg_()
-    with stay_awake(generator):
+    with keep_sampler_awake(generator):
         generator.sample([request], 1, 0)
         try:
             generator.load_weights(changed.state_dict().items())
@@ -128,9 +128,9 @@ def test_after_a_stop_string_a_chat_gets_tool_results_from_its_template(play):
 
 
 def test_a_sleeping_sampler_gets_its_weights_once_for_all_turns(models):
-    rules = Rules(compose([]), Guess(), models["plain"])
+    rules = EpisodeRules(compose([]), Guess(), models["plain"])
     sleeper = mock.Mock(keep_awake=mock.Mock(), **{"sample.side_effect": Scripted(rules, "127").sample})
-    [[rollout]] = Episodes(Reloading(sleeper, list), rules).sample([PROBLEM], 1, 0)
+    [[rollout]] = EpisodeSampler(WeightReloadingSampler(sleeper, list), rules).sample([PROBLEM], 1, 0)
     close_episodes([rollout.episode])
     assert [call[0] for call in sleeper.mock_calls] == ["load_weights", "keep_awake", *["sample"] * 3, "keep_awake"]
 

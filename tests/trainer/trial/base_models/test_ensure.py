@@ -13,7 +13,7 @@ from transformers import AutoModelForCausalLM, AutoTokenizer
 
 from minrl.core.errors import ConfigError
 from minrl.trainer.config import TrialConfig
-from minrl.trainer.models.build import character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer
 from minrl.trainer.records.trial_ids import base_hash
 from minrl.trainer.trial.base_models.ensure import ensure_base
 
@@ -74,7 +74,7 @@ def test_a_base_loads_as_any_model_of_its_family(
     assert tokenizer.decode(tokenizer(text)["input_ids"]) == text
     assert len(tokenizer(text)["input_ids"]) == len(text), "one token a character"
     assert len(tokenizer) == model.config.vocab_size
-    assert tokenizer(text)["input_ids"] == character_tokenizer()(text)["input_ids"]
+    assert tokenizer(text)["input_ids"] == build_character_tokenizer()(text)["input_ids"]
     assert json.loads((folder / "report.json").read_text())["parameters"] == model.num_parameters()
 
 

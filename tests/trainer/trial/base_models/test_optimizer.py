@@ -8,7 +8,7 @@ from torch.nn import Parameter
 
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.trial.base_models.toy_training import Muon, ToyOptimizer, orthogonal_parts
 
 SHAPES = ((8, 8), (24, 8), (8, 8), (8, 24))
@@ -61,7 +61,7 @@ def test_steps_are_those_of_torchs_muon() -> None:
 @pytest.mark.parametrize("tied", [True, False])
 def test_every_weight_takes_one_step_at_the_given_rate(tied: bool) -> None:
     shape = ModelConfig(None, Architecture.qwen2, 16, 32, 2, 2, tie_embeddings=tied)
-    model, other, same = (build_model(shape, character_tokenizer(), seed=0) for _ in range(3))
+    model, other, same = (build_model(shape, build_character_tokenizer(), seed=0) for _ in range(3))
     before = dict(same.named_parameters())
     gradients = {
         name: torch.randn(weight.shape, generator=torch.Generator().manual_seed(len(name)))

@@ -20,13 +20,13 @@ from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import close, load_task
 from minrl.trainer.custom_code.task_protocols import Task
 from minrl.trainer.data.prepared import PreparedProblem, write_prepared
-from minrl.trainer.models.build import build_model, character_tokenizer, load_policy, load_tokenizer
-from minrl.trainer.models.collate import collate
+from minrl.trainer.models.build import build_character_tokenizer, build_model, load_policy, load_tokenizer
+from minrl.trainer.models.collate import collate_rollouts
 from minrl.trainer.models.logprobs import logprobs_and_entropies
 from minrl.trainer.models.prompts import encode_prompt
 from minrl.trainer.records.trial_ids import base_hash
 from minrl.trainer.rollout import Problem, Verdict
-from minrl.trainer.sampling.multi_turn.rules import Rules
+from minrl.trainer.sampling.multi_turn.rules import EpisodeRules
 from minrl.trainer.trial.base_models.ensure import ensure_base, examples, fine_tune
 from minrl.trainer.trial.base_models.sft_loss import encode
 
@@ -37,7 +37,7 @@ Configure = Callable[..., TrialConfig]
 @pytest.fixture(scope="module")
 def given(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A model that knows nothing, with a chat template and settings of its own."""
-    folder, tokenizer = tmp_path_factory.mktemp("given") / "model", character_tokenizer()
+    folder, tokenizer = tmp_path_factory.mktemp("given") / "model", build_character_tokenizer()
     shape = ModelConfig(None, Architecture.llama, 32, 48, 1, 2, max_positions=256)
     build_model(shape, tokenizer, seed=0).save_pretrained(folder)
     tokenizer.chat_template = TEMPLATE
@@ -95,7 +95,7 @@ def test_form_and_end_are_learned(task: Task, given: Path) -> None:
     losses: list[float] = []
     fine_tune(
         model,
-        Rules(compose([]), task, given),
+        EpisodeRules(compose([]), task, given),
         examples(task, "math", 0),
         SftRecipe(steps=40, batch_size=8, lr=0.01, warmup_steps=5),
         lambda step, steps, loss: losses.append(loss),
@@ -105,13 +105,13 @@ def test_form_and_end_are_learned(task: Task, given: Path) -> None:
     problem = task.heldout()[0]
     [right] = encode(tokenizer, [(problem, f"The final answer is \\boxed{{{problem.answer}}}.")])
     with torch.no_grad():
-        logprobs, _ = logprobs_and_entropies(model, collate([right], model.device), 64)
+        logprobs, _ = logprobs_and_entropies(model, collate_rollouts([right], model.device), 64)
     assert logprobs[0, -1] > math.log(0.5), "here it would end"
 
 
 def test_only_fine_tuning_in_bfloat16_sees_the_loss_that_trials_in_bfloat16_get(task: Task, given: Path) -> None:
     """Steps too small to change a weight in bfloat16 lower the loss in float32 all the same."""
-    rules, example = Rules(compose([]), task, given), next(examples(task, "math", 0))
+    rules, example = EpisodeRules(compose([]), task, given), next(examples(task, "math", 0))
 
     def fall(dtype: Dtype) -> float:
         model = load_policy(given, torch.float32)

@@ -8,11 +8,11 @@ from transformers import PreTrainedModel
 
 from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.choices import Architecture
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.base_models.sft_loss import differentiate, encode, lengths
 
-TOKENIZER = character_tokenizer()
+TOKENIZER = build_character_tokenizer()
 SAID = (("1+2=", "1+2=3#3"), ("12+7=", "#19"), ("4+5+6=", "4+5=9,9+6=15#15"), ("9=", "#9"), ("30+1=", "#31"))
 
 

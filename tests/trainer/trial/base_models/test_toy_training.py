@@ -14,8 +14,8 @@ from minrl.trainer.config import TrialConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.custom_code.task_loading import load_task
 from minrl.trainer.custom_code.task_protocols import DemonstratedTask
-from minrl.trainer.models.build import character_tokenizer, load_policy, load_tokenizer
-from minrl.trainer.sampling.native_sampler import NativeGenerator
+from minrl.trainer.models.build import build_character_tokenizer, load_policy, load_tokenizer
+from minrl.trainer.sampling.native_sampler import NativeSampler
 from minrl.trainer.trial.base_models import toy_training
 from minrl.trainer.trial.base_models.ensure import ensure_base
 from minrl.trainer.trial.base_models.sft_loss import lengths
@@ -72,7 +72,7 @@ def test_a_loss_below_zero_is_refused() -> None:
 def test_halves_of_a_batch_are_all_of_it_with_the_longer_rows_first() -> None:
     task = load_task(compose([]).task)
     assert isinstance(task, DemonstratedTask)
-    batch = next(_batches(character_tokenizer(), task.demonstrations(0, 0.6), 9))
+    batch = next(_batches(build_character_tokenizer(), task.demonstrations(0, 0.6), 9))
     longer, shorter = _halves(batch)
     assert (len(longer), sorted(longer + shorter)) == (5, list(range(9)))
     assert min(lengths(batch)[row] for row in longer) >= max(lengths(batch)[row] for row in shorter)
@@ -92,9 +92,7 @@ def test_a_toy_of_the_preset_can_do_sums_and_answers_at_once_in_half_of_them(tmp
     assert report["all"]["all_correct_frac"] < 0.04
     task = load_task(config.task)
     problems = [problem for problem in task.heldout() if problem.difficulty in ("sum2", "sum4")]
-    generator = NativeGenerator(
-        load_policy(folder, torch.float32), load_tokenizer(folder), config.rollout, torch.float32
-    )
+    generator = NativeSampler(load_policy(folder, torch.float32), load_tokenizer(folder), config.rollout, torch.float32)
     sampled = [rollout for group in generator.sample(problems, 8, 0) for rollout in group]
     written = [rollout for rollout in sampled if not rollout.response.startswith("#")]
     assert 0.3 < len(written) / len(sampled) < 0.6

@@ -10,7 +10,7 @@ import torch
 from minrl.trainer.config import OptimConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.records.checkpoint import TrialProgress, save_checkpoint
 from minrl.trainer.trial.averaging import WeightAverage
 from minrl.trainer.trial.forecast.estimate import Disk, disk_of, estimate, seconds_waited
@@ -61,7 +61,7 @@ def test_averaged_weights_add_4_bytes_to_a_checkpoint_and_a_second_policy() -> N
 
 def test_real_files_are_as_large(tmp_path: Path) -> None:
     config = compose(["model.hidden_size=128", "model.intermediate_size=512"])
-    model = build_model(config.model, character_tokenizer(), 0)
+    model = build_model(config.model, build_character_tokenizer(), 0)
     engine = TorchEngine(model, None, config.engine, OptimConfig(), 8, torch.device("cpu"))
     for parameter in model.parameters():
         parameter.grad = torch.zeros_like(parameter)

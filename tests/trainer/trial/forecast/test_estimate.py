@@ -19,10 +19,10 @@ from minrl.trainer.config.choices import Architecture, Objective
 from minrl.trainer.config.compose import compose
 from minrl.trainer.config.preset_files import presets
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.attention import attend_by
-from minrl.trainer.models.build import build_model, character_tokenizer
-from minrl.trainer.models.collate import TokenBatch, collate, collate_shared
-from minrl.trainer.models.logprobs import response_states
+from minrl.trainer.models.attention import configure_attention
+from minrl.trainer.models.build import build_character_tokenizer, build_model
+from minrl.trainer.models.collate import TokenBatch, collate_prefix_tree, collate_rollouts
+from minrl.trainer.models.logprobs import response_hidden_states
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.forecast.estimate import RESERVED_GIB, estimate
 from minrl.trainer.trial.forecast.memory import BUCKET_VALUES, GIB, LOGITS_BYTES, PROCESS_GIB, Pass, largest_pass
@@ -57,12 +57,12 @@ def test_the_parameters_are_those_of_the_model_that_is_built(name: str) -> None:
 
 
 def test_the_toy_vocabulary_is_the_tokenizer_s() -> None:
-    assert len(character_tokenizer()) == TOY_VOCABULARY
+    assert len(build_character_tokenizer()) == TOY_VOCABULARY
 
 
 def test_a_shape_is_read_from_the_model_s_own_file(tmp_path: Path) -> None:
     shape = ModelConfig(architecture=Architecture.llama, hidden_size=48, num_heads=4, num_kv_heads=2, num_layers=2)
-    build_model(shape, character_tokenizer(), 0).save_pretrained(tmp_path)
+    build_model(shape, build_character_tokenizer(), 0).save_pretrained(tmp_path)
     assert shape_of(ModelConfig(path=str(tmp_path))) == shape_of(shape)
     assert parameters_on_meta(ModelConfig(path=str(tmp_path))) == shape_of(shape).parameters
     (tmp_path / "config.json").write_text(json.dumps({"n_embd": 48}))
@@ -74,7 +74,7 @@ def test_the_shape_of_a_model_that_is_not_here_comes_from_the_hub(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shape = ModelConfig(architecture=Architecture.llama, hidden_size=48, num_heads=4, num_layers=2)
-    build_model(shape, character_tokenizer(), 0).save_pretrained(tmp_path)
+    build_model(shape, build_character_tokenizer(), 0).save_pretrained(tmp_path)
     monkeypatch.setattr(
         "minrl.trainer.trial.forecast.shapes.download_config", lambda name, folder: tmp_path / "config.json"
     )
@@ -90,7 +90,7 @@ def batch_of(tokens: int) -> list[Rollout]:
 
 def test_weights_gradients_and_optimizer_take_the_bytes_that_are_estimated() -> None:
     config = compose([])
-    policy, reference = (build_model(config.model, character_tokenizer(), seed) for seed in (0, 1))
+    policy, reference = (build_model(config.model, build_character_tokenizer(), seed) for seed in (0, 1))
     engine = TorchEngine(policy, reference, config.engine, OptimConfig(), 64, CPU)
     for parameter in policy.parameters():
         parameter.grad = torch.ones_like(parameter)
@@ -120,7 +120,7 @@ def kept_bytes(model: PreTrainedModel, batch: TokenBatch, bfloat16: bool) -> int
         torch.autograd.graph.saved_tensors_hooks(keep, lambda tensor: tensor),
         torch.autocast("cpu", torch.bfloat16, enabled=bfloat16),
     ):
-        response_states(model, batch)
+        response_hidden_states(model, batch)
     return sum(t.untyped_storage().nbytes() for place, t in found.items() if place not in weights)
 
 
@@ -128,8 +128,8 @@ def kept_bytes(model: PreTrainedModel, batch: TokenBatch, bfloat16: bool) -> int
 @pytest.mark.parametrize("bfloat16", BFLOAT16)
 def test_activations_of_shared_prompts_take_the_bytes_that_are_estimated(bfloat16: bool, kv_heads: int) -> None:
     shape = ModelConfig(hidden_size=64, intermediate_size=256, num_layers=6, num_kv_heads=kv_heads)
-    model = build_model(shape, character_tokenizer(), 0).eval()
-    attend_by(model, EngineConfig(), CPU)
+    model = build_model(shape, build_character_tokenizer(), 0).eval()
+    configure_attention(model, EngineConfig(), CPU)
 
     def kept(problems: int) -> int:
         rows = [
@@ -137,7 +137,7 @@ def test_activations_of_shared_prompts_take_the_bytes_that_are_estimated(bfloat1
             for problem in range(problems)
             for number, each in enumerate(batch_of(256))
         ]
-        return kept_bytes(model, collate_shared(rows, CPU), bfloat16)
+        return kept_bytes(model, collate_prefix_tree(rows, CPU), bfloat16)
 
     dtype = "bfloat16" if bfloat16 else "float32"
     settings = ["rollout.max_response_length=16", "rollout.prompts_per_step=8", "trainer.updates_per_step=1"]
@@ -151,15 +151,15 @@ def test_activations_of_shared_prompts_take_the_bytes_that_are_estimated(bfloat1
 @pytest.mark.parametrize("bfloat16", BFLOAT16)
 def test_activations_take_the_bytes_that_are_estimated(bfloat16: bool, recompute: bool, kv_heads: int) -> None:
     """The difference between two batches leaves out what does not grow with them, such as casts of the weights."""
-    from minrl.trainer.models.gradient_checkpointing import enable_recompute
+    from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
 
     shape = ModelConfig(hidden_size=64, intermediate_size=256, num_layers=6, num_kv_heads=kv_heads)
-    model = build_model(shape, character_tokenizer(), 0).eval()
+    model = build_model(shape, build_character_tokenizer(), 0).eval()
     if recompute:
-        enable_recompute(model)
+        enable_gradient_checkpointing(model)
 
     def kept(tokens: int) -> int:
-        return kept_bytes(model, collate(batch_of(tokens), CPU), bfloat16)
+        return kept_bytes(model, collate_rollouts(batch_of(tokens), CPU), bfloat16)
 
     engine = EngineConfig(micro_batch_tokens=1280, gradient_checkpointing=recompute)
     dtype = "bfloat16" if bfloat16 else "float32"
@@ -175,14 +175,14 @@ def test_activations_take_the_bytes_that_are_estimated(bfloat16: bool, recompute
 @pytest.mark.parametrize("bfloat16", BFLOAT16)
 def test_adapters_take_the_bytes_that_are_estimated(bfloat16: bool) -> None:
     pytest.importorskip("peft")
-    from minrl.trainer.models.lora import add_adapters, trained
+    from minrl.trainer.models.lora import add_lora_adapters, trainable_parameters
 
     shape = ModelConfig(hidden_size=64, intermediate_size=256, num_layers=6, num_kv_heads=2, lora_rank=8)
     dtype = torch.bfloat16 if bfloat16 else torch.float32
-    model = build_model(shape, character_tokenizer(), 0).eval().to(dtype)
+    model = build_model(shape, build_character_tokenizer(), 0).eval().to(dtype)
     frozen = sum(parameter.nbytes for parameter in model.parameters())
-    add_adapters(model, shape, 0)
-    adapters = sum(parameter.numel() for parameter in trained(model).values())
+    add_lora_adapters(model, shape, 0)
+    adapters = sum(parameter.numel() for parameter in trainable_parameters(model).values())
 
     config = replace(compose([f"engine.dtype={'bfloat16' if bfloat16 else 'float32'}"]), model=shape)
     padded = replace(config.algorithm, objective=Objective.dpo)  # whose pairs share no prompt
@@ -191,7 +191,7 @@ def test_adapters_take_the_bytes_that_are_estimated(bfloat16: bool) -> None:
     assert adapters == shape_of(shape).adapter_parameters(8)
     assert memory.weights == frozen + 4 * adapters
     assert (memory.gradients, memory.optimizer, memory.reference) == (4 * adapters, 8 * adapters, 0)
-    kept = [kept_bytes(model, collate(batch_of(tokens), CPU), bfloat16) for tokens in (1280, 2560)]
+    kept = [kept_bytes(model, collate_rollouts(batch_of(tokens), CPU), bfloat16) for tokens in (1280, 2560)]
     assert kept[1] - kept[0] == pytest.approx(memory.activations, rel=0.05)
 
 

@@ -20,10 +20,10 @@ from minrl.trainer.config.choices import Dtype, EngineBackend
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines import forward_backward
 from minrl.trainer.engines.torch_engine import TorchEngine
-from minrl.trainer.models.attention import attend_by
-from minrl.trainer.models.build import architecture
-from minrl.trainer.models.gradient_checkpointing import enable_recompute
-from minrl.trainer.models.lora import add_adapters
+from minrl.trainer.models.attention import configure_attention
+from minrl.trainer.models.build import build_hf_config
+from minrl.trainer.models.gradient_checkpointing import enable_gradient_checkpointing
+from minrl.trainer.models.lora import add_lora_adapters
 from minrl.trainer.rollout import Problem, Rollout, Scores
 from minrl.trainer.trial.forecast.estimate import estimate
 from minrl.trainer.trial.forecast.fitting import with_settings
@@ -65,18 +65,18 @@ class Storages(TorchDispatchMode):
 
 
 def engine_of(config):
-    shape = architecture(config.model, shape_of(config.model).vocab_size)
+    shape = build_hf_config(config.model, shape_of(config.model).vocab_size)
     is_lora = config.model.lora_rank > 0
 
     def model():
         return AutoModelForCausalLM.from_config(shape, dtype=torch.bfloat16 if is_lora else torch.float32)
 
     policy = model()
-    attend_by(policy, config.engine, CPU)
+    configure_attention(policy, config.engine, CPU)
     if config.engine.gradient_checkpointing:
-        enable_recompute(policy, config.engine.stored_layers)
+        enable_gradient_checkpointing(policy, config.engine.stored_layers)
     if is_lora:
-        add_adapters(policy, config.model, 0)
+        add_lora_adapters(policy, config.model, 0)
     reference = None if is_lora else model()
     return TorchEngine(policy, reference, config.engine, config.optim, config.rollout.max_response_length, CPU)
 
@@ -98,13 +98,13 @@ def update(engine, config, prompts, prompt_length, lengths):
 
 @pytest.fixture(autouse=True)
 def _allow_fake_tensors(monkeypatch):
-    collate_for = forward_backward.collate_for
+    collate_for = forward_backward.collate_for_model
 
     def with_real_tensors(*arguments):
         with unset_fake_temporarily():
             return collate_for(*arguments)
 
-    monkeypatch.setattr(forward_backward, "collate_for", with_real_tensors)
+    monkeypatch.setattr(forward_backward, "collate_for_model", with_real_tensors)
     monkeypatch.setattr(torch.nn.Module, "to", lambda module, *_, **__: module)  # it cannot swap fake weights
 
 

@@ -11,7 +11,7 @@ from minrl.trainer.config import ModelConfig
 from minrl.trainer.config.compose import compose
 from minrl.trainer.engines import forward_backward
 from minrl.trainer.models import lora, tree_attention
-from minrl.trainer.models.build import build_model, character_tokenizer
+from minrl.trainer.models.build import build_character_tokenizer, build_model
 from minrl.trainer.rollout import Problem, Rollout
 from minrl.trainer.trial.build import _torch_engine
 from minrl.trainer.trial.rehearsal.float32_check import compare_with_plain
@@ -30,7 +30,7 @@ SAMPLED = [Rollout(Problem("p", "", "", "set", "level"), 0, TOKENS[:20], TOKENS[
 def base(tmp_path_factory):
     folder = tmp_path_factory.mktemp("base")
     shape = ModelConfig(hidden_size=64, intermediate_size=192, num_layers=2, num_heads=2)
-    build_model(shape, character_tokenizer(), seed=1).save_pretrained(folder)
+    build_model(shape, build_character_tokenizer(), seed=1).save_pretrained(folder)
     return folder
 
 
@@ -135,7 +135,7 @@ def skip_the_adapter_in_the_gradient_of_inputs(engine, patch):
         _, *others = original(context, gradient)
         return gradient @ context.layer.base_layer.weight, *others
 
-    wrap(patch, lora._AdaptedProduct, "backward", backward)
+    wrap(patch, lora._LoraLinearFunction, "backward", backward)
 
 
 FAULTS = [
@@ -193,7 +193,7 @@ def test_saved_weights_that_lack_a_tiny_update_are_rejected(base, tmp_path, sett
     engine, config = build_engine(base, settings)
     engine.save_policy(tmp_path, config.model.lora_merge)
     check_saved_weights(checksum_engine(engine, config), tmp_path, base)
-    list(lora.trained(engine.policy).values())[-1].data.view(-1)[0] += 1e-6
+    list(lora.trainable_parameters(engine.policy).values())[-1].data.view(-1)[0] += 1e-6
     with pytest.raises(RehearsalError):
         check_saved_weights(checksum_engine(engine, config), tmp_path, base)
 
